@@ -205,7 +205,7 @@ mod tests {
     fn a_full_disk_is_described_without_the_error_chain_or_advice() {
         let cause = io::Error::from_raw_os_error(rustix::io::Errno::NOSPC.raw_os_error());
         assert_eq!(
-            trilith_frontend::stats::brief(&storage_error("writing", &cause)),
+            trilith_frontend::stats::brief_message(&storage_error("writing", &cause)),
             cause.to_string()
         );
     }

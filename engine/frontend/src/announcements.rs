@@ -1,6 +1,6 @@
-//! Sends this node's numbers of subscribers to the other nodes of a standalone cluster.
+//! Announces this node's subscriber counts to the other nodes of a standalone cluster.
 //!
-//! A node that is unreachable is not waited for. It finds the gap with the next announcement that it gets.
+//! Announcements do not wait for an unreachable node, which detects the gap at the next announcement that it receives.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -15,54 +15,53 @@ use super::shared::Shared;
 use crate::Host;
 use crate::wait::unless;
 
-/// The longest time between two announcements.
-const INTERVAL: Duration = Duration::from_millis(500);
+const MAX_ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The reply of a node that has missed an announcement.
-const RESTATE: Reply = Reply::Int(0);
+/// The response of a node that has missed an announcement and needs the full state.
+const RESEND_ALL: Reply = Reply::Int(0);
 
-/// Returns once the reachable nodes count the subscribers that this one had before the call.
+/// Returns once the counts on all reachable nodes include the subscribers that this node had before the call.
 pub async fn announce<H: Host>(shared: &Shared<H>, host: &H) {
     let channels = &shared.hub.channels;
     let before = channels.last_announcement();
     let _turn = shared.announcing.acquire().await;
-    // Tasks that have waited together share one announcement.
+    // Tasks that waited for the lock at the same time share one announcement.
     if channels.last_announcement() == before && !send(shared, host).await {
         channels.reset_announcements();
         send(shared, host).await;
     }
 }
 
-/// Returns false if some node asks for all names.
+/// Sends the pending announcements. Returns `false` if some node requests the full state.
 async fn send<H: Host>(shared: &Shared<H>, host: &H) -> bool {
     let mut is_complete = true;
     for announcement in shared.hub.channels.take_announcements() {
         let broadcast = Broadcast::Subscribers {
             node: host.id().0,
-            process: shared.run_id,
+            run_id: shared.run_id,
             announcement,
         };
-        is_complete &= !broadcast.send(host).await.contains(&RESTATE);
+        is_complete &= !broadcast.send(host).await.contains(&RESEND_ALL);
     }
     is_complete
 }
 
-/// Answers the announcement of another node.
+/// Handles another node's announcement, and returns the response.
 pub fn receive<H: Host>(
     node: u64,
-    process: u64,
+    run_id: u64,
     announcement: Announcement,
     shared: &Shared<H>,
 ) -> Reply {
-    match (shared.hub.channels).receive_announcement(node, process, announcement) {
+    match (shared.hub.channels).receive_announcement(node, run_id, announcement) {
         true => Reply::OK,
-        false => RESTATE,
+        false => RESEND_ALL,
     }
 }
 
-/// Announces what no client waits for, such as disconnections, and forgets the subscribers of nodes that have failed or
-/// left. Runs until the server stops.
-pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
+/// Announces changes that no client waits for, such as disconnections, and drops the subscriber counts of nodes that have
+/// failed or left. Runs until the server stops.
+pub async fn run<H: Host>(host: H, shared: Arc<Shared<H>>) {
     if host.mode() != Mode::Standalone {
         return;
     }
@@ -78,6 +77,6 @@ pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
             false => channels.reset_announcements(),
         }
         let changed = poll_fn(|context| channels.poll_announcement(context));
-        unless(changed, shared.sleep(&host, INTERVAL)).await;
+        unless(changed, shared.sleep(&host, MAX_ANNOUNCEMENT_INTERVAL)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Requests that a node sends to all others. [`peers`](crate::peers) carries them out.
+//! Requests that a node sends to all other nodes. [`peers`](crate::peers) handles them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,34 +6,34 @@ use trilith_redis::command::Reply;
 use trilith_session::pubsub::Announcement;
 
 use crate::Platform;
-use crate::script_state::Kind;
+use crate::script_state::ScriptKind;
 
-/// A command that every other node carries out too.
+/// A request that every other node executes.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Broadcast {
-    /// SCRIPT KILL or FUNCTION KILL. A script runs on the leader of its keys, wherever its client is.
-    Kill(Kind),
-    /// SCRIPT LOAD. This and the following are sent in standalone mode only.
+    /// SCRIPT KILL or FUNCTION KILL. A script runs on the leader of its keys, which may not be its client's node.
+    Kill(ScriptKind),
+    /// SCRIPT LOAD. Like the variants up to `Host`, it is sent only in standalone mode.
     LoadScript(Bytes),
     /// SCRIPT FLUSH.
     FlushScripts,
     /// CONFIG SET notify-keyspace-events.
     KeyspaceEvents(i64),
-    /// The subscribers of the sender.
+    /// The sender's subscriber counts.
     Subscribers {
-        /// Its node ID.
+        /// The sender's node ID.
         node: u64,
-        /// Its run ID.
-        process: u64,
-        /// Their numbers.
+        /// The sender's run ID.
+        run_id: u64,
+        /// The number of subscribers, by channel or pattern.
         #[serde(with = "AnnouncementFields")]
         announcement: Announcement,
     },
-    /// Asks for the key counts of all databases, for a node without a replica.
+    /// Requests the key counts of all databases, for a node without a replica.
     CountKeys,
-    /// A request that only the hosts understand.
+    /// An opaque request that the receiving `Host` interprets.
     Host(Bytes),
-    /// RING FENCE, in either mode. `None` only asks for the state.
+    /// RING FENCE, in either mode. `None` only queries the state.
     Fence(Option<bool>),
     /// WAITAOF, in either mode.
     Fsync,
@@ -48,13 +48,13 @@ struct AnnouncementFields {
 }
 
 impl Broadcast {
-    /// Returns the replies of the nodes that are reachable.
+    /// Sends the request to all other nodes, and returns the responses of the reachable ones.
     pub async fn send<H: Platform>(&self, host: &H) -> Vec<Reply> {
         let request = postcard::to_allocvec(self).unwrap_or_default();
         host.query_hosts(request.into()).await
     }
 
-    /// Sends it if the nodes act as one server.
+    /// Sends the request only in a standalone cluster, whose nodes act as one server.
     pub async fn send_if_standalone<H: Platform>(&self, host: &H) {
         if host.is_standalone_cluster() {
             self.send(host).await;

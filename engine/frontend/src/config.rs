@@ -1,4 +1,4 @@
-//! The command CONFIG.
+//! The CONFIG command.
 
 use std::collections::BTreeSet;
 
@@ -10,36 +10,36 @@ use trilith_session::access::{Identity, UserEdit};
 use trilith_store::sorted::sort_cold;
 
 use crate::Host;
-use crate::archive::{self, Asked, SavePoints};
+use crate::archive::{self, ArchiveCommand, SavePoints};
 use crate::broadcast::Broadcast;
 use crate::consistency::catch_up_briefly;
-use crate::live::{
+use crate::live_settings::{
     ALIASES, IGNORED, IgnoredSetting, OUTPUT_LIMITS, OutputLimits, PASSWORD, PERCENTILES,
     Percentiles, SAVE, Setting, TABLE, canonical,
 };
 use crate::shared::Shared;
-use crate::units::human;
+use crate::units::format_size;
 use crate::{access, eviction, info};
 
-/// What is shown of a password that is set.
-const HIDDEN: &str = "(hidden)";
+/// The placeholder that CONFIG GET returns for a password.
+const HIDDEN_PASSWORD: &str = "(hidden)";
 
-/// Answers CONFIG; `words` are all of it, and `identity` is of the connection that asks.
-pub async fn answer<H: Host>(
-    words: &[Bytes],
+/// Executes CONFIG. `args` includes the command name, and `identity` belongs to the requesting connection.
+pub async fn execute<H: Host>(
+    args: &[Bytes],
     identity: &mut Identity,
     shared: &Shared<H>,
     host: &H,
 ) -> Reply {
-    let row = match subcommand(words) {
+    let spec = match subcommand(args) {
         Ok(row) => row,
         Err(reply) => return reply,
     };
-    match row.name {
-        "get" => get(&words[2..], shared, host),
-        "set" => set(&words[2..], identity, shared, host)
+    match spec.name {
+        "get" => get(&args[2..], shared, host),
+        "set" => set(&args[2..], identity, shared, host)
             .await
-            .unwrap_or_else(|refusal| refusal),
+            .unwrap_or_else(|error| error),
         "resetstat" => {
             info::reset(shared, host).await;
             Reply::OK
@@ -47,7 +47,7 @@ pub async fn answer<H: Host>(
         "rewrite" => host.rewrite_config(shared).unwrap_or(Reply::error(
             "ERR The server is running without a config file",
         )),
-        _ => row.help(),
+        _ => spec.help(),
     }
 }
 
@@ -55,11 +55,11 @@ fn get<H: Host>(patterns: &[Bytes], shared: &Shared<H>, host: &H) -> Reply {
     let password = if shared.hub.access.is_open() {
         ""
     } else {
-        HIDDEN
+        HIDDEN_PASSWORD
     };
     let mut settings = host.fixed_settings(shared);
-    for (name, value) in shared.live.shown() {
-        let alias = ALIASES.iter().find(|(_, present)| *present == name);
+    for (name, value) in shared.settings.entries() {
+        let alias = ALIASES.iter().find(|(_, canonical)| *canonical == name);
         settings.extend(alias.map(|(alias, _)| (*alias, value.clone())));
         settings.push((name, value));
     }
@@ -80,32 +80,37 @@ fn get<H: Host>(patterns: &[Bytes], shared: &Shared<H>, host: &H) -> Reply {
     )
 }
 
-fn failed(name: &str, what: &str) -> Reply {
+fn set_error(name: &str, reason: &str) -> Reply {
     Reply::Error(
-        format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {what}").into(),
+        format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}").into(),
     )
 }
 
-/// A setting that holds until the node ends may be set to what it is: programs set all that they have read before.
-fn keep<H: Host>(name: &str, value: &Bytes, shared: &Shared<H>, host: &H) -> Result<(), Reply> {
+/// Accepts an immutable setting only with its current value, because programs write back all settings that they have read.
+fn check_immutable<H: Host>(
+    name: &str,
+    value: &Bytes,
+    shared: &Shared<H>,
+    host: &H,
+) -> Result<(), Reply> {
     let value = String::from_utf8_lossy(value);
     let mut settings = host.fixed_settings(shared).into_iter();
-    let Some((_, present)) = settings.find(|(known, _)| *known == name) else {
+    let Some((_, current)) = settings.find(|(known, _)| *known == name) else {
         return Err(Reply::Error(
             format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'").into(),
         ));
     };
-    match value.eq_ignore_ascii_case(&present) {
+    match value.eq_ignore_ascii_case(&current) {
         true => Ok(()),
-        false => Err(failed(name, "can't set immutable config")),
+        false => Err(set_error(name, "can't set immutable config")),
     }
 }
 
-/// The checked arguments of CONFIG SET.
+/// The validated arguments of CONFIG SET.
 #[derive(Default)]
 struct Changes<'a> {
     numbers: Vec<(Setting, i64)>,
-    /// By their positions in [`IGNORED`].
+    /// Values of ignored settings, by index in [`IGNORED`].
     ignored: Vec<(usize, i64)>,
     percentiles: Option<Percentiles>,
     password: Option<&'a Bytes>,
@@ -113,36 +118,36 @@ struct Changes<'a> {
     output_limits: Option<String>,
 }
 
-fn check<'a, H: Host>(
-    words: &'a [Bytes],
+fn parse_changes<'a, H: Host>(
+    args: &'a [Bytes],
     shared: &Shared<H>,
     host: &H,
 ) -> Result<Changes<'a>, Reply> {
-    let (pairs, []) = words.as_chunks() else {
+    let (pairs, []) = args.as_chunks() else {
         return Err(Reply::SYNTAX);
     };
     let (mut changes, mut seen) = (Changes::default(), BTreeSet::new());
     for [name, _] in pairs {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         if !seen.insert(name.clone()) {
-            return Err(failed(&name, "duplicate parameter"));
+            return Err(set_error(&name, "duplicate parameter"));
         }
     }
     for [name, value] in pairs {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         let text = String::from_utf8_lossy(value);
-        let invalid = |what: String| failed(&name, &what);
+        let invalid = |reason: String| set_error(&name, &reason);
         match canonical(&name) {
-            PASSWORD if value != HIDDEN => changes.password = Some(value),
+            PASSWORD if value != HIDDEN_PASSWORD => changes.password = Some(value),
             PASSWORD if shared.hub.access.is_open() => {
-                let what = "(hidden) is the placeholder shown by CONFIG GET, not a password";
-                return Err(failed(&name, what));
+                let reason = "(hidden) is the placeholder shown by CONFIG GET, not a password";
+                return Err(set_error(&name, reason));
             }
-            // What CONFIG GET shows leaves the password as it is.
+            // Setting the placeholder from CONFIG GET leaves the password unchanged.
             PASSWORD => {}
             SAVE => changes.save = Some(SavePoints::parse(&text).map_err(invalid)?),
             OUTPUT_LIMITS => {
-                OutputLimits::parse(&text).map_err(|what| failed(&name, what))?;
+                OutputLimits::parse(&text).map_err(|reason| set_error(&name, reason))?;
                 changes.output_limits = Some(text.into_owned());
             }
             PERCENTILES => changes.percentiles = Some(Percentiles::parse(&text).map_err(invalid)?),
@@ -152,38 +157,38 @@ fn check<'a, H: Host>(
             }
             other => match TABLE.iter().find(|(_, known, _)| *known == other) {
                 Some(&(setting, _, kind)) => {
-                    let number = kind.read(&text).map_err(invalid)?;
+                    let number = kind.parse(&text).map_err(invalid)?;
                     if setting == Setting::MaxMemory && number.unsigned_abs() > H::MAX_MEMORY_BYTES
                     {
-                        let limit = human(H::MAX_MEMORY_BYTES);
+                        let limit = format_size(H::MAX_MEMORY_BYTES);
                         return Err(invalid(format!(
                             "this server's memory budget is at most {limit}; max-data limits the size of the data"
                         )));
                     }
                     changes.numbers.push((setting, number));
                 }
-                None => keep(&name, value, shared, host)?,
+                None => check_immutable(&name, value, shared, host)?,
             },
         }
     }
     Ok(changes)
 }
 
-/// Changes all that is named, or nothing.
+/// Executes CONFIG SET, which changes all named settings or none.
 async fn set<H: Host>(
-    words: &[Bytes],
+    args: &[Bytes],
     identity: &mut Identity,
     shared: &Shared<H>,
     host: &H,
 ) -> Result<Reply, Reply> {
-    let changes = check(words, shared, host)?;
-    // The only ones that can fail.
+    let changes = parse_changes(args, shared, host)?;
+    // Only these settings can still fail, so they are applied first.
     if let Some(save) = changes.save {
-        let reply = archive::answer(host, Asked::SaveAt(save.clone())).await;
+        let reply = archive::execute(host, ArchiveCommand::SetSavePoints(save.clone())).await;
         if reply.is_error() {
             return Err(reply);
         }
-        *shared.live.save.lock() = save;
+        *shared.settings.save.lock() = save;
     }
     if let Some(password) = changes.password {
         let edit = UserEdit::DefaultPassword(password.clone());
@@ -192,23 +197,23 @@ async fn set<H: Host>(
     }
     if let Some(text) = changes.output_limits {
         shared
-            .live
+            .settings
             .set_output_limits(&text)
-            .map_err(|what| failed(OUTPUT_LIMITS, what))?;
+            .map_err(|reason| set_error(OUTPUT_LIMITS, reason))?;
     }
     if let Some(percentiles) = changes.percentiles {
-        shared.live.set_percentiles(percentiles);
+        shared.settings.set_percentiles(percentiles);
     }
     for (position, value) in changes.ignored {
-        shared.live.set_ignored(position, value);
+        shared.settings.set_ignored(position, value);
     }
-    let limits_data = (changes.numbers.iter())
+    let changes_data_limit = (changes.numbers.iter())
         .any(|(setting, _)| matches!(setting, Setting::MaxData | Setting::MaxMemoryPolicy));
     for (setting, mut value) in changes.numbers {
         if setting == Setting::MaxMemory {
-            // To Redis 0 is as much as there is. Here it is what the node was started with.
+            // In Redis, 0 means unlimited. Here it restores the budget that the node started with.
             let bytes = match value.unsigned_abs() {
-                0 => shared.live.initial_memory,
+                0 => shared.settings.initial_memory,
                 bytes => bytes,
             };
             value = i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -216,17 +221,17 @@ async fn set<H: Host>(
         }
         if setting == Setting::NotifyKeyspaceEvents && host.is_standalone_cluster() {
             let broadcast = Broadcast::KeyspaceEvents(value);
-            let here = set_keyspace_events(value, shared, host);
-            zip(here, broadcast.send(host)).await;
+            let local = set_keyspace_events(value, shared, host);
+            zip(local, broadcast.send(host)).await;
             continue;
         }
-        shared.live.set(setting, value);
+        shared.settings.set(setting, value);
     }
-    if limits_data {
-        let _copying = shared.live.copying.lock();
+    if changes_data_limit {
+        let _guard = shared.settings.update_lock.lock();
         host.set_data_limit(eviction::data_limit(
-            shared.live.max_data(),
-            shared.live.policy(),
+            shared.settings.max_data(),
+            shared.settings.policy(),
             &host.store().ranges().context().options().archive,
         ));
     }
@@ -237,15 +242,15 @@ async fn set<H: Host>(
 /// Changes `notify-keyspace-events` on a node of a standalone cluster. Earlier writes still get the old setting.
 pub async fn set_keyspace_events<H: Host>(bits: i64, shared: &Shared<H>, host: &H) {
     catch_up_briefly(host).await;
-    shared.live.set(Setting::NotifyKeyspaceEvents, bits);
+    shared.settings.set(Setting::NotifyKeyspaceEvents, bits);
     apply_settings(shared);
 }
 
-/// Applies settings that are not read where they matter.
+/// Propagates the settings to the components that keep their own copies of them.
 pub fn apply_settings<H: Host>(shared: &Shared<H>) {
-    let copying = shared.live.copying.lock();
-    shared.hub.configure(shared.live.for_sessions());
-    let limits = shared.live.output_limits();
+    let guard = shared.settings.update_lock.lock();
+    shared.hub.configure(shared.settings.for_sessions());
+    let limits = shared.settings.output_limits();
     shared
         .hub
         .clients
@@ -253,30 +258,30 @@ pub fn apply_settings<H: Host>(shared: &Shared<H>) {
     shared
         .hub
         .clients
-        .set_memory_limit(shared.live.clients_memory());
-    (shared.hub.tracked_keys).set_max_keys(shared.live.size(Setting::TrackingTableMaxKeys));
+        .set_memory_limit(shared.settings.clients_memory());
+    (shared.hub.tracked_keys).set_max_keys(shared.settings.size(Setting::TrackingTableMaxKeys));
     shared.hub.evict_tracked_keys();
-    (shared.calls).track_latency(shared.live.get(Setting::LatencyTracking) != 0);
+    (shared.command_stats).track_latency(shared.settings.get(Setting::LatencyTracking) != 0);
     H::apply_settings(shared);
-    drop(copying);
-    let notes_all = shared.live.get(Setting::SlowLogLogSlowerThan) == 0;
-    shared.hub.prechecks.set(Precheck::SlowLog, notes_all);
+    drop(guard);
+    let logs_all = shared.settings.get(Setting::SlowLogLogSlowerThan) == 0;
+    shared.hub.prechecks.set(Precheck::SlowLog, logs_all);
 }
 
 /// Changes the memory budget at run time. Resizing the hash table, or growing memtables beyond their startup size,
 /// requires a restart.
 fn set_memory<H: Host>(host: &H, bytes: u64) {
-    let wanted = usize::try_from(bytes).unwrap_or(usize::MAX);
-    let present = host.store().db().set_memory_bytes(wanted);
-    let (wanted, present) = (human(bytes), human(present as u64));
-    if wanted != present {
+    let requested = usize::try_from(bytes).unwrap_or(usize::MAX);
+    let actual = host.store().db().set_memory_bytes(requested);
+    let (requested, actual) = (format_size(bytes), format_size(actual as u64));
+    if requested != actual {
         tracing::warn!(
-            "maxmemory {wanted} is below the minimum for the current hash table; the budget is {present} until \
+            "maxmemory {requested} is below the minimum for the current hash table; the budget is {actual} until \
                  the node restarts"
         );
     } else {
         tracing::info!(
-            "maxmemory set to {wanted}; caches are resized now, but resizing the hash table or growing \
+            "maxmemory set to {requested}; caches are resized now, but resizing the hash table or growing \
                  memtables beyond their startup size requires a restart"
         );
     }

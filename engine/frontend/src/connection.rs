@@ -1,19 +1,19 @@
-//! One client's connection: read what is there, run all complete commands as one batch, write the replies.
+//! A client connection: reads the available input, runs all complete commands as one batch, and writes the replies.
 
-mod admit;
+mod admission;
 mod batch;
 mod blocking;
 mod dispatch;
 mod exec;
-mod own;
+mod fence;
 mod pubsub;
 mod replica;
 mod scripts;
 mod sentinel;
+mod session_commands;
+mod socket;
 mod transaction;
 mod wait;
-mod wire;
-mod writer;
 
 use std::io;
 use std::sync::Arc;
@@ -29,90 +29,90 @@ use trilith_session::clients::{BUFFER_RELEASE_IDLE_S, ClientEntry};
 use trilith_session::{Client, CommandId, Precheck};
 use trilith_store::Runtime as _;
 
+use super::command_stats::PipelineStats;
 use super::fence::FENCED;
-use super::live::Setting;
+use super::live_settings::Setting;
 use super::replicas::Handshake;
 use super::scripting::{Caller, Invocation};
 use super::shared::Shared;
-use super::watch::Round;
 use crate::Host;
 use crate::consistency::Quorums;
 use crate::wait::unless;
 
-use exec::Pending;
-use wire::Wire;
+use exec::PendingExec;
+use socket::BufferedSocket;
 
-/// The most commands in a batch: others get their turn, and replies begin to flow.
-const BATCH_MAX: usize = 1024;
+/// Limits a batch, so that other connections can run and the first replies are sent early.
+const MAX_BATCH_COMMANDS: usize = 1024;
 
-/// How many keys of a pipeline of reads are prefetched together.
+/// The number of keys that are prefetched together in a pipeline of reads.
 const PREFETCH_KEYS: usize = 32;
 
 /// One client's connection.
 pub struct Connection<H: Host> {
     host: H,
     client: Client,
-    /// What the client has said about the cluster.
+    /// The client's state for cluster commands, such as ASKING and READONLY.
     cluster_session: H::ClusterSession,
     quorums: Quorums,
-    wire: Wire<H>,
+    socket: BufferedSocket<H>,
     reader: RequestReader,
-    /// Commands that wait to be run.
+    /// Commands waiting to be executed.
     batch: CommandBatch,
-    /// Where their replies go, and the replies of others among them.
-    slots: Vec<Slot<H>>,
-    /// The cluster as it was when the first command of the batch was looked at.
+    /// One slot for each pending reply, in request order, including those of commands outside the batch.
+    slots: Vec<ReplySlot<H>>,
+    /// The cluster view from when the batch's first command was routed.
     view: Option<Arc<View>>,
-    /// Which request is being taken, and which one the batch began with.
-    request: usize,
-    first: usize,
-    /// What took long.
-    slow: Vec<Slow>,
-    /// How long the last blocking command has taken, which the slow log leaves out.
-    waited: Duration,
-    /// What was sent in one piece, to be counted.
-    round: Round,
-    /// The last command.
-    last: Option<CommandId>,
-    /// The bytes of the requests that are being answered.
+    /// The pipeline indexes of the current request and of the batch's first request.
+    request_index: usize,
+    batch_start: usize,
+    /// Slow batches that have yet to be recorded in the slow log and the latency monitor.
+    slow_batches: Vec<SlowBatch>,
+    /// The time for which the last blocking command waited, which the slow log excludes.
+    blocked_time: Duration,
+    /// Command statistics of the current pipeline, not yet added to the shared counters.
+    stats: PipelineStats,
+    last_command: Option<CommandId>,
+    /// The size of the requests that are being processed.
     query_bytes: usize,
     shared: Arc<Shared<H>>,
-    /// What its scripts share, from the first one on.
+    /// State shared by the connection's scripts; created for the first script.
     caller: Option<Arc<Caller<H>>>,
     closing: bool,
-    /// Whether some command of the batch was sent while keys were watched.
+    /// Whether some command of the batch was sent while WATCH was in effect.
     has_watched: bool,
     /// Whether RING FENCE has to wait for the batch.
     is_writer: bool,
-    /// What it has said with REPLCONF.
+    /// The options that the client has set with REPLCONF.
     handshake: Option<Box<Handshake>>,
 }
 
-/// A batch that took long.
-struct Slow {
-    took: Duration,
-    /// How many commands it had.
+/// A batch that exceeded the threshold of the slow log or the latency monitor.
+struct SlowBatch {
+    elapsed: Duration,
+    /// The number of commands in the batch.
     commands: usize,
-    /// The request that it began with.
-    first: usize,
+    /// The pipeline index of the batch's first request.
+    first_request: usize,
 }
 
-/// The place of one reply.
-enum Slot<H: Host> {
-    /// The next reply of the batch, to this command.
+/// A pending reply, at its position in the request order.
+enum ReplySlot<H: Host> {
+    /// Filled by the batch's next reply, which is to this command.
     Batch(Option<CommandId>),
-    /// Likewise, to a script.
+    /// Filled by the batch's next reply, which is to this script.
     Script(Option<CommandId>, Arc<Invocation<H>>),
-    /// A reply that is known already.
-    Known(Reply),
-    /// This reply to a RESTORE, unless the next one of the batch says that its key is there.
-    Unless(Option<CommandId>, Reply),
-    /// The next reply of the batch, which is EXEC's.
-    Transaction(Pending<H>),
+    /// A reply that is already available.
+    Ready(Reply),
+    /// The error for an invalid RESTORE. The batch's next reply is to an EXISTS; if the key exists, that error takes
+    /// precedence.
+    RestoreError(Option<CommandId>, Reply),
+    /// Filled by the batch's next reply, which is to EXEC.
+    Transaction(PendingExec<H>),
 }
 
 impl<H: Host> Connection<H> {
-    /// For a client that has just connected.
+    /// Creates the connection of a newly accepted client.
     pub fn new(
         stream: H::Stream,
         entry: Arc<ClientEntry>,
@@ -125,16 +125,16 @@ impl<H: Host> Connection<H> {
             host,
             cluster_session: H::cluster_session(&shared, &entry.origin),
             quorums: Quorums::default(),
-            wire: Wire::new(stream, Arc::clone(&shared), entry),
+            socket: BufferedSocket::new(stream, Arc::clone(&shared), entry),
             reader: RequestReader::default(),
             slots: Vec::new(),
             view: None,
-            request: 0,
-            first: 0,
-            slow: Vec::new(),
-            waited: Duration::ZERO,
-            round: Round::default(),
-            last: None,
+            request_index: 0,
+            batch_start: 0,
+            slow_batches: Vec::new(),
+            blocked_time: Duration::ZERO,
+            stats: PipelineStats::default(),
+            last_command: None,
             query_bytes: 0,
             shared,
             caller: None,
@@ -150,84 +150,85 @@ impl<H: Host> Connection<H> {
         self.client.set_protocol(Protocol::Resp3);
     }
 
-    /// Serves the client until one side ends it.
+    /// Serves the client until either side closes the connection.
     pub async fn run(mut self) -> io::Result<()> {
         let mut requests = Requests::default();
-        let mut words = Vec::new();
-        // It may have begun before this connection was there to be woken.
+        let mut args = Vec::new();
+        // Shutdown may have begun before this connection was registered for wake-ups.
         self.closing = self.shared.is_stopping();
         while !self.closing {
-            let most = self.read();
-            let more = self.reader.complete_count() == most;
-            let before = self.wire.input.len();
-            self.reader.take(&mut self.wire.input, &mut requests);
-            self.query_bytes = before - self.wire.input.len();
+            let limit = self.parse_input();
+            let has_more = self.reader.complete_count() == limit;
+            let before = self.socket.input.len();
+            self.reader.take(&mut self.socket.input, &mut requests);
+            self.query_bytes = before - self.socket.input.len();
             let commands = requests.len() as u64;
             if commands > 0 {
-                self.round.begin(self.shared.now());
+                self.stats.begin(self.shared.now());
             }
-            while !self.closing && requests.next_into(&mut words) {
-                self.request = requests.consumed() - 1;
+            while !self.closing && requests.next_into(&mut args) {
+                self.request_index = requests.consumed() - 1;
                 self.prefetch(&requests);
                 if self.shared.hub.prechecks.contains(Precheck::SlowLog) {
-                    self.take_timed(&mut words).await?;
+                    self.dispatch_timed(&mut args).await?;
                 } else {
-                    self.take(&mut words).await?;
+                    self.dispatch(&mut args).await?;
                 }
-                self.client.end_command(self.last);
-                self.note_slow(&requests);
+                self.client.end_command(self.last_command);
+                self.record_slow(&requests);
             }
             if commands > 0 {
-                self.client.record_activity(self.last, 0, 0);
+                self.client.record_activity(self.last_command, 0, 0);
             }
-            words.clear();
+            args.clear();
             self.finish_batch().await?;
-            self.round.end(&self.shared.calls, self.shared.now());
-            self.note_slow(&requests);
-            // Let go of the input, so that its room can be used again.
+            self.stats
+                .end(&self.shared.command_stats, self.shared.now());
+            self.record_slow(&requests);
+            // Release the references to the input buffer, so that its memory can be reused.
             requests.clear();
             self.close_on_protocol_error();
             if !self.client.may_stay_open() {
                 return Ok(());
             }
-            self.client.deliver(&mut self.wire.out);
+            self.client.deliver(&mut self.socket.out);
             if commands > 1 {
-                // Other connections prepare their replies first, so that all are sent in a burst. A client that gets
-                // them one by one sleeps in between, and waking it costs more than a small pipeline.
+                // Let other connections prepare their replies first, so that all are sent in a burst. A client that
+                // receives them one by one sleeps in between, and waking it costs more than a small pipeline.
                 self.host.store().db().runtime().let_others_go().await;
             }
-            self.wire.send().await?;
-            self.count(commands);
+            self.socket.send().await?;
+            self.flush_counters(commands);
             if self.client.entry.outbox.is_closed() || self.shared.is_stopping() {
                 return Ok(());
             }
-            if more || std::mem::take(&mut self.wire.unread) {
+            if has_more || std::mem::take(&mut self.socket.has_unparsed) {
                 continue;
             }
-            if self.wire.ended {
+            if self.socket.is_eof {
                 return Ok(());
             }
             if !self.closing {
-                self.wait().await?;
+                self.await_input().await?;
             }
         }
         Ok(())
     }
 
-    /// Replies with the reader's error, if it has one, and has the connection end.
+    /// If the reader has a protocol error, replies with it and marks the connection for closing.
     fn close_on_protocol_error(&mut self) {
         let Some(error) = self.reader.error() else {
             return;
         };
         match error {
-            ProtocolError::Foreign(spoke) => {
-                H::report_foreign(&self.shared, &self.client.entry.origin, *spoke)
+            ProtocolError::Foreign(protocol) => {
+                H::on_foreign_protocol(&self.shared, &self.client.entry.origin, *protocol)
             }
             ProtocolError::TooLarge => self.count_query_overflow(),
             ProtocolError::Malformed(_) => {}
         }
         let reply = Reply::Error(format!("ERR {error}").into());
-        self.wire.encoder(self.client.protocol).reply(&reply);
+        self.socket.encoder(self.client.protocol).reply(&reply);
         self.closing = true;
     }
 
@@ -237,11 +238,12 @@ impl<H: Host> Connection<H> {
 
     /// Prefetches the keys of a pipeline's next reads. Those after a write run much later, and are prefetched then.
     fn prefetch(&self, requests: &Requests) {
-        if self.request.is_multiple_of(PREFETCH_KEYS)
+        if self.request_index.is_multiple_of(PREFETCH_KEYS)
             && !requests.is_empty()
             && !self.batch.begins_with_write()
         {
-            let next = self.request..self.request + PREFETCH_KEYS.min(1 + requests.len());
+            let next =
+                self.request_index..self.request_index + PREFETCH_KEYS.min(1 + requests.len());
             let keys = next
                 .filter_map(|request| requests.first_two_args(request))
                 .filter_map(|[name, key]| Some((find(name)?, key)))
@@ -252,71 +254,75 @@ impl<H: Host> Connection<H> {
         }
     }
 
-    /// Reads what has come, up to so many requests as it says.
-    fn read(&mut self) -> usize {
-        let live = &self.shared.live;
-        let is_stranger = self.client.needs_authentication();
+    /// Parses the buffered input, and returns the limit that it applied to the number of requests.
+    fn parse_input(&mut self) -> usize {
+        let settings = &self.shared.settings;
+        let is_unauthenticated = self.client.needs_authentication();
         self.reader.limits = RequestLimits {
-            max_arg_bytes: live.size(Setting::ProtoMaxBulkLen),
-            max_request_bytes: live.size(Setting::QueryBufferLimit),
-            is_unauthenticated: is_stranger,
+            max_arg_bytes: settings.size(Setting::ProtoMaxBulkLen),
+            max_request_bytes: settings.size(Setting::QueryBufferLimit),
+            is_unauthenticated,
         };
-        // What follows a password may be longer than what comes before it.
-        let most = if is_stranger { 1 } else { BATCH_MAX };
-        self.reader.read(&self.wire.input, most);
-        most
+        // Parse one request at a time until authentication, because the size limits rise after it.
+        let limit = if is_unauthenticated {
+            1
+        } else {
+            MAX_BATCH_COMMANDS
+        };
+        self.reader.read(&self.socket.input, limit);
+        limit
     }
 
     /// Waits for input, or for messages to this client.
-    async fn wait(&mut self) -> io::Result<()> {
-        let wanted = self.reader.bytes_needed(self.wire.input.len());
+    async fn await_input(&mut self) -> io::Result<()> {
+        let needed_bytes = self.reader.bytes_needed(self.socket.input.len());
         let idle_s = self.client.entry.idle_s(self.shared.hub.clients.now_s());
-        let rests = idle_s >= BUFFER_RELEASE_IDLE_S && self.wire.input.is_empty();
-        if rests {
-            self.wire.rest();
+        let is_idle = idle_s >= BUFFER_RELEASE_IDLE_S && self.socket.input.is_empty();
+        if is_idle {
+            self.socket.release_buffers();
         }
-        let wire = &mut self.wire;
+        let socket = &mut self.socket;
         let received = async {
-            match rests {
-                true => wire.receive_at_rest().await,
-                false => wire.receive(wanted).await,
+            match is_idle {
+                true => socket.receive_idle().await,
+                false => socket.receive(needed_bytes).await,
             }
         };
         let woken = or(
             self.client.entry.outbox.woken(),
-            H::lapse(&mut self.cluster_session),
+            H::expire_idle(&mut self.cluster_session),
         );
         unless(woken, received).await.unwrap_or(Ok(()))
     }
 
-    fn count(&mut self, commands: u64) {
-        (self.client.entry).add_to_totals(commands, self.wire.bytes_in, self.wire.bytes_out);
+    fn flush_counters(&mut self, commands: u64) {
+        (self.client.entry).add_to_totals(commands, self.socket.bytes_in, self.socket.bytes_out);
         let counters = &self.shared.counters;
         counters.commands.fetch_add(commands, Relaxed);
-        let wire = &mut self.wire;
-        for (total, own) in [
-            (&counters.bytes_in, &mut wire.bytes_in),
-            (&counters.bytes_out, &mut wire.bytes_out),
-            (&counters.reads, &mut wire.reads),
-            (&counters.writes, &mut wire.writes),
+        let socket = &mut self.socket;
+        for (total, local) in [
+            (&counters.bytes_in, &mut socket.bytes_in),
+            (&counters.bytes_out, &mut socket.bytes_out),
+            (&counters.reads, &mut socket.reads),
+            (&counters.writes, &mut socket.writes),
         ] {
-            total.fetch_add(std::mem::take(own), Relaxed);
+            total.fetch_add(std::mem::take(local), Relaxed);
         }
     }
 
-    /// Adds a command to the batch, whose reply belongs into `slot`.
-    fn push(&mut self, command: Command, slot: Slot<H>) {
+    /// Adds a command to the batch, with `slot` for its reply.
+    fn push(&mut self, command: Command, slot: ReplySlot<H>) {
         if !self.passes_fence(&command) {
-            return self.refuse(FENCED);
+            return self.reject(FENCED);
         }
         if self.batch.is_empty() {
-            self.first = self.request;
+            self.batch_start = self.request_index;
         }
         self.batch.push(command);
         self.slots.push(slot);
     }
 
-    /// In a cluster, the reply to a command that is for another node to run.
+    /// In a cluster, returns the redirection for a command that another node must run.
     fn redirect(&mut self, command: &Command) -> Option<Reply> {
         redirect(
             command,
@@ -327,34 +333,34 @@ impl<H: Host> Connection<H> {
         )
     }
 
-    /// Remembers what the client reads, if it wants to hear when that changes.
+    /// Records the keys that the commands read, if client tracking is enabled.
     #[cold]
     fn track(&mut self, commands: &[Command]) {
-        let sees = |range| {
+        let is_current = |range| {
             self.shared
                 .stale_ranges
                 .is_current(range, &self.host, &self.shared.hub)
         };
-        self.client.track(commands, sees);
+        self.client.track(commands, is_current);
     }
 
-    /// Answers a command that is not run.
-    fn refuse(&mut self, reply: Reply) {
-        let reply = self.client.reject(self.last, reply);
-        self.round.reject();
+    /// Rejects a command without executing it.
+    fn reject(&mut self, reply: Reply) {
+        let reply = self.client.reject(self.last_command, reply);
+        self.stats.reject();
         self.reply(reply);
     }
 
-    /// Puts a reply behind those that wait.
+    /// Writes a reply, or queues it behind the pending ones.
     fn reply(&mut self, reply: Reply) {
         if reply.is_error() {
-            self.shared.note_reply(&reply);
-            self.round.fail(self.round.which());
+            self.shared.record_reply(&reply);
+            self.stats.record_failure(self.stats.current_command());
         }
         if self.slots.is_empty() && !reply.has_long() {
-            self.wire.encoder(self.client.protocol).reply(&reply);
+            self.socket.encoder(self.client.protocol).reply(&reply);
         } else {
-            self.slots.push(Slot::Known(reply));
+            self.slots.push(ReplySlot::Ready(reply));
         }
     }
 }
@@ -369,7 +375,7 @@ fn redirect<H: Host>(
 ) -> Option<Reply> {
     let reply = host.redirect(command, cluster_session, view);
     if reply.is_none() && command.is_write() {
-        quorums.writes();
+        quorums.record_write();
     }
     reply
 }

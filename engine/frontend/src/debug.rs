@@ -1,4 +1,4 @@
-//! DEBUG: what the test suites of clients, and of Redis, ask of a server.
+//! The DEBUG subcommands that the test suites of Redis and of its clients need.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use trilith_redis::command::{Reply, parse_integer, subcommand};
 use crate::Host;
 use crate::wait::sleep;
 
-/// The least size of a collection's node that tests may ask for.
-const NODE_BYTES_MIN: usize = 64;
+/// The smallest chunk size that tests may set.
+const MIN_CHUNK_BYTES: usize = 64;
 
-/// The reply to DEBUG; `words` are all of it.
-pub async fn answer<H: Host>(words: &[Bytes], host: &H) -> Reply {
-    let row = match subcommand(words) {
+/// Executes DEBUG. `args` includes the command name.
+pub async fn execute<H: Host>(args: &[Bytes], host: &H) -> Reply {
+    let spec = match subcommand(args) {
         Ok(row) => row,
         Err(reply) => return reply,
     };
-    match (row.name, &words[2..]) {
-        ("collection-limits", [packed, node]) => match limits(packed, node) {
+    match (spec.name, &args[2..]) {
+        ("collection-limits", [packed, chunk]) => match parse_limits(packed, chunk) {
             Some(limits) => {
                 host.store().set_limits(limits);
                 Reply::OK
@@ -30,9 +30,9 @@ pub async fn answer<H: Host>(words: &[Bytes], host: &H) -> Reply {
             tracing::info!(message = %String::from_utf8_lossy(message), "DEBUG LOG");
             Reply::OK
         }
-        ("set-active-expire", [switch]) => match &switch[..] {
+        ("set-active-expire", [enabled]) => match &enabled[..] {
             b"0" | b"1" => {
-                host.set_active_expiry(**switch == *b"1");
+                host.set_active_expiry(**enabled == *b"1");
                 Reply::OK
             }
             _ => Reply::SYNTAX,
@@ -48,19 +48,19 @@ pub async fn answer<H: Host>(words: &[Bytes], host: &H) -> Reply {
             sleep(host, time).await;
             Reply::OK
         }
-        _ => row.help(),
+        _ => spec.help(),
     }
 }
 
-/// Limits between the least and the defaults: they are lowered to test large collections with little data.
-fn limits(packed: &[u8], node: &[u8]) -> Option<Limits> {
-    let size = |word, least, most| {
-        let bytes = usize::try_from(parse_integer(word)?).ok()?;
-        (least..=most).contains(&bytes).then_some(bytes)
+/// Parses collection limits, which may only be lowered from the defaults, to test large collections with little data.
+fn parse_limits(packed: &[u8], chunk: &[u8]) -> Option<Limits> {
+    let size = |arg, min, max| {
+        let bytes = usize::try_from(parse_integer(arg)?).ok()?;
+        (min..=max).contains(&bytes).then_some(bytes)
     };
-    let most = Limits::default();
+    let defaults = Limits::default();
     Some(Limits {
-        packed_bytes: size(packed, 0, most.packed_bytes)?,
-        chunk_bytes: size(node, NODE_BYTES_MIN, most.chunk_bytes)?,
+        packed_bytes: size(packed, 0, defaults.packed_bytes)?,
+        chunk_bytes: size(chunk, MIN_CHUNK_BYTES, defaults.chunk_bytes)?,
     })
 }

@@ -6,13 +6,13 @@ use trilith_redis::command::{Flag, Reply, Spec, subcommand};
 use trilith_session::Client;
 use trilith_store::archive::ArchiveOptions;
 
-/// Clients recognize the error by Redis's text, with which it begins.
+/// Begins with Redis's text, by which clients recognise the error.
 pub const OOM: Reply = Reply::error(
     "OOM command not allowed when used memory > 'maxmemory'. The data has reached max-data: delete keys, raise max-data \
      or change maxmemory-policy",
 );
 
-/// Parses the name of a policy, in any case.
+/// Parses the name of a policy, case-insensitively.
 pub fn parse_policy(text: &str) -> Result<EvictionPolicy, String> {
     let mut all = EvictionPolicy::ALL.into_iter();
     all.find(|policy| policy.name().eq_ignore_ascii_case(text))
@@ -24,7 +24,7 @@ pub fn parse_policy(text: &str) -> Result<EvictionPolicy, String> {
         })
 }
 
-/// The limit for the driver. Logs a hint if the policy has no effect, or if the archive would outgrow the cache.
+/// Builds the driver's data limit. Logs a warning if the policy has no effect, or if the archive would outgrow the cache.
 pub fn data_limit(bytes: u64, policy: EvictionPolicy, archive: &ArchiveOptions) -> DataLimit {
     let keeps_history = archive.aof && archive.retain_bytes > 0 && !archive.retain.is_zero();
     if bytes > 0 && policy != EvictionPolicy::NoEviction && keeps_history {
@@ -47,12 +47,12 @@ pub fn data_limit(bytes: u64, policy: EvictionPolicy, archive: &ArchiveOptions) 
 
 /// Whether a full node rejects this request with [`OOM`].
 #[cold]
-pub fn adds_data(spec: &Spec, words: &[Bytes], client: &Client) -> bool {
+pub fn adds_data(spec: &Spec, args: &[Bytes], client: &Client) -> bool {
     if spec.name == "exec" {
         return client.has_queued_deny_oom();
     }
-    spec.accepts(words.len())
-        && subcommand(words)
-            .map_or(spec.flags, |row| row.flags)
+    spec.accepts(args.len())
+        && subcommand(args)
+            .map_or(spec.flags, |spec| spec.flags)
             .contains(&Flag::DenyOom)
 }

@@ -18,7 +18,7 @@ use crate::wait::{sleep, timeout};
 /// How long a node waits for the writes that it has admitted.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The code is that of a Redis which `trilith follow` has fenced.
+/// Has the same error code as a Redis server that `trilith follow` has fenced.
 pub const FENCED: Reply = Reply::error(
     "NOREPLICAS writes are blocked for a migration, and nothing was written: use the new server, or run RING FENCE OFF",
 );
@@ -41,7 +41,7 @@ impl Fence {
         self.is_up.load(SeqCst)
     }
 
-    /// Admits a writer, which has to [leave](Self::leave), unless the fence is up.
+    /// Admits a writer, which must later call [`leave`](Self::leave). Returns `false` if the fence is up.
     pub fn enter(&self) -> bool {
         // In this order, either the writer sees the fence or the fence sees the writer.
         self.writers.fetch_add(1, SeqCst);
@@ -58,39 +58,45 @@ impl Fence {
     }
 }
 
-/// Answers RING FENCE, given the words after those two.
-pub async fn answer<H: Platform>(arguments: &[Bytes], fence: &Fence, hub: &Hub, host: &H) -> Reply {
-    let wanted = match arguments {
+/// Executes RING FENCE. `arguments` excludes the command and subcommand names.
+pub async fn execute<H: Platform>(
+    arguments: &[Bytes],
+    fence: &Fence,
+    hub: &Hub,
+    host: &H,
+) -> Reply {
+    let target = match arguments {
         [] => None,
-        [word] if word.eq_ignore_ascii_case(b"on") => Some(true),
-        [word] if word.eq_ignore_ascii_case(b"off") => Some(false),
+        [arg] if arg.eq_ignore_ascii_case(b"on") => Some(true),
+        [arg] if arg.eq_ignore_ascii_case(b"off") => Some(false),
         _ => return Reply::SYNTAX,
     };
-    let request = Broadcast::Fence(wanted);
-    let (own, mut replies) = zip(set_here(wanted, fence, hub, host), request.send(host)).await;
-    replies.push(own);
+    let request = Broadcast::Fence(target);
+    let (local, mut replies) = zip(set_local(target, fence, hub, host), request.send(host)).await;
+    replies.push(local);
     replies.retain(|reply| matches!(reply, Reply::Int(_)));
     if (host.view().map.as_ref()).is_none_or(|map| replies.len() < map.members.len()) {
         return UNCONFIRMED;
     }
-    match wanted {
+    match target {
         Some(_) => Reply::OK,
         None => Reply::Int(replies.iter().all(|reply| *reply == Reply::Int(1)).into()),
     }
 }
 
-/// Raises or lifts this node's fence, or with `None` leaves it. Returns whether it is up, once that has taken effect.
-pub async fn set_here<H: Platform>(
-    wanted: Option<bool>,
+/// Raises or lifts this node's fence; `None` leaves it unchanged. Replies whether it is up, once admitted writes have
+/// drained.
+pub async fn set_local<H: Platform>(
+    target: Option<bool>,
     fence: &Fence,
     hub: &Hub,
     host: &H,
 ) -> Reply {
-    if let Some(is_up) = wanted
+    if let Some(is_up) = target
         && fence.is_up.swap(is_up, SeqCst) != is_up
     {
         tracing::warn!(writes_blocked = is_up, "RING FENCE changed");
-        // Clients that wait in a blocking pop are writers, and give up when they notice.
+        // Clients in a blocking pop count as writers. Wake them, so that they see the fence and fail.
         hub.clients.wake_all();
     }
     let drained = async {

@@ -1,4 +1,4 @@
-//! What the front end needs from the program that it runs in.
+//! The traits that the program hosting the front end implements.
 
 use std::io;
 use std::pin::Pin;
@@ -14,15 +14,15 @@ use trilith_session::access::Users;
 use trilith_session::clients::Origin;
 use trilith_session::pubsub::PubSubMessage;
 
-use crate::stats::{ClusterInfo, Lines, Process, Stats};
+use crate::stats::{ClusterInfo, InfoFields, Process, Stats};
 use crate::{Platform, Shared};
 
-/// What a publisher has to wait for before it publishes again, if anything.
+/// A future that a publisher must await before it publishes again, if any.
 pub type Backpressure = Option<Pin<Box<dyn Task>>>;
 
 /// The transport of one connection.
 pub trait Stream {
-    /// Tells the driver whether the client has hung up. Only members of a cluster ask.
+    /// Returns the handle by which the driver checks whether the client has disconnected. Only cluster members check.
     fn client(&self) -> impl Client {}
 
     /// Appends input to the spare capacity of `input`. Returns its length, which is 0 at the end of the stream.
@@ -38,12 +38,12 @@ pub trait Stream {
     /// Sends a prefix of `bytes`, and returns its length.
     fn poll_send(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>>;
 
-    /// Whether sent bytes may be held back until [`poll_flush`](Self::poll_flush).
+    /// Whether sent bytes may be buffered until [`poll_flush`](Self::poll_flush).
     fn is_buffered(&self) -> bool {
         false
     }
 
-    /// Sends what is held back.
+    /// Flushes buffered output.
     fn poll_flush(&mut self, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
@@ -62,34 +62,35 @@ pub trait Host: Platform {
 
     // The cluster
 
-    /// The state of a connection that is new, or has been reset.
+    /// Creates the state of a new or reset connection.
     fn cluster_session(shared: &Shared<Self>, origin: &Origin) -> Self::ClusterSession;
 
-    /// Answers RING and, in cluster mode, CLUSTER, ASKING, READONLY and READWRITE.
-    async fn answer_cluster(
+    /// Executes RING and, in cluster mode, CLUSTER, ASKING, READONLY and READWRITE.
+    async fn execute_cluster(
         &self,
         session: Session,
-        words: &[Bytes],
+        args: &[Bytes],
         state: &mut Self::ClusterSession,
     ) -> Reply;
 
-    /// Answers INFO, ROLE and SENTINEL on a Sentinel port.
-    async fn answer_sentinel(
+    /// Executes INFO, ROLE and SENTINEL on a Sentinel port.
+    async fn execute_sentinel(
         &self,
         _session: Session,
-        words: &[Bytes],
+        args: &[Bytes],
         _state: &Self::ClusterSession,
         _shared: &Shared<Self>,
     ) -> Reply {
-        unknown_command(words)
+        unknown_command(args)
     }
 
-    /// Answers [`Broadcast::Host`](crate::broadcast::Broadcast::Host).
-    fn answer_peer(&self, _request: &[u8], _shared: &Shared<Self>) -> Reply {
+    /// Handles [`Broadcast::Host`](crate::broadcast::Broadcast::Host).
+    fn handle_peer_request(&self, _request: &[u8], _shared: &Shared<Self>) -> Reply {
         Reply::Null
     }
 
-    /// The redirection for a command that the client should send to another node. `view` is kept for one batch.
+    /// Returns the redirection for a command that the client should send to another node. `view` caches the cluster view
+    /// for one batch.
     fn redirect(
         &self,
         _command: &Command,
@@ -99,7 +100,7 @@ pub trait Host: Platform {
         None
     }
 
-    /// Likewise, even for a client that has not asked for the cluster's map.
+    /// Like [`redirect`](Self::redirect), even for a client that has never requested the cluster map.
     fn force_redirect(
         &self,
         _command: &Command,
@@ -109,8 +110,8 @@ pub trait Host: Platform {
         None
     }
 
-    /// Waits until something that an idle connection holds has timed out, and releases it.
-    async fn lapse(_state: &mut Self::ClusterSession) {
+    /// Waits until a resource that an idle connection holds has timed out, and releases it.
+    async fn expire_idle(_state: &mut Self::ClusterSession) {
         std::future::pending().await
     }
 
@@ -121,8 +122,8 @@ pub trait Host: Platform {
 
     // Settings
 
-    /// The settings that CONFIG SET cannot change.
-    fn fixed_settings(&self, shared: &Shared<Self>) -> Lines;
+    /// Returns the settings that CONFIG SET cannot change.
+    fn fixed_settings(&self, shared: &Shared<Self>) -> InfoFields;
 
     /// Applies the settings that concern the process. Calls do not overlap.
     fn apply_settings(_shared: &Shared<Self>) {}
@@ -130,7 +131,7 @@ pub trait Host: Platform {
     /// Called after CONFIG SET requirepass.
     fn record_password(_shared: &Shared<Self>, _password: &[u8]) {}
 
-    /// Answers CONFIG REWRITE; `None` without a configuration file.
+    /// Executes CONFIG REWRITE; `None` without a configuration file.
     fn rewrite_config(&self, _shared: &Shared<Self>) -> Option<Reply> {
         None
     }
@@ -155,9 +156,9 @@ pub trait Host: Platform {
         ClusterInfo::default()
     }
 
-    /// Adds what only the host knows to the statistics of the store.
+    /// Adds the host's own statistics to those of the store.
     async fn complete_stats(&self, _stats: &mut Stats) {}
 
-    /// Called when a connection is closed because it spoke another protocol.
-    fn report_foreign(_shared: &Shared<Self>, _origin: &Origin, _spoke: ForeignProtocol) {}
+    /// Called when a connection is closed because the client used another protocol.
+    fn on_foreign_protocol(_shared: &Shared<Self>, _origin: &Origin, _protocol: ForeignProtocol) {}
 }

@@ -1,4 +1,4 @@
-//! The command INFO.
+//! The INFO command.
 
 mod counters;
 mod process;
@@ -10,63 +10,68 @@ use trilith_cluster::ring::Mode;
 use trilith_session::pubsub::SubscriptionKind;
 
 use crate::Host;
-use crate::live::Setting;
+use crate::live_settings::Setting;
 use crate::stats::{self, Samples, Stats};
 use crate::{Shared, replication};
 
-pub use crate::stats::{ClusterInfo, Lines, Process};
-pub use crate::units::human;
+pub use crate::stats::{ClusterInfo, InfoFields, Process};
+pub use crate::units::format_size;
 pub(crate) use counters::reset;
-use process::{processor, server};
+use process::{cpu, server};
 
 /// Collects the statistics of the driver and of the host.
 pub(crate) async fn collect_stats<H: Host>(host: &H) -> Stats {
-    let mut stats = stats::of_driver(host);
+    let mut stats = stats::from_driver(host);
     host.complete_stats(&mut stats).await;
     stats
 }
 
-/// INFO's text. Without sections: all of them.
-pub async fn text<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -> String {
+/// Renders the reply to INFO. An empty `sections` selects the default ones.
+pub async fn render<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -> String {
     let stats = &collect_stats(host).await;
-    let databases = match is_wanted(sections, "Keyspace") {
+    let databases = match is_requested(sections, "Keyspace") {
         true => stats::databases(host).await,
         false => None,
     };
-    let scripts = joined(scripts(shared, host).await);
+    let scripts = format_lines(scripts(shared, host).await);
     let (cluster, process) = (host.cluster_info(), &H::process(shared));
     let samples = &shared
         .samples
         .lock()
         .record_memory(stats.memory_bytes, &shared.hub);
-    let since_reset = |lines| joined(shared.baseline.subtract(lines));
+    let since_reset = |lines| format_lines(shared.baseline.subtract(lines));
     let totals = since_reset(numbers(counters::totals(shared, stats)));
     let all: [(&str, String); 14] = [
         (
             "Server",
-            joined(server(shared, host.mode().name(), process)),
+            format_lines(server(shared, host.mode().name(), process)),
         ),
-        ("Clients", joined(clients(shared)) + &joined(waits(host))),
+        (
+            "Clients",
+            format_lines(clients(shared)) + &format_lines(driver_clients(host)),
+        ),
         (
             "Memory",
-            joined(memory(shared, stats, samples, process)) + &scripts,
+            format_lines(memory(shared, stats, samples, process)) + &scripts,
         ),
         (
             "Persistence",
             since_reset(persistence(host.fixed_settings(shared), stats)),
         ),
-        ("Stats", totals + &joined(activity(shared, samples))),
+        ("Stats", totals + &format_lines(activity(shared, samples))),
         (
             "Replication",
-            joined(replication::info(shared, host, cluster.replication)),
+            format_lines(replication::info(shared, host, cluster.replication)),
         ),
-        ("CPU", joined(processor(process))),
+        ("CPU", format_lines(cpu(process))),
         ("Modules", String::new()),
-        ("Commandstats", shared.calls.commandstats()),
+        ("Commandstats", shared.command_stats.commandstats()),
         ("Errorstats", shared.errors.errorstats()),
         (
             "Latencystats",
-            shared.calls.latencystats(&shared.live.percentiles()),
+            shared
+                .command_stats
+                .latencystats(&shared.settings.percentiles()),
         ),
         (
             "Cluster",
@@ -75,33 +80,33 @@ pub async fn text<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -> 
         ("Store", since_reset(store(stats))),
         ("Keyspace", keyspace(&databases.unwrap_or_default())),
     ];
-    wanted(sections, all)
+    join_sections(sections, all)
 }
 
-/// INFO's text on the Sentinel port, where `sentinel` is the section of that name.
-pub fn of_sentinel<H: Host>(
+/// Renders the reply to INFO on the Sentinel port. `sentinel` has the fields of the Sentinel section.
+pub fn render_sentinel<H: Host>(
     sections: &[Bytes],
     shared: &Shared<H>,
     port: u16,
-    sentinel: Lines,
+    sentinel: InfoFields,
 ) -> String {
     let process = &Process {
         port,
         ..H::process(shared)
     };
     let all = [
-        ("Server", joined(server(shared, "sentinel", process))),
-        ("Clients", joined(clients(shared))),
-        ("CPU", joined(processor(process))),
-        ("Sentinel", joined(sentinel)),
+        ("Server", format_lines(server(shared, "sentinel", process))),
+        ("Clients", format_lines(clients(shared))),
+        ("CPU", format_lines(cpu(process))),
+        ("Sentinel", format_lines(sentinel)),
     ];
-    wanted(sections, all)
+    join_sections(sections, all)
 }
 
-fn wanted<const N: usize>(sections: &[Bytes], all: [(&str, String); N]) -> String {
+fn join_sections<const N: usize>(sections: &[Bytes], all: [(&str, String); N]) -> String {
     let mut text = String::new();
     for (name, lines) in all {
-        if !is_wanted(sections, name) {
+        if !is_requested(sections, name) {
             continue;
         }
         if !text.is_empty() {
@@ -112,26 +117,26 @@ fn wanted<const N: usize>(sections: &[Bytes], all: [(&str, String); N]) -> Strin
     text
 }
 
-fn joined(lines: Lines) -> String {
+fn format_lines(lines: InfoFields) -> String {
     let lines = lines.into_iter();
     lines
         .map(|(field, value)| format!("{field}:{value}\r\n"))
         .collect()
 }
 
-fn numbers<N: ToString>(fields: impl IntoIterator<Item = (&'static str, N)>) -> Lines {
+fn numbers<N: ToString>(fields: impl IntoIterator<Item = (&'static str, N)>) -> InfoFields {
     let fields = fields.into_iter();
     fields
         .map(|(name, value)| (name, value.to_string()))
         .collect()
 }
 
-/// Sections with a line for each command: only if they are asked for by name, or with all.
-const LONG: [&str; 2] = ["Commandstats", "Latencystats"];
+/// Sections with a line for each command, which are included only by name or with `all` or `everything`.
+const PER_COMMAND_SECTIONS: [&str; 2] = ["Commandstats", "Latencystats"];
 
-fn is_wanted(sections: &[Bytes], name: &str) -> bool {
-    let is_usual = !LONG.contains(&name);
-    let names: &[&str] = match is_usual {
+fn is_requested(sections: &[Bytes], name: &str) -> bool {
+    let is_default = !PER_COMMAND_SECTIONS.contains(&name);
+    let names: &[&str] = match is_default {
         true => &[name, "all", "everything", "default"],
         false => &[name, "all", "everything"],
     };
@@ -140,17 +145,17 @@ fn is_wanted(sections: &[Bytes], name: &str) -> bool {
         names.any(|name| section.eq_ignore_ascii_case(name.as_bytes()))
     };
     match sections {
-        [] => is_usual,
+        [] => is_default,
         sections => sections.iter().any(is_named),
     }
 }
 
-fn clients<H: Host>(shared: &Shared<H>) -> Lines {
+fn clients<H: Host>(shared: &Shared<H>) -> InfoFields {
     let clients = &shared.hub.clients;
     let summary = clients.summary();
     numbers([
         ("connected_clients", clients.count()),
-        ("maxclients", shared.live.size(Setting::MaxClients)),
+        ("maxclients", shared.settings.size(Setting::MaxClients)),
         ("client_recent_max_input_buffer", summary.max_input_bytes),
         ("client_recent_max_output_buffer", summary.max_output_bytes),
         ("blocked_clients", clients.blocked()),
@@ -161,13 +166,13 @@ fn clients<H: Host>(shared: &Shared<H>) -> Lines {
     ])
 }
 
-/// The fields of the section Clients that the driver knows.
-fn waits<H: Host>(host: &H) -> Lines {
+/// The fields of the Clients section that come from the driver.
+fn driver_clients<H: Host>(host: &H) -> InfoFields {
     let (blocked, view) = (host.blocked_stats(), host.view());
     let members = view.map.as_ref().map_or(0, |map| map.members.len());
     let peers = members.saturating_sub(1 + view.unreachable.len());
     numbers([
-        // Each of two nodes connects to the other.
+        // Each pair of nodes has one connection in each direction.
         ("cluster_connections", 2 * peers),
         ("clients_in_timeout_table", blocked.clients_with_timeout),
         ("total_watched_keys", host.keys_watched_by_clients()),
@@ -181,7 +186,7 @@ fn memory<H: Host>(
     stats: &Stats,
     samples: &Samples,
     process: &Process,
-) -> Lines {
+) -> InfoFields {
     let (used, peak) = (stats.memory_bytes, samples.peak_bytes);
     let resident = process.resident_bytes;
     let ratio = resident as f64 / used.max(1) as f64;
@@ -190,16 +195,16 @@ fn memory<H: Host>(
     let system = process.system_bytes;
     vec![
         ("used_memory", used.to_string()),
-        ("used_memory_human", human(used)),
+        ("used_memory_human", format_size(used)),
         ("used_memory_rss", resident.to_string()),
-        ("used_memory_rss_human", human(resident)),
+        ("used_memory_rss_human", format_size(resident)),
         ("used_memory_peak", peak.to_string()),
-        ("used_memory_peak_human", human(peak)),
+        ("used_memory_peak_human", format_size(peak)),
         ("used_memory_peak_time", samples.peak_time_s.to_string()),
         ("used_memory_peak_perc", format!("{percent:.2}%")),
         ("used_memory_dataset", used.to_string()),
         ("total_system_memory", system.to_string()),
-        ("total_system_memory_human", human(system)),
+        ("total_system_memory_human", format_size(system)),
         (
             "mem_clients_normal",
             shared.hub.clients.memory_bytes().to_string(),
@@ -211,16 +216,16 @@ fn memory<H: Host>(
         ("mem_fragmentation_ratio", format!("{ratio:.2}")),
         ("mem_fragmentation_bytes", excess.to_string()),
         ("mem_allocator", process.allocator.into()),
-        ("maxmemory", shared.live.memory().to_string()),
-        ("maxmemory_human", human(shared.live.memory())),
-        ("maxmemory_policy", shared.live.policy().name().into()),
-        ("max_data", shared.live.max_data().to_string()),
+        ("maxmemory", shared.settings.memory().to_string()),
+        ("maxmemory_human", format_size(shared.settings.memory())),
+        ("maxmemory_policy", shared.settings.policy().name().into()),
+        ("max_data", shared.settings.max_data().to_string()),
         ("data_bytes", stats.data_bytes.to_string()),
         ("data_measuring", u8::from(stats.is_measuring).to_string()),
     ]
 }
 
-async fn scripts<H: Host>(shared: &Shared<H>, host: &H) -> Lines {
+async fn scripts<H: Host>(shared: &Shared<H>, host: &H) -> InfoFields {
     let loaded = shared.scripts.libraries.current(host).await;
     let (libraries, functions) = loaded.counts();
     let (cached, cached_bytes) = shared.scripts.cache.size();
@@ -239,14 +244,17 @@ async fn scripts<H: Host>(shared: &Shared<H>, host: &H) -> Lines {
         ("number_of_libraries", libraries),
     ]);
     lines.extend([
-        ("used_memory_lua_human", human(lua_bytes as u64)),
-        ("used_memory_vm_total_human", human(lua_bytes as u64)),
-        ("used_memory_scripts_human", human(cached_bytes as u64)),
+        ("used_memory_lua_human", format_size(lua_bytes as u64)),
+        ("used_memory_vm_total_human", format_size(lua_bytes as u64)),
+        (
+            "used_memory_scripts_human",
+            format_size(cached_bytes as u64),
+        ),
     ]);
     lines
 }
 
-fn persistence(settings: Lines, stats: &Stats) -> Lines {
+fn persistence(settings: InfoFields, stats: &Stats) -> InfoFields {
     let fsync = settings
         .into_iter()
         .find(|(name, _)| *name == "appendfsync");
@@ -261,7 +269,7 @@ fn persistence(settings: Lines, stats: &Stats) -> Lines {
         ("rdb_last_load_keys_loaded", "0".into()),
         ("appendfsync", fsync.unwrap_or_default().1),
         ("disk_bytes", stats.disk_bytes.to_string()),
-        ("disk_live_bytes", stats.space.live.to_string()),
+        ("disk_live_bytes", stats.space.settings.to_string()),
         ("disk_dead_bytes", stats.space.dead.to_string()),
         ("disk_archived_bytes", stats.space.archived.to_string()),
         ("disk_full", u8::from(stats.disk_full).to_string()),
@@ -275,8 +283,8 @@ fn persistence(settings: Lines, stats: &Stats) -> Lines {
     lines
 }
 
-/// The fields of the section Stats that are not [`counters`].
-fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> Lines {
+/// The fields of the Stats section that are not [`counters`].
+fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> InfoFields {
     let (channels, tracked) = (&shared.hub.channels, &shared.hub.tracked_keys);
     let commands = shared.counters.commands_per_second.load(Relaxed);
     let [input, output, to_replicas] = samples.bytes_per_second.map(|bytes| bytes / 1024.0);
@@ -308,7 +316,7 @@ fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> Lines {
         // A node never forks.
         ("latest_fork_usec", 0),
         ("total_forks", 0),
-        // It is never a Redis replica, has no MIGRATE, and takes no user from a certificate.
+        // A node is never a Redis replica, has no MIGRATE, and does not authenticate users by certificate.
         ("total_net_repl_input_bytes", 0),
         ("slave_expires_tracked_keys", 0),
         ("unexpected_error_replies", 0),
@@ -318,7 +326,7 @@ fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> Lines {
     lines
 }
 
-fn membership(cluster: Lines, mode: Mode) -> Lines {
+fn membership(cluster: InfoFields, mode: Mode) -> InfoFields {
     let mut lines = vec![(
         "cluster_enabled",
         u8::from(mode == Mode::Cluster).to_string(),
@@ -327,11 +335,11 @@ fn membership(cluster: Lines, mode: Mode) -> Lines {
     lines
 }
 
-fn store(stats: &Stats) -> Lines {
+fn store(stats: &Stats) -> InfoFields {
     stats
-        .more
+        .metrics
         .iter()
-        .map(|figure| (figure.name, figure.value.to_string()))
+        .map(|metric| (metric.name, metric.value.to_string()))
         .collect()
 }
 

@@ -1,7 +1,7 @@
-//! Closes the connections of a standalone node that has no leader, so that its clients look for another node.
+//! Closes the connections of a standalone node that has no leader, so that its clients fail over to another node.
 //!
-//! A standalone client has no redirects to follow. It stays with a node that is cut off from the others for as long as
-//! the connection lasts. Subscribers are also closed while a full or stalled disk keeps their node from applying the log.
+//! A standalone client gets no redirects, so it stays with a partitioned node for as long as the connection lasts.
+//! Subscribers are also disconnected while a full or stalled disk keeps their node from applying the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::stats::may_miss_changes;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Five seconds, which is several elections. Polls are counted instead of time, so that a process that was suspended
-/// first gets to hear from the others.
+/// Five seconds, enough for several elections. Polls are counted instead of time, so that a process that was suspended can
+/// first receive its peers' messages.
 const MAX_POLLS: u32 = 20;
 
-/// The leader of a standalone cluster, if this node knows one and hears from it.
+/// Returns the leader of a standalone cluster, if one is known and reachable.
 pub fn leader(view: &View) -> Option<NodeId> {
-    let is_led = view.has_leader.first() == Some(&true);
-    view.routes.first().copied().filter(|_| is_led)
+    let has_leader = view.has_leader.first() == Some(&true);
+    view.routes.first().copied().filter(|_| has_leader)
 }
 
 /// Whether messages that others publish cannot reach this node's subscribers, because its store accepts no entries.
@@ -30,8 +30,8 @@ pub fn misses_messages<H: Host>(host: &H) -> bool {
     may_miss_changes(host) && host.is_standalone_cluster() && !host.leads(0)
 }
 
-/// See the module. Runs until the server stops.
-pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
+/// Disconnects clients while the node has no leader, and subscribers while it misses messages. Runs until the server stops.
+pub async fn run<H: Host>(host: H, shared: Arc<Shared<H>>) {
     if host.mode() != Mode::Standalone {
         return;
     }
@@ -41,7 +41,7 @@ pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
             Some(_) => 0,
             None => polls.wrapping_add(1),
         };
-        // Repeatedly, because a load balancer may send a client here again.
+        // Close repeatedly, because a load balancer may route clients to this node again.
         if polls > 0 && polls.is_multiple_of(MAX_POLLS) {
             close_connections(&shared);
         }
@@ -55,10 +55,10 @@ pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
     }
 }
 
-/// A command in progress still gets its reply, which says whether it has had an effect.
+/// Closes the client connections. A command in progress still gets its reply, which reports whether it took effect.
 fn close_connections<H: Host>(shared: &Shared<H>) {
     let mut clients = shared.hub.clients.all();
-    // Operators need this very node, to see what is wrong and to recover it.
+    // Keep RING connections: operators need them to diagnose and recover this node.
     clients.retain(|entry| {
         !entry.last_command_name().starts_with("ring|") && !entry.outbox.is_closed()
     });

@@ -1,17 +1,18 @@
-//! The Redis front end of a node: it turns a client's bytes into commands for the driver, and the replies into bytes.
+//! The Redis front end of a node: parses client requests into commands for the driver, and encodes the replies.
 //!
 //! The native server and the npm package both serve their clients with this crate. Each implements [`Platform`] and
 //! [`Host`], creates one [`Shared`], starts its [`lifecycle`], and runs a [`Connection`] for every client. Nothing here
 //! opens a socket or starts a task.
 #![cfg_attr(
     target_family = "wasm",
-    allow(clippy::arc_with_non_send_sync, reason = "nothing is `Send` there")
+    allow(clippy::arc_with_non_send_sync, reason = "nothing is `Send` on wasm")
 )]
 
 pub mod access;
 pub mod announcements;
 pub mod archive;
 pub mod broadcast;
+pub mod command_stats;
 mod config;
 mod connection;
 pub mod consistency;
@@ -22,7 +23,7 @@ mod host;
 pub mod info;
 pub mod leaderless;
 pub mod lifecycle;
-pub mod live;
+pub mod live_settings;
 mod lolwut;
 mod memory;
 mod messages;
@@ -38,7 +39,6 @@ pub mod stale_ranges;
 pub mod stats;
 pub mod units;
 mod wait;
-pub mod watch;
 
 #[doc(hidden)]
 pub use replicas::{Handshake, acknowledged_offset};

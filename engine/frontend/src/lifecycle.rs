@@ -1,4 +1,4 @@
-//! Connects a server's state to its node, and does the periodic work that the host runs as tasks.
+//! Attaches a server's shared state to its node, and defines the periodic tasks that the host runs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,8 +8,8 @@ use futures_lite::future::zip;
 use trilith_cluster::ring::Mode;
 use trilith_session::pubsub::KeyEvents;
 
-use crate::live::Setting;
-use crate::stats::stats_of;
+use crate::live_settings::Setting;
+use crate::stats::from_store;
 use crate::{Host, Shared, config, replication};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,30 +36,30 @@ pub fn attach<H: Host>(shared: &Shared<H>, host: &H) {
 pub async fn maintain<H: Host>(host: H, shared: Arc<Shared<H>>) {
     let sampling = sample(&host, &shared);
     let pinging = replication::keep_alive(&host, &shared);
-    zip(measure(&host, &shared), zip(sampling, pinging)).await;
+    zip(tick(&host, &shared), zip(sampling, pinging)).await;
 }
 
-/// Each second: measures commands, and ends connections that are idle or stuck.
-async fn measure<H: Host>(host: &H, shared: &Shared<H>) {
+/// Each second, updates the command rate and closes connections that are idle or stalled.
+async fn tick<H: Host>(host: &H, shared: &Shared<H>) {
     let mut before = 0;
     while shared.sleep(host, Duration::from_secs(1)).await {
-        let now = shared.counters.commands.load(Relaxed);
+        let total = shared.counters.commands.load(Relaxed);
         shared
             .counters
             .commands_per_second
-            .store(now.saturating_sub(before), Relaxed);
-        before = now;
-        let limit_s = |setting| u64::try_from(shared.live.get(setting)).unwrap_or(0);
-        let (idle_s, stuck_s) = (limit_s(Setting::Timeout), limit_s(Setting::WriteTimeout));
+            .store(total.saturating_sub(before), Relaxed);
+        before = total;
+        let limit_s = |setting| u64::try_from(shared.settings.get(setting)).unwrap_or(0);
+        let (idle_s, stalled_s) = (limit_s(Setting::Timeout), limit_s(Setting::WriteTimeout));
         shared
             .hub
             .clients
-            .tick(shared.uptime().as_secs(), idle_s, stuck_s);
+            .tick(shared.uptime().as_secs(), idle_s, stalled_s);
         shared.hub.evict_tracked_keys();
     }
 }
 
-/// Samples the peak and the rates of INFO until the server stops.
+/// Samples the peak memory and the network rates for INFO, until the server stops.
 async fn sample<H: Host>(host: &H, shared: &Shared<H>) {
     let counters = [
         &shared.counters.bytes_in,
@@ -68,22 +68,22 @@ async fn sample<H: Host>(host: &H, shared: &Shared<H>) {
     ];
 
     loop {
-        let (began, before) = (shared.now(), counters.map(|bytes| bytes.load(Relaxed)));
+        let (start, before) = (shared.now(), counters.map(|bytes| bytes.load(Relaxed)));
         if !shared.sleep(host, SAMPLE_INTERVAL).await {
             return;
         }
-        let memory_bytes = stats_of(&host.stats().store).memory_bytes;
+        let memory_bytes = from_store(&host.stats().store).memory_bytes;
         let mut samples = shared.samples.lock();
         samples.record_memory(memory_bytes, &shared.hub);
         samples.bytes_per_second = std::array::from_fn(|index| {
             let bytes = counters[index].load(Relaxed).saturating_sub(before[index]);
-            bytes as f64 / shared.now().saturating_sub(began).as_secs_f64()
+            bytes as f64 / shared.now().saturating_sub(start).as_secs_f64()
         });
     }
 }
 
-/// Checks the replicas while any client tracks keys, until the server stops.
-pub async fn follow_stale_ranges<H: Host>(host: H, shared: Arc<Shared<H>>) {
+/// Polls the local replicas for staleness while any client tracks keys, until the server stops.
+pub async fn monitor_stale_ranges<H: Host>(host: H, shared: Arc<Shared<H>>) {
     while shared.sleep(&host, STALE_CHECK_INTERVAL).await {
         if shared.hub.tracked_keys.clients() > 0 {
             for range in host

@@ -2,7 +2,7 @@
 
 use trilith_redis::resp::REDIS_VERSION;
 
-/// Three stones, and which Redis they pass for.
+/// Returns ASCII art of a trilith, with Trilith's version and the Redis version that it reports.
 pub fn drawing() -> String {
     format!(
         "\n    .-----------------------.\n    '--.  .-----------.  .--'\n       |  |           |  |\n       |  |           |  |\n       \

@@ -1,4 +1,4 @@
-//! The command MEMORY.
+//! The MEMORY command.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -11,18 +11,18 @@ use crate::Shared;
 use crate::info::collect_stats;
 use crate::stats::Stats;
 
-/// What a record takes besides its key and value: its head, and its place in the hash table and in the memtable.
-const RECORD_BYTES: i64 = 64;
+/// The memory that a record uses besides its key and value: its header, and its entries in the hash table and the memtable.
+const RECORD_OVERHEAD_BYTES: i64 = 64;
 
-/// Answers MEMORY; `words` are all of it.
-pub async fn answer<H: Host>(words: &[Bytes], database: u8, shared: &Shared<H>, host: &H) -> Reply {
-    let row = match subcommand(words) {
+/// Executes MEMORY. `args` includes the command name.
+pub async fn execute<H: Host>(args: &[Bytes], database: u8, shared: &Shared<H>, host: &H) -> Reply {
+    let spec = match subcommand(args) {
         Ok(row) => row,
         Err(reply) => return reply,
     };
-    match (row.name, &words[2..]) {
+    match (spec.name, &args[2..]) {
         ("usage", [key]) => usage(key, database, host).await,
-        ("usage", [key, word, count]) if word.eq_ignore_ascii_case(b"samples") => {
+        ("usage", [key, arg, count]) if arg.eq_ignore_ascii_case(b"samples") => {
             match parse_integer(count) {
                 Some(..0) => Reply::SYNTAX,
                 Some(_) => usage(key, database, host).await,
@@ -32,29 +32,31 @@ pub async fn answer<H: Host>(words: &[Bytes], database: u8, shared: &Shared<H>, 
         ("stats", _) => stats(&collect_stats(host).await, shared),
         ("doctor", _) => Reply::Verbatim(diagnosis(
             &collect_stats(host).await,
-            shared.live.memory(),
+            shared.settings.memory(),
             shared.counters.commands.load(Relaxed),
         )),
         ("malloc-stats", _) => Reply::fixed("Stats not supported for the current allocator"),
         ("purge", _) => Reply::OK,
-        ("help", _) => row.help(),
+        ("help", _) => spec.help(),
         _ => Reply::SYNTAX,
     }
 }
 
 async fn usage<H: Host>(key: &Bytes, database: u8, host: &H) -> Reply {
-    let asked = vec![memory_usage(key.clone()).in_database(database)];
-    let mut replies = host.execute(asked, Consistency::default()).await;
+    let commands = vec![memory_usage(key.clone()).in_database(database)];
+    let mut replies = host.execute(commands, Consistency::default()).await;
     with_overhead(key, replies.pop().unwrap_or(Reply::Null))
 }
 
-/// The reply to MEMORY USAGE, from the store's reply with the size of the value.
+/// Builds the reply to MEMORY USAGE by adding the key and the record overhead to the value's `size`.
 pub fn with_overhead(key: &[u8], size: Reply) -> Reply {
     let key_bytes = i64::try_from(key.len()).unwrap_or(i64::MAX);
     match size {
-        Reply::Int(bytes) => {
-            Reply::Int(bytes.saturating_add(key_bytes).saturating_add(RECORD_BYTES))
-        }
+        Reply::Int(bytes) => Reply::Int(
+            bytes
+                .saturating_add(key_bytes)
+                .saturating_add(RECORD_OVERHEAD_BYTES),
+        ),
         absent_or_error => absent_or_error,
     }
 }
@@ -73,7 +75,7 @@ fn stats<H: Host>(stats: &Stats, shared: &Shared<H>) -> Reply {
         ),
         ("dataset.bytes", number(stats.memory_bytes)),
         ("allocator.resident", number(resident)),
-        ("maxmemory", number(shared.live.memory())),
+        ("maxmemory", number(shared.settings.memory())),
         ("disk.bytes", number(stats.disk_bytes)),
     ];
     Reply::Map(
@@ -84,14 +86,17 @@ fn stats<H: Host>(stats: &Stats, shared: &Shared<H>) -> Reply {
 }
 
 fn diagnosis(stats: &Stats, budget: u64, commands: u64) -> String {
-    let cold = stats.more.iter().find(|figure| figure.name == "cold_reads");
-    let cold = cold.map_or(0, |figure| figure.value);
+    let cold_reads = stats
+        .metrics
+        .iter()
+        .find(|metric| metric.name == "cold_reads");
+    let cold_reads = cold_reads.map_or(0, |metric| metric.value);
 
-    // Writes look keys up as well, to count them.
-    let asked = (stats.hits + stats.misses).max(commands);
-    if is_short(cold, asked) {
+    // Writes also look keys up, to maintain the key count.
+    let lookups = (stats.hits + stats.misses).max(commands);
+    if is_miss_rate_high(cold_reads, lookups) {
         return format!(
-            "{cold} key lookups by reads and writes went to disk: the working set does not fit in the memory budget \
+            "{cold_reads} key lookups by reads and writes went to disk: the working set does not fit in the memory budget \
              of {budget} bytes. Consider raising maxmemory.\n"
         );
     }
@@ -102,44 +107,47 @@ fn diagnosis(stats: &Stats, budget: u64, commands: u64) -> String {
     )
 }
 
-/// Whether so many look-ups on the disk are many for what was asked.
-fn is_short(cold: u64, asked: u64) -> bool {
-    cold > 1000 && cold * 5 > asked
+/// Whether enough lookups went to disk to suggest that the memory budget is too small.
+fn is_miss_rate_high(cold_reads: u64, lookups: u64) -> bool {
+    cold_reads > 1000 && cold_reads * 5 > lookups
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stats::Figure;
+    use crate::stats::Metric;
 
-    fn said(cold: u64, hits: u64) -> String {
-        let cold = Figure {
+    fn diagnose(cold_reads: u64, hits: u64) -> String {
+        let metric = Metric {
             name: "cold_reads",
             help: "",
             is_counter: true,
-            value: cold,
+            value: cold_reads,
         };
         let stats = Stats {
             hits,
-            more: vec![cold],
+            metrics: vec![metric],
             ..Stats::default()
         };
         diagnosis(&stats, 512 << 20, 0)
     }
 
     #[test]
-    fn look_ups_of_writes_are_no_share_of_the_reads() {
-        let said = said(8_637, 0);
+    fn disk_lookups_by_writes_are_not_reported_as_a_share_of_reads() {
+        let report = diagnose(8_637, 0);
         assert!(
-            said.starts_with("8637 key lookups by reads and writes went to disk"),
-            "{said}"
+            report.starts_with("8637 key lookups by reads and writes went to disk"),
+            "{report}"
         );
     }
 
     #[test]
-    fn few_look_ups_are_no_trouble() {
-        for (cold, hits) in [(900, 0), (8_637, 1_000_000)] {
-            assert!(said(cold, hits).contains("are in use"), "{cold} {hits}");
+    fn few_disk_lookups_are_not_reported_as_a_problem() {
+        for (cold_reads, hits) in [(900, 0), (8_637, 1_000_000)] {
+            assert!(
+                diagnose(cold_reads, hits).contains("are in use"),
+                "{cold_reads} {hits}"
+            );
         }
     }
 }

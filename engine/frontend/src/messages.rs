@@ -8,25 +8,25 @@ use trilith_session::pubsub::PubSubMessage;
 use crate::Backpressure;
 use crate::Host;
 
-/// Answers PUBLISH and SPUBLISH, once the other nodes are ready for more.
-pub async fn answer_publish<H: Host>(
+/// Executes PUBLISH and SPUBLISH, and waits out any backpressure from the other nodes.
+pub async fn execute_publish<H: Host>(
     session: Session,
-    words: &[Bytes],
+    args: &[Bytes],
     hub: &Hub,
     host: &H,
 ) -> Reply {
-    let (receivers, backlog) = match PubSubMessage::parse(session, words) {
+    let (receivers, backpressure) = match PubSubMessage::parse(session, args) {
         Ok(published) => publish(&published, hub, host),
         Err(reply) => return reply,
     };
-    if let Some(backlog) = backlog {
-        backlog.await;
+    if let Some(backpressure) = backpressure {
+        backpressure.await;
     }
     Reply::Int(i64::try_from(receivers).unwrap_or(i64::MAX))
 }
 
-/// Sends a message to the subscribers on all nodes. Returns how many there are on this one, and what to wait for.
+/// Sends a message to the subscribers on all nodes. Returns the number of local receivers, and the backpressure to await.
 pub fn publish<H: Host>(published: &PubSubMessage, hub: &Hub, host: &H) -> (usize, Backpressure) {
-    let backlog = host.relay(published);
-    (hub.publish(published), backlog)
+    let backpressure = host.relay(published);
+    (hub.publish(published), backpressure)
 }

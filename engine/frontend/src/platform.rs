@@ -32,13 +32,13 @@ pub trait Platform:
 
     /// The highest `maxmemory` that CONFIG SET accepts.
     const MAX_MEMORY_BYTES: u64 = u64::MAX;
-    /// How to get a server with other flags. Errors append them, as in "restart the node with --save".
+    /// Advice on restarting the server, to which errors append the flags, as in "restart the node with --save".
     const RESTART_ADVICE: &'static str = "restart the node";
 
     /// Lets the event loop poll for I/O.
     async fn yield_now();
 
-    /// A clock in milliseconds that is cheap to read, and may be off by a few.
+    /// Reads a cheap clock, in milliseconds, that may be off by a few.
     fn coarse_ms() -> u64;
 
     /// Runs work that may take too long for a thread that serves clients.
@@ -51,9 +51,9 @@ pub trait Platform:
     /// Runs the task of a slow script.
     fn spawn_slow(&self, task: Pin<Box<dyn Task>>);
 
-    /// Completes a future from within such a task. `None` if it would have to wait, and the host cannot block.
+    /// Blocks on a future from within a slow script's task. `None` if the future is pending and the host cannot block.
     fn block_on<T>(future: impl Future<Output = T>) -> Option<T>;
 
-    /// Called for the first CROSSSLOT error.
-    fn report_crossslot() {}
+    /// Called for the first CROSSSLOT error, so that the host can log an explanation.
+    fn on_first_crossslot() {}
 }

@@ -1,4 +1,4 @@
-//! What all connections of a server share: its settings, its counters and the word to stop.
+//! The state that all connections of a server share: settings, counters and the shutdown signals.
 
 use core::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -13,30 +13,30 @@ use trilith_session::pubsub::KeyEvents;
 use trilith_store::fifo_lock::FifoLock;
 
 use crate::Platform;
+use crate::command_stats::{CommandStats, ErrorStats, LatencyMonitor, SlowLog};
 use crate::fence::Fence;
-use crate::live::{Live, Setting};
+use crate::live_settings::{LiveSettings, Setting};
 use crate::protection::{DENIED, STARTING};
 use crate::replicas::Replicas;
 use crate::script_state::Scripts;
 use crate::stale_ranges::StaleRanges;
-use crate::stats::{Baseline, Figure, Samples, figures};
+use crate::stats::{Baseline, Metric, Samples, metrics};
 use crate::wait::{Latch, timeout};
-use crate::watch::{Calls, Errors, Latency, SlowLog};
 
 /// How long connections may take to finish their commands when the server stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Shared by all connections.
+/// The state that all connections of a server share.
 #[derive(Debug)]
 pub struct Shared<H: Platform> {
-    /// What the host adds.
+    /// The host's own shared state.
     pub extension: H::Extension,
     /// Users, clients, subscriptions, and tracked keys.
     pub hub: Arc<Hub>,
-    /// Settings that may change.
-    pub live: Live,
-    /// What the store tells of changes of keys.
+    /// The settings that CONFIG SET can change.
+    pub settings: LiveSettings,
+    /// Keyspace events from the store; set when the server is attached to its node.
     pub key_events: OnceLock<KeyEvents>,
     /// The ranges whose keys cannot be tracked at present.
     pub stale_ranges: StaleRanges,
@@ -51,25 +51,25 @@ pub struct Shared<H: Platform> {
     /// SLOWLOG.
     pub slow_log: SlowLog,
     /// LATENCY.
-    pub latency: Latency,
-    /// What was counted.
+    pub latency: LatencyMonitor,
+    /// Server-wide counters.
     pub counters: Counters,
-    /// Likewise, of each command.
-    pub calls: Calls,
-    /// Likewise, of each kind of error.
-    pub errors: Errors,
-    /// The first CROSSSLOT is explained in the log.
+    /// Statistics of each command.
+    pub command_stats: CommandStats,
+    /// Counts of error replies, by error code.
+    pub errors: ErrorStats,
+    /// Ensures that only the first CROSSSLOT error is explained in the log.
     crossslot: Once,
     pub(crate) baseline: Baseline,
     pub(crate) samples: Mutex<Samples>,
-    /// Another one after each start.
+    /// Identifies this run of the process; differs after each restart.
     pub run_id: u64,
     started: Duration,
-    leaving: Latch,
+    shutdown_requested: Latch,
     stopping: Latch,
 }
 
-/// Counts since the start. Exact, though not at one moment.
+/// Counters since startup. Each is exact, but they are not read as one consistent snapshot.
 #[derive(Debug, Default)]
 pub struct Counters {
     pub connections: AtomicU64,
@@ -101,10 +101,11 @@ impl Counters {
 }
 
 impl<H: Platform> Shared<H> {
-    /// For a server that starts now. `default_rules` are those of the user `default` until a command changes them.
+    /// Creates the state of a starting server. `default_rules` are the ACL rules of the user `default` until a command
+    /// changes them.
     pub fn new(
         clocks: Box<dyn trilith_session::Host>,
-        live: Live,
+        settings: LiveSettings,
         default_rules: String,
         extension: H::Extension,
     ) -> Self {
@@ -112,8 +113,8 @@ impl<H: Platform> Shared<H> {
             extension,
             run_id: run_id(&*clocks),
             started: clocks.monotonic(),
-            hub: Hub::new(clocks, default_rules, live.for_sessions()),
-            live,
+            hub: Hub::new(clocks, default_rules, settings.for_sessions()),
+            settings,
             key_events: OnceLock::new(),
 
             stale_ranges: StaleRanges::default(),
@@ -123,31 +124,31 @@ impl<H: Platform> Shared<H> {
             replicas: Replicas::default(),
             fence: Fence::default(),
             slow_log: SlowLog::default(),
-            latency: Latency::default(),
+            latency: LatencyMonitor::default(),
             counters: Counters::default(),
-            calls: Calls::default(),
-            errors: Errors::default(),
+            command_stats: CommandStats::default(),
+            errors: ErrorStats::default(),
             crossslot: Once::new(),
             baseline: Baseline::default(),
             samples: Mutex::default(),
-            leaving: Latch::default(),
+            shutdown_requested: Latch::default(),
             stopping: Latch::default(),
         }
     }
 
     /// Checks protected mode and `maxclients` for a new connection. The error is to be sent to the client.
     pub fn admit(&self, origin: &Origin) -> Result<(), &'static str> {
-        if let Some(error) = origin.ip().and_then(|ip| self.keeps_out(ip)) {
+        if let Some(error) = origin.ip().and_then(|ip| self.protected_mode_error(ip)) {
             return Err(error);
         }
-        if self.hub.clients.count() >= self.live.size(Setting::MaxClients) {
+        if self.hub.clients.count() >= self.settings.size(Setting::MaxClients) {
             self.counters.connections_rejected.fetch_add(1, Relaxed);
             return Err("-ERR max number of clients reached\r\n");
         }
         Ok(())
     }
 
-    /// Registers a connection that was admitted. `descriptor` is for CLIENT LIST, or -1.
+    /// Registers an admitted connection. `descriptor` is the file descriptor for CLIENT LIST, or -1.
     pub fn register(&self, origin: Origin, descriptor: i32) -> Registration {
         self.counters.connections.fetch_add(1, Relaxed);
         Registration {
@@ -156,43 +157,43 @@ impl<H: Platform> Shared<H> {
         }
     }
 
-    /// A client is answered this, which may be an error.
-    pub fn note_reply(&self, reply: &Reply) {
+    /// Counts a reply in the error statistics, if it is an error.
+    pub fn record_reply(&self, reply: &Reply) {
         if let Reply::Error(text) = reply {
             self.counters.errors.fetch_add(1, Relaxed);
-            self.errors.note(text);
+            self.errors.record(text);
             if text.starts_with("CROSSSLOT") || text.contains("non local key") {
-                self.crossslot.call_once(H::report_crossslot);
+                self.crossslot.call_once(H::on_first_crossslot);
             }
         }
     }
 
-    /// Sets what was counted back to zero: CONFIG RESETSTAT.
+    /// Resets the counters, for CONFIG RESETSTAT.
     pub fn reset_counts(&self) {
         self.counters.reset();
 
-        self.calls.reset();
+        self.command_stats.reset();
         self.errors.reset();
         self.slow_log.reset_totals();
     }
 
-    /// What clients of this address are told if protected mode keeps them out.
-    pub fn keeps_out(&self, address: IpAddr) -> Option<&'static str> {
-        let is_protected = self.live.get(Setting::ProtectedMode) != 0;
+    /// Returns the error for a client at `address`, if protected mode rejects it.
+    pub fn protected_mode_error(&self, address: IpAddr) -> Option<&'static str> {
+        let is_protected = self.settings.get(Setting::ProtectedMode) != 0;
         if !is_protected || address.to_canonical().is_loopback() {
             return None;
         }
         match self.hub.access.is_loaded() {
-            // A client that is let in now would stay when it turns out that there is no password.
+            // A client admitted now would stay connected even if there turns out to be no password.
             false => Some(STARTING),
             true => self.hub.access.is_open().then_some(DENIED),
         }
     }
 
-    /// How many connections were ended because they had missed messages, for INFO and the metrics.
-    pub fn disconnections(&self) -> [Figure; 2] {
+    /// The numbers of connections that were closed because they missed messages, for INFO and the metrics.
+    pub fn disconnections(&self) -> [Metric; 2] {
         let count = |loss| self.hub.clients.disconnections(loss);
-        figures! {
+        metrics! {
             /// Clients disconnected because their unread output exceeded client-output-buffer-limit or pubsub-buffer-limit.
             counter client_output_buffer_limit_disconnections = count(MessageLoss::Overflow),
             /// Subscribers disconnected because they would have missed messages from another node.
@@ -200,33 +201,33 @@ impl<H: Platform> Shared<H> {
         }
     }
 
-    /// Since the start.
+    /// The time since the server started.
     pub fn uptime(&self) -> Duration {
         self.now().saturating_sub(self.started)
     }
 
-    /// The time by the monotonic clock.
+    /// Reads the monotonic clock.
     #[inline]
     pub(crate) fn now(&self) -> Duration {
         self.hub.host().monotonic()
     }
 
-    /// Asks the server to stop. It serves clients until others have taken over what only it does.
-    pub fn leave(&self) {
-        self.leaving.set();
+    /// Requests a graceful shutdown. The server keeps serving clients until other nodes have taken over its roles.
+    pub fn request_shutdown(&self) {
+        self.shutdown_requested.set();
     }
 
-    /// Whether the server was asked to stop.
-    pub fn is_leaving(&self) -> bool {
-        self.leaving.is_set()
+    /// Whether a shutdown was requested.
+    pub fn is_shutdown_requested(&self) -> bool {
+        self.shutdown_requested.is_set()
     }
 
-    /// Ready once the server was asked to stop.
-    pub async fn asked_to_leave(&self) {
-        self.leaving.wait().await;
+    /// Waits until a shutdown is requested.
+    pub async fn await_shutdown_request(&self) {
+        self.shutdown_requested.wait().await;
     }
 
-    /// Has connections finish what they are at, and end.
+    /// Signals all connections to finish their current commands and close.
     pub fn stop(&self) {
         self.stopping.set();
         self.scripts.running.kill_all();
@@ -234,28 +235,28 @@ impl<H: Platform> Shared<H> {
         self.hub.clients.wake_all();
     }
 
-    /// Whether connections are to end.
+    /// Whether [`stop`](Self::stop) was called.
     pub fn is_stopping(&self) -> bool {
         self.stopping.is_set()
     }
 
-    /// Ready once connections are to end.
+    /// Waits until [`stop`](Self::stop) is called.
     pub async fn stopped(&self) {
         self.stopping.wait().await;
     }
 
-    /// Sleeps. Returns false as soon as the server stops.
+    /// Sleeps for `time`. Returns `false` early if the server stops.
     pub async fn sleep(&self, host: &H, time: Duration) -> bool {
         timeout(host, time, self.stopped()).await.is_none()
     }
 
-    /// After [`stop`](Self::stop), waits up to 10 seconds until all connections have ended. With `stuck_s`, a client that
-    /// has read none of its replies for longer is disconnected.
-    pub async fn drain(&self, host: &H, stuck_s: Option<u64>) {
+    /// After [`stop`](Self::stop), waits up to 10 seconds for all connections to close. With `stalled_s`, a client that has
+    /// read none of its replies for longer is disconnected.
+    pub async fn drain(&self, host: &H, stalled_s: Option<u64>) {
         let drained = async {
             while self.hub.clients.count() > 0 {
-                if let Some(stuck_s) = stuck_s {
-                    self.hub.clients.tick(self.uptime().as_secs(), 0, stuck_s);
+                if let Some(stalled_s) = stalled_s {
+                    self.hub.clients.tick(self.uptime().as_secs(), 0, stalled_s);
                 }
                 crate::wait::sleep(host, DRAIN_POLL_INTERVAL).await;
             }
@@ -269,7 +270,7 @@ impl<H: Platform> Shared<H> {
 /// Keeps a client registered, however its task ends.
 #[derive(Debug)]
 pub struct Registration {
-    /// The client.
+    /// The client's entry in the registry.
     pub entry: Arc<ClientEntry>,
     hub: Arc<Hub>,
 }
@@ -284,7 +285,7 @@ fn run_id(clocks: &dyn trilith_session::Host) -> u64 {
     let mut bytes = [0; 8];
     match clocks.fill_random(&mut bytes) {
         true => u64::from_le_bytes(bytes),
-        // It only has to differ from the last one.
+        // The ID only has to differ from the previous run's.
         false => clocks.unix_time().as_micros() as u64,
     }
 }

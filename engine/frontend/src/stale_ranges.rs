@@ -1,7 +1,8 @@
-//! Keeps client-side caches honest while a replica here receives no changes.
+//! Invalidates client-side caches while a local replica receives no changes.
 //!
-//! Invalidations come from applying the log. A follower with a full or stalled disk, or without a leader, applies nothing although
-//! its keys may change elsewhere. Its tracked keys are invalidated when that begins, and none is tracked until it ends.
+//! Invalidations come from applying the log. A follower with a full or stalled disk, or without a leader, applies nothing
+//! although its keys may change elsewhere. Its tracked keys are invalidated when it becomes stale, and none are tracked
+//! until it recovers.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 

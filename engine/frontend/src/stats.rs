@@ -2,22 +2,22 @@
 
 mod archive;
 mod baseline;
+mod failure;
 mod keys;
 mod report;
 mod samples;
 mod store;
-mod trouble;
 
 use trilith_redis::archive::ArchiveStats;
 
 pub(crate) use archive::persistence;
 pub(crate) use baseline::Baseline;
-pub(crate) use keys::{Keyspace, answer_count_keys, databases};
-pub use report::{ClusterInfo, Lines, Process};
+pub use failure::{StorageFailure, brief_message, describe_corruption, may_miss_changes};
+pub(crate) use keys::{Keyspace, databases, handle_count_keys};
+pub use report::{ClusterInfo, InfoFields, Process};
 pub(crate) use samples::Samples;
-pub use store::of_driver;
-pub(crate) use store::stats_of;
-pub use trouble::{Trouble, brief, describe_corruption, may_miss_changes};
+pub use store::from_driver;
+pub(crate) use store::from_store;
 
 /// Node statistics, as reported by `INFO` and `/metrics`.
 #[derive(Clone, Debug, Default)]
@@ -38,14 +38,14 @@ pub struct Stats {
     pub evicted: u64,
     /// The size of the data as `max-data` counts it; 0 without that limit.
     pub data_bytes: u64,
-    /// Whether that size is still incomplete.
+    /// Whether `data_bytes` is still being measured, and so incomplete.
     pub is_measuring: bool,
     /// Bytes of the memory budget in use.
     pub memory_bytes: u64,
     /// Disk space in use, in bytes.
     pub disk_bytes: u64,
-    /// What it is used for.
-    pub space: Space,
+    /// The breakdown of disk usage.
+    pub space: DiskUsage,
     /// The reason why the store is read-only, if it is.
     pub read_only: Option<String>,
     /// Whether the disk is too full to flush the memtables or write the AOF.
@@ -57,12 +57,12 @@ pub struct Stats {
     /// AOF and RDB snapshot statistics.
     pub archive: ArchiveStats,
     /// Further metrics, reported in the `Store` section of `INFO` and by `/metrics`.
-    pub more: Vec<Figure>,
+    pub metrics: Vec<Metric>,
 }
 
 /// A counter or gauge without labels.
 #[derive(Clone, Debug)]
-pub struct Figure {
+pub struct Metric {
     /// The name without the `trilith_` prefix and `_total` suffix, such as `compaction_written_bytes`.
     pub name: &'static str,
     /// The text of the Prometheus `HELP` line.
@@ -73,7 +73,7 @@ pub struct Figure {
     pub value: u64,
 }
 
-impl Figure {
+impl Metric {
     /// The metric in Prometheus's text format.
     pub fn to_prometheus(&self) -> String {
         let (kind, suffix) = match self.is_counter {
@@ -89,37 +89,38 @@ impl Figure {
     }
 }
 
-/// An array of [`Figure`]s, from rows such as `counter flushes = stats.flushes,`. The doc comment of a row is its help.
+/// Builds an array of [`Metric`]s from rows such as `counter flushes = stats.flushes,`. A row's doc comment is its help
+/// text.
 #[macro_export]
-macro_rules! figures {
+macro_rules! metrics {
     ($(#[doc = $help:literal] $kind:ident $name:ident = $value:expr,)*) => {
-        [$($crate::stats::Figure {
+        [$($crate::stats::Metric {
             name: stringify!($name),
             help: $help.trim_ascii_start(),
-            is_counter: figures!(@is_counter $kind),
+            is_counter: metrics!(@is_counter $kind),
             value: $value,
         }),*]
     };
     (@is_counter counter) => { true };
     (@is_counter gauge) => { false };
 }
-pub use figures;
+pub use metrics;
 
 /// The uses of disk space besides the WAL, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Space {
+pub struct DiskUsage {
     /// Current data in SSTables and values files.
-    pub live: u64,
-    /// Deleted and overwritten data in them.
+    pub settings: u64,
+    /// Deleted and overwritten data in SSTables and values files.
     pub dead: u64,
     /// AOF and RDB files.
     pub archived: u64,
 }
 
-impl Space {
-    fn of(stored: u64, dead: u64) -> Self {
+impl DiskUsage {
+    fn new(stored: u64, dead: u64) -> Self {
         Self {
-            live: stored.saturating_sub(dead),
+            settings: stored.saturating_sub(dead),
             dead: dead.min(stored),
             archived: 0,
         }

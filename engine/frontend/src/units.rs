@@ -1,12 +1,12 @@
-//! Sizes and times as people write them in settings.
+//! Parses and formats the sizes and durations of settings.
 
 use std::num::IntErrorKind;
 
-/// A unit's spellings, in small push messages, and how many bytes or nanoseconds it is.
+/// A unit's spellings, in lower case, and its value in bytes or nanoseconds.
 type Unit = (&'static [&'static str], u128);
 
-/// Redis's: `k`, `m`, `g` and `t` are powers of 1000, with a `b` powers of 1024.
-const SIZES: [Unit; 9] = [
+/// As in Redis, `k`, `m`, `g` and `t` are powers of 1000, and with a `b` powers of 1024.
+const SIZE_UNITS: [Unit; 9] = [
     (&["", "b", "byte", "bytes"], 1),
     (&["k"], 1_000),
     (&["kb", "kib"], 1 << 10),
@@ -22,7 +22,7 @@ const MICROSECOND: u128 = 1_000;
 const MILLISECOND: u128 = 1_000_000;
 const SECOND: u128 = 1_000_000_000;
 
-const TIMES: [Unit; 6] = [
+const TIME_UNITS: [Unit; 6] = [
     (&["us", "µs", "usec", "microseconds"], MICROSECOND),
     (&["ms", "msec", "milliseconds"], MILLISECOND),
     (&["s", "sec", "secs", "second", "seconds"], SECOND),
@@ -33,19 +33,20 @@ const TIMES: [Unit; 6] = [
 
 const TOO_LARGE: &str = "value is too large";
 
-/// A number of bytes, such as 512mb, 512 MiB, 1.5gb or 1024.
+/// Parses a size in bytes, such as 512mb, 512 MiB, 1.5gb or 1024.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    let how = "expected a size such as 512mb (units: k, kb, m, mb, g, gb, t, tb)";
+    let hint = "expected a size such as 512mb (units: k, kb, m, mb, g, gb, t, tb)";
     let (number, unit) = split(text);
-    let unit = unit_of(unit, &SIZES).ok_or(how)?;
-    let bytes = multiply(number, unit).ok_or(how)??;
+    let unit = find_unit(unit, &SIZE_UNITS).ok_or(hint)?;
+    let bytes = multiply(number, unit).ok_or(hint)??;
     u64::try_from(bytes).map_err(|_| TOO_LARGE.to_owned())
 }
 
-/// A number of bytes, or below 0 so many percent of the memory budget, such as 5%.
-pub fn parse_size_or_share(text: &str) -> Result<i64, String> {
+/// Parses a size in bytes, or a percentage of the memory budget such as 5%, which is returned negated.
+pub fn parse_size_or_percent(text: &str) -> Result<i64, String> {
     let Some(percent) = text.trim().strip_suffix('%') else {
-        let bytes = parse_size(text).map_err(|how| format!("{how}, or a percentage such as 5%"))?;
+        let bytes =
+            parse_size(text).map_err(|hint| format!("{hint}, or a percentage such as 5%"))?;
         return Ok(i64::try_from(bytes).unwrap_or(i64::MAX));
     };
     match percent.trim_end().parse::<u32>() {
@@ -55,25 +56,25 @@ pub fn parse_size_or_share(text: &str) -> Result<i64, String> {
     }
 }
 
-/// The same of something that there has to be some of.
-pub fn parse_some_size(text: &str) -> Result<u64, String> {
+/// Like [`parse_size`], but rejects 0.
+pub fn parse_nonzero_size(text: &str) -> Result<u64, String> {
     match parse_size(text)? {
         0 => Err("must be greater than 0".to_owned()),
         bytes => Ok(bytes),
     }
 }
 
-/// A number of seconds, or a time with a unit, such as 300, 300s or 5m.
+/// Parses a duration as seconds, with an optional unit: 300, 300s or 5m.
 pub fn parse_seconds<T: TryFrom<u128>>(text: &str) -> Result<T, String> {
     parse_time(text, Some(SECOND), SECOND)
 }
 
-/// A number of milliseconds, or a time with a unit.
+/// Parses a duration as milliseconds, with an optional unit.
 pub fn parse_milliseconds(text: &str) -> Result<u32, String> {
     parse_time(text, Some(MILLISECOND), MILLISECOND)
 }
 
-/// A number of microseconds, or a time with a unit. -1 is what Redis has for none.
+/// Parses a duration as microseconds, with an optional unit. Accepts negative numbers, as Redis uses -1 for disabled.
 pub fn parse_microseconds(text: &str) -> Result<i64, String> {
     match text.trim().parse() {
         Ok(number @ ..0) => Ok(number),
@@ -81,55 +82,59 @@ pub fn parse_microseconds(text: &str) -> Result<i64, String> {
     }
 }
 
-/// Seconds from a time that has to have a unit.
+/// Parses a duration as seconds. The unit is required.
 pub fn parse_time_with_unit(text: &str) -> Result<u64, String> {
     parse_time(text, None, SECOND)
 }
 
-/// A time in `wanted`, of which a number without a unit is so many of `bare`.
-fn parse_time<T: TryFrom<u128>>(text: &str, bare: Option<u128>, wanted: u128) -> Result<T, String> {
-    let how = match bare {
+/// Parses a duration as a multiple of `result_unit`. A number without a unit is in `default_unit`. Both are in nanoseconds.
+fn parse_time<T: TryFrom<u128>>(
+    text: &str,
+    default_unit: Option<u128>,
+    result_unit: u128,
+) -> Result<T, String> {
+    let hint = match default_unit {
         Some(SECOND) => "expected seconds or a duration with a unit, such as 300, 300s or 5m",
         Some(_) => "expected a number or a duration with a unit, such as 10ms or 1s",
         None => "expected a duration such as 24h (units: s, m, h, d)",
     };
     let (number, unit) = split(text);
     let unit = match unit {
-        "" => bare,
-        unit => unit_of(unit, &TIMES),
+        "" => default_unit,
+        unit => find_unit(unit, &TIME_UNITS),
     };
-    let time = multiply(number, unit.ok_or(how)?).ok_or(how)??;
-    if !time.is_multiple_of(wanted) {
-        let unit = match wanted {
+    let time = multiply(number, unit.ok_or(hint)?).ok_or(hint)??;
+    if !time.is_multiple_of(result_unit) {
+        let unit = match result_unit {
             SECOND => "seconds",
             MILLISECOND => "milliseconds",
             _ => "microseconds",
         };
         return Err(format!("must be a whole number of {unit}"));
     }
-    T::try_from(time / wanted).map_err(|_| TOO_LARGE.to_owned())
+    T::try_from(time / result_unit).map_err(|_| TOO_LARGE.to_owned())
 }
 
-/// The number at the beginning, and what is behind it.
+/// Splits `text` into its leading number and the unit that follows.
 fn split(text: &str) -> (&str, &str) {
     let text = text.trim();
-    let is_of_number = |push: char| push.is_ascii_digit() || push == '.';
-    let end = text.find(|push| !is_of_number(push));
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let end = text.find(|c| !is_numeric(c));
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));
     (number, unit.trim())
 }
 
-fn unit_of(text: &str, units: &[Unit]) -> Option<u128> {
+fn find_unit(text: &str, units: &[Unit]) -> Option<u128> {
     let text = text.to_lowercase();
     let mut units = units.iter();
     let found = units.find(|(names, _)| names.contains(&text.as_str()));
     found.map(|(_, unit)| *unit)
 }
 
-/// So many units, rounded down; none if that is no number.
+/// Multiplies a decimal number by `unit`, rounding down. `None` if `number` is malformed.
 fn multiply(number: &str, unit: u128) -> Option<Result<u128, String>> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    // Of something that cannot be divided there are no fractions.
+    // A number of plain bytes cannot have a fraction.
     if number.contains('.') && (fraction.is_empty() || unit == 1) {
         return None;
     }
@@ -155,7 +160,7 @@ pub fn parse_rdb_version(text: &str) -> Result<u16, String> {
 }
 
 /// Formats a size as Redis does in `INFO`, for example `512.00M`.
-pub fn human(bytes: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     let mut value = bytes as f64;
     for unit in ["B", "K", "M", "G"] {
         if value < 1024.0 {
@@ -175,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_read_as_people_write_them() {
+    fn sizes_accept_units_spaces_and_fractions() {
         for (text, bytes) in [
             ("1024", 1024),
             ("512MB", 512 << 20),
@@ -191,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_is_refused() {
+    fn invalid_sizes_are_rejected() {
         for text in [
             "",
             "mb",
@@ -213,13 +218,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_no_size_for_what_a_node_needs() {
-        assert_eq!(parse_some_size("1"), Ok(1));
-        assert!(parse_some_size("0").is_err() && parse_some_size("0mb").is_err());
+    fn nonzero_sizes_reject_zero() {
+        assert_eq!(parse_nonzero_size("1"), Ok(1));
+        assert!(parse_nonzero_size("0").is_err() && parse_nonzero_size("0mb").is_err());
     }
 
     #[test]
-    fn times_have_a_unit_or_that_of_the_setting() {
+    fn durations_default_to_the_unit_of_the_setting() {
         for (text, seconds) in [
             ("300", 300),
             ("300s", 300),
@@ -238,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_refused() {
+    fn invalid_durations_are_rejected() {
         for text in [
             "",
             "s",

@@ -1,4 +1,4 @@
-//! Ways to wait that need no particular executor.
+//! Timeouts and other waiting primitives that work on any executor.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -32,14 +32,14 @@ pub async fn timeout<T>(
     unless(sleep(host, limit), Box::pin(work)).await
 }
 
-/// The time in which a change of the cluster map may be proposed again. A later attempt could undo what its client has
-/// done at another node after giving up. A proposal that is under way names what it replaces, and fails if that differs.
+/// The period in which a change of the cluster map may be retried. A later attempt could undo what its client has done at
+/// another node after giving up. A proposal in flight includes the value that it replaces, and fails if that has changed.
 pub struct RetryWindow {
     end: Duration,
 }
 
 impl RetryWindow {
-    /// As long as a write may wait for its leader.
+    /// Equal to the time that a write may wait for its leader.
     const LENGTH: Duration = Duration::from_secs(5);
 
     pub fn open(host: &impl Platform) -> Self {

@@ -19,7 +19,7 @@ use crate::block_on;
 use crate::files::folder::Folder;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
 use crate::operate::{Problem, count, put_out};
-use crate::server::human;
+use crate::server::format_size;
 
 /// What was found in one file.
 struct Checked {
@@ -303,7 +303,7 @@ fn place_text(place: &Place) -> String {
         table.row(vec![
             plain(&file.name),
             plain(file.kind),
-            plain(human(file.bytes)),
+            plain(format_size(file.bytes)),
             or_blank(file.keys()),
             or_blank(file.commands().map(|scan| scan.commands)),
             plain(from),

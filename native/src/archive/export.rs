@@ -20,7 +20,7 @@ use crate::files::failure;
 use crate::files::folder::Folder;
 use crate::last_map;
 use crate::operate::{Problem, count, put_out};
-use crate::server::human;
+use crate::server::format_size;
 use crate::{NativeRuntime, block_on, sys};
 
 /// Runs `trilith export` and prints the report.
@@ -58,7 +58,7 @@ pub fn export(args: &ExportArgs) -> Result<(), Problem> {
             "Exported {} to {} ({}).",
             count(keys, "key"),
             args.to.display(),
-            human(bytes)
+            format_size(bytes)
         ),
     })
 }

@@ -12,7 +12,7 @@ use super::source::Source;
 use crate::NativeRuntime;
 use crate::operate::count;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
-use crate::server::human;
+use crate::server::format_size;
 use crate::timestamp;
 
 /// An archive may come from another machine, whose clock differs a little.
@@ -88,7 +88,7 @@ pub fn report(source: &Source, report: &Report, keys: u64, where_to: &str) -> St
             plain(name(file)),
             plain(holds(file)),
             plain(file.items),
-            plain(human(file.bytes)),
+            plain(format_size(file.bytes)),
             plain(from),
             plain(to),
             note(file),

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::{Arg, Command, CommandFactory};
-use trilith_frontend::live::IGNORED;
+use trilith_frontend::live_settings::IGNORED;
 
 use super::args::{Cli, CompletionsArgs};
 use crate::server::describe::{default_of, description, value_lines, value_list, wrap};

@@ -14,7 +14,7 @@ use super::replace_after::Delay;
 use super::status::{Member, Moving, Trouble};
 use super::survey::Survey;
 use super::table::{Cell, Paint, Table, Tone, plain};
-use crate::server::human;
+use crate::server::format_size;
 
 /// How the cluster is: what it is set to, whether all is well, its members, what is wrong.
 pub fn status(survey: &Survey, paint: Paint) -> String {
@@ -99,7 +99,7 @@ pub fn speed(moving: &Moving) -> String {
     let paused = if moving.paused { " (paused)" } else { "" };
     format!(
         "{}/s and {} at a time per node{paused}",
-        human(moving.bytes_per_second),
+        format_size(moving.bytes_per_second),
         count(moving.at_once.into(), "range")
     )
 }
@@ -124,7 +124,7 @@ fn brief_table(survey: &Survey) -> Table {
         let (in_place, sent) = match progress.map(|status| status.progress) {
             Some(progress) => (
                 format!("{} of {}", progress.in_place, progress.led),
-                human(progress.sent_bytes),
+                format_size(progress.sent_bytes),
             ),
             None => ("-".to_owned(), "-".to_owned()),
         };

@@ -9,7 +9,7 @@ use super::args::Wait;
 use super::problem::Problem;
 use super::show;
 use super::survey::{Cluster, Survey};
-use crate::server::human;
+use crate::server::format_size;
 
 /// How often the nodes are asked.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -109,7 +109,7 @@ impl Bar {
         self.bar.set_length(survey.ranges());
         self.bar.set_position(progress.in_place);
         let seconds = self.start.elapsed().as_secs();
-        let sent = human(progress.sent_bytes);
+        let sent = format_size(progress.sent_bytes);
         let moving = progress.moving;
         self.bar
             .set_prefix(format!(", {moving} moving, {sent} sent, {seconds} s"));

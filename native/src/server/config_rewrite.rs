@@ -16,7 +16,7 @@ use crate::server::PasswordDigest;
 use crate::server::config::Password;
 use crate::server::config_file::{Text, read, rewritten_in};
 use crate::server::shared::Shared;
-use trilith_frontend::live::{OUTPUT_LIMITS, PASSWORD, SAVE, is_quoted};
+use trilith_frontend::live_settings::{OUTPUT_LIMITS, PASSWORD, SAVE, is_quoted};
 
 /// Writes settings that differ from how the node was started. `is_alone` if the node is the whole cluster.
 pub(crate) fn rewrite(
@@ -27,8 +27,8 @@ pub(crate) fn rewrite(
 ) -> Result<Reply, Reply> {
     let started = initial(&shared.extension.config);
     let mut rewritten = shared.extension.rewrites.rewritten.lock();
-    let mut changed: Vec<_> = (shared.live.shown())
-        .zip(started.shown())
+    let mut changed: Vec<_> = (shared.settings.entries())
+        .zip(started.entries())
         .filter(|(now, before)| now != before || rewritten.contains(now.0))
         .map(|(now, _)| now)
         .collect();

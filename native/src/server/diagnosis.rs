@@ -2,7 +2,7 @@
 
 use trilith::ring::driver::{Cause, Diagnosis, Majority, Predecessor};
 use trilith::ring::health::Condition;
-use trilith_frontend::stats::Trouble;
+use trilith_frontend::stats::StorageFailure;
 
 use super::Member;
 use super::clocks::APART_MS;
@@ -22,7 +22,7 @@ pub fn describe(Diagnosis { condition, cause }: &Diagnosis) -> String {
             "disk stalled: {error}; check the disk; the node recovers automatically when it responds"
         ),
         (_, Cause::Storage(error)) => {
-            format!("read-only: {}", Trouble::of(error, *condition == Condition::Failed))
+            format!("read-only: {}", StorageFailure::new(error, *condition == Condition::Failed))
         }
         (_, Cause::Predecessor(predecessor)) => describe_replacement(*predecessor),
         (_, Cause::Minority(Majority { reachable, total, are_voters })) => {

@@ -33,8 +33,8 @@ pub fn sentinel_request(bytes: &[u8]) -> bool {
 
 /// Whether a text is a size, a time or a list of save points.
 pub fn value(text: &str) -> bool {
-    units::parse_size_or_share(text).is_ok()
-        | units::parse_some_size(text).is_ok()
+    units::parse_size_or_percent(text).is_ok()
+        | units::parse_nonzero_size(text).is_ok()
         | units::parse_seconds::<u64>(text).is_ok()
         | units::parse_milliseconds(text).is_ok()
         | units::parse_microseconds(text).is_ok()

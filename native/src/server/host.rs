@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use trilith::command::{Command, Reply, Session, Task};
 use trilith::ring::driver::View;
-use trilith_frontend::info::{ClusterInfo, Lines, Process};
+use trilith_frontend::info::{ClusterInfo, InfoFields, Process};
 use trilith_frontend::{Backpressure, Host, Platform, lifecycle};
 use trilith_session::access::Users;
 use trilith_session::clients::Origin;
@@ -62,7 +62,7 @@ impl Platform for Member {
         Some(crate::block_on(future))
     }
 
-    fn report_crossslot() {
+    fn on_first_crossslot() {
         mode::explain_crossslot();
     }
 }
@@ -75,7 +75,7 @@ impl Host for Member {
         ClusterSession::new(shared.extension.reached(origin))
     }
 
-    async fn answer_cluster(
+    async fn execute_cluster(
         &self,
         session: Session,
         words: &[Bytes],
@@ -84,7 +84,7 @@ impl Host for Member {
         cluster::answer(session, words, state, self).await
     }
 
-    async fn answer_sentinel(
+    async fn execute_sentinel(
         &self,
         session: Session,
         words: &[Bytes],
@@ -94,7 +94,7 @@ impl Host for Member {
         sentinel::answer(session, words, &state.reached, shared, self).await
     }
 
-    fn answer_peer(&self, request: &[u8], shared: &Shared) -> Reply {
+    fn handle_peer_request(&self, request: &[u8], shared: &Shared) -> Reply {
         postcard::from_bytes(request).map_or(Reply::Null, |request: sentinel::Request| {
             request.answer(shared, self)
         })
@@ -121,7 +121,7 @@ impl Host for Member {
         cluster::redirect(command, &state, self, view)
     }
 
-    async fn lapse(state: &mut ClusterSession) {
+    async fn expire_idle(state: &mut ClusterSession) {
         state.lapse().await;
     }
 
@@ -134,12 +134,12 @@ impl Host for Member {
         }
     }
 
-    fn fixed_settings(&self, shared: &Shared) -> Lines {
+    fn fixed_settings(&self, shared: &Shared) -> InfoFields {
         shared.extension.config.settings(self.mode())
     }
 
     fn apply_settings(shared: &Shared) {
-        live::apply(&shared.live);
+        live::apply(&shared.settings);
     }
 
     fn record_password(shared: &Shared, password: &[u8]) {
@@ -208,7 +208,7 @@ impl Host for Member {
         self.add_stats(stats).await;
     }
 
-    fn report_foreign(shared: &Shared, origin: &Origin, spoke: ForeignProtocol) {
+    fn on_foreign_protocol(shared: &Shared, origin: &Origin, spoke: ForeignProtocol) {
         shared.extension.foreign.note(origin, spoke);
     }
 }

@@ -154,7 +154,7 @@ async fn metrics(member: &Member, shared: &Arc<Shared>) -> String {
     let stats = member.stats().await;
     let page = metrics::metrics(shared, &stats, &figures);
     let around = surroundings::metrics(shared).await;
-    page + &shared.calls.metrics() + &around
+    page + &shared.command_stats.metrics() + &around
 }
 
 /// An answer for machines.

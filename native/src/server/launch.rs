@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use super::standby::Standby;
-use super::{Config, Failure, Hint, LogFormat, Member, Server, human, mode, signalled};
+use super::{Config, Failure, Hint, LogFormat, Member, Server, format_size, mode, signalled};
 use crate::output::try_println;
 
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,7 +59,7 @@ fn banner(config: &Config, port: u16, member: &Member) -> Result<(), String> {
         "  data     {} (appendfsync {}, memory {})",
         config.data.display(),
         config.appendfsync.name(),
-        human(config.memory)
+        format_size(config.memory)
     )?;
     if config.http_port != 0 {
         let watched = SocketAddr::new(config.http_bind, config.http_port);

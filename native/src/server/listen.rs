@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 #[cfg(unix)]
 use tokio::net::{UnixListener, UnixStream};
 use trilith_frontend::Connection;
-use trilith_frontend::live::Setting;
+use trilith_frontend::live_settings::Setting;
 use trilith_session::clients::{ClientEntry, Origin};
 
 use super::Member;
@@ -205,7 +205,7 @@ pub async fn receive<F>(
             "-ERR max number of clients reached: too many open files (ulimit -n, LimitNOFILE)\r\n";
         return arrival.reject(why).await;
     }
-    arrival.set_options(shared.live.get(Setting::TcpKeepalive));
+    arrival.set_options(shared.settings.get(Setting::TcpKeepalive));
     let present = shared.register(origin, arrival.descriptor());
     tokio::spawn(boxed(async move {
         let served = async {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use trilith_frontend::stats::{Figure, Stats, figures};
+use trilith_frontend::stats::{Metric, Stats, metrics};
 
 use crate::server::member::Figures;
 use crate::server::process::resident_bytes;
@@ -11,7 +11,7 @@ use crate::server::shared::Shared;
 /// All figures in Prometheus's text format.
 pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
     let counters = &shared.counters;
-    let mut all = Vec::from(figures! {
+    let mut all = Vec::from(metrics! {
         /// Seconds since the node started.
         gauge uptime_seconds = shared.uptime().as_secs(),
         /// Connected clients.
@@ -43,7 +43,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
         /// Size of the keys and values on this node. 0 unless max-data is set.
         gauge data_bytes = stats.data_bytes,
         /// Limit on that size (max-data). 0 means no limit.
-        gauge max_data_bytes = shared.live.max_data(),
+        gauge max_data_bytes = shared.settings.max_data(),
         /// Key lookups that found the key.
         counter hits = stats.hits,
         /// Key lookups that did not find the key.
@@ -51,19 +51,19 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
         /// Memory in use by the storage engine for records and the block cache.
         gauge memory_bytes = stats.memory_bytes,
         /// Memory budget of the storage engine (maxmemory).
-        gauge memory_budget_bytes = shared.live.memory(),
+        gauge memory_budget_bytes = shared.settings.memory(),
     });
     if let Some(bytes) = resident_bytes() {
-        all.extend(figures! {
+        all.extend(metrics! {
             /// Resident set size of the process.
             gauge resident_bytes = bytes,
         });
     }
-    all.extend(figures! {
+    all.extend(metrics! {
         /// Disk space used by the data directory, including the WAL and the archive.
         gauge disk_bytes = stats.disk_bytes,
         /// Estimated size of the current data in SSTables and values files.
-        gauge disk_live_bytes = stats.space.live,
+        gauge disk_live_bytes = stats.space.settings,
         /// Estimated size of the deleted and overwritten data in those files. COMPACT frees it.
         gauge disk_dead_bytes = stats.space.dead,
         /// Disk space used by the AOF and RDB files.
@@ -73,8 +73,8 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
         /// 1 while the node cannot write to its storage. INFO persistence shows the reason.
         gauge read_only = stats.read_only.is_some().into(),
     });
-    all.extend(stats.more.iter().cloned());
+    all.extend(stats.metrics.iter().cloned());
     all.extend(cluster.metrics());
     all.extend(shared.disconnections());
-    all.iter().map(Figure::to_prometheus).collect()
+    all.iter().map(Metric::to_prometheus).collect()
 }

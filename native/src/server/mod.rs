@@ -71,9 +71,9 @@ pub use hint::Hint;
 pub use launch::serve;
 pub(crate) use live::defaults;
 pub use member::Member;
-pub use trilith_frontend::archive::Asked;
-pub use trilith_frontend::info::human;
-pub use trilith_frontend::stats::{Figure, Stats};
+pub use trilith_frontend::archive::ArchiveCommand;
+pub use trilith_frontend::info::format_size;
+pub use trilith_frontend::stats::{Metric, Stats};
 #[cfg(feature = "operate")]
 pub(crate) use trilith_frontend::units::{parse_rdb_version, parse_size};
 pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
@@ -87,7 +87,7 @@ use tls::ClientTls;
 
 /// A start that takes this long counts as an outage (ring rule 17).
 const SLOW_START: Duration = Duration::from_secs(1);
-use trilith_frontend::live::Setting;
+use trilith_frontend::live_settings::Setting;
 use trilith_frontend::{Connection, announcements, leaderless, lifecycle};
 
 /// Ports that are tried where the system chooses one.
@@ -169,7 +169,7 @@ impl Server {
     /// else protects the node.
     pub async fn open(&mut self) -> Result<Member, Failure> {
         // Before the store opens its tables.
-        let clients = self.shared.live.get(Setting::MaxClients);
+        let clients = self.shared.settings.get(Setting::MaxClients);
         descriptors::make_room(clients.unsigned_abs());
         let config = &self.shared.extension.config;
         // A new node must fail before it founds or joins a cluster.
@@ -218,18 +218,15 @@ impl Server {
             users,
         )));
         let mut watching = tokio::spawn(boxed(health::watch(member.clone(), Arc::clone(&shared))));
-        tokio::spawn(boxed(lifecycle::follow_stale_ranges(
+        tokio::spawn(boxed(lifecycle::monitor_stale_ranges(
             member.clone(),
             Arc::clone(&shared),
         )));
-        tokio::spawn(boxed(announcements::follow(
+        tokio::spawn(boxed(announcements::run(
             member.clone(),
             Arc::clone(&shared),
         )));
-        tokio::spawn(boxed(leaderless::follow(
-            member.clone(),
-            Arc::clone(&shared),
-        )));
+        tokio::spawn(boxed(leaderless::run(member.clone(), Arc::clone(&shared))));
         let (stepped_down, has_stepped_down) = oneshot::channel();
         let sentinel_task = sentinel::follow(member.clone(), Arc::clone(&shared), has_stepped_down);
         let sentinel_task = tokio::spawn(boxed(sentinel_task));
@@ -259,16 +256,16 @@ impl Server {
                 accept(entrance, Connection::new);
             }
             if let Some(entrance) = sentinel {
-                accept(entrance, Connection::of_sentinel);
+                accept(entrance, Connection::new_sentinel);
             }
             notify(Notice::Ready);
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            () = stop => shared.leave(),
-            () = shared.asked_to_leave() => {}
+            () = stop => shared.request_shutdown(),
+            () = shared.await_shutdown_request() => {}
             () = serving => {}
-            _expelled = &mut watching => shared.leave(),
+            _expelled = &mut watching => shared.request_shutdown(),
         }
         watching.abort();
         notify(Notice::Stopping);

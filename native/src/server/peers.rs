@@ -86,7 +86,7 @@ impl Service for Peers {
                 .and_then(|it| Some((it, it.extension.member.get()?)));
             match (node, postcard::from_bytes::<Broadcast>(&request)) {
                 (Some((shared, member)), Ok(broadcast)) => {
-                    peers::answer(broadcast, shared, member).await
+                    peers::handle(broadcast, shared, member).await
                 }
                 _ => Reply::Null,
             }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use trilith::ErrorKind;
 use trilith::archive::ArchiveStats;
-use trilith_frontend::info::human;
-use trilith_frontend::stats::brief;
+use trilith_frontend::info::format_size;
+use trilith_frontend::stats::brief_message;
 
 use crate::files::DataDir;
 
@@ -45,8 +45,8 @@ impl Room {
         let warning = (free < unwritten + LEAST_BYTES).then(|| {
             format!(
                 "disk full: free some space before writes are rejected ({} available, {} not yet flushed)",
-                human(free),
-                human(unwritten)
+                format_size(free),
+                format_size(unwritten)
             )
         });
         let mut last = self.0.lock();
@@ -63,7 +63,7 @@ pub fn of_archive(archive: &ArchiveStats) -> Option<String> {
     let trouble = trouble.filter(|error| error.kind() == ErrorKind::Full)?;
     Some(format!(
         "disk full: free some space so that the AOF can be written ({})",
-        brief(trouble)
+        brief_message(trouble)
     ))
 }
 

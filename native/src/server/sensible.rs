@@ -1,6 +1,6 @@
 //! Whether settings fit each other, and this machine.
 
-use trilith_frontend::info::human;
+use trilith_frontend::info::format_size;
 
 use super::config::Config;
 use crate::failure::Failure;
@@ -77,8 +77,8 @@ fn memory_note(budget: u64, machine: Option<u64>) -> Option<String> {
     let machine = machine.filter(|machine| budget > *machine)?;
     Some(format!(
         "--memory {} exceeds the {} available to this process, which may be killed as the data grows",
-        human(budget),
-        human(machine)
+        format_size(budget),
+        format_size(machine)
     ))
 }
 

@@ -299,7 +299,9 @@ async fn a_client_that_comes_from_elsewhere_needs_a_password() {
         shared
             .hub
             .set_users(UsersStatus::Current, 0, Default::default());
-        shared.keeps_out(address.parse().unwrap()).is_some()
+        shared
+            .protected_mode_error(address.parse().unwrap())
+            .is_some()
     };
     for elsewhere in ["192.0.2.1", "2001:db8::1"] {
         assert!(keeps_out(&[], elsewhere));
@@ -314,7 +316,7 @@ async fn a_client_that_comes_from_elsewhere_needs_a_password() {
 #[tokio::test]
 async fn clients_from_elsewhere_wait_until_it_is_known_whether_there_is_a_password() {
     let shared = shared::new_shared(config(&["--requirepass", "pw"]), 0);
-    let told = |address: &str| shared.keeps_out(address.parse().unwrap());
+    let told = |address: &str| shared.protected_mode_error(address.parse().unwrap());
     assert_eq!(told("192.0.2.1"), Some(trilith_frontend::access::STARTING));
     assert_eq!(told("127.0.0.1"), None);
     shared

@@ -12,7 +12,7 @@ use trilith::ring::driver;
 use trilith::ring::membership::Configuration;
 use trilith::ring::meta::{ClusterMap, Proposal, apply_entry, decode_map, encode_map};
 use trilith::ring::{Mode, NodeId};
-use trilith_frontend::{live, scripting};
+use trilith_frontend::{live_settings, scripting};
 use trilith_server::archive::backup_fuzz;
 use trilith_server::resp::read_reply;
 use trilith_server::{bus, files, operate, server};
@@ -45,7 +45,7 @@ pub fn cluster(data: &[u8]) -> bool {
         6 => peers::call(data),
         7 => driver::fuzz::is_valid_job_result(data),
         8 => peers::watch_result(data),
-        9 => scripting::fuzz::output(data),
+        9 => scripting::fuzz::decodes_effects(data),
         10 => peers::broadcasts(data),
         11 => peers::paged_reply(data),
         _ => driver::fuzz::is_valid_snapshot_part(data),
@@ -85,7 +85,7 @@ pub fn settings(data: &[u8]) -> bool {
     let text = String::from_utf8_lossy(data);
     match how % 5 {
         0 => server::fuzz::config_file(&text),
-        1 => server::fuzz::value(&text) | live::fuzz::value(&text),
+        1 => server::fuzz::value(&text) | live_settings::fuzz::check_value(&text),
         2 => files::fuzz::lock_note(&text),
         3 => server::fuzz::acl_file(&text),
         _ => operate::fuzz::certificate(data),

@@ -23,7 +23,7 @@ struct Stub;
 impl Service for Stub {
     fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
         Box::pin(async move {
-            match scripting::fuzz::exported(&exported) {
+            match scripting::fuzz::decodes_call(&exported) {
                 true => ImportResult::Script(Arc::new(Self)),
                 false => ImportResult::Rejected(Reply::SYNTAX),
             }
@@ -81,7 +81,7 @@ pub(crate) fn broadcasts(data: &[u8]) -> bool {
     requests.into_iter().all(|request| match request {
         Broadcast::Subscribers {
             node,
-            process,
+            run_id: process,
             announcement,
         } => {
             channels.receive_announcement(node, process, announcement);

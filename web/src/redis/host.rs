@@ -9,7 +9,7 @@ use bytes::Bytes;
 use trilith::command::{Reply, Session, Task};
 use trilith::ring::driver::Driver;
 use trilith::{Runtime as _, Sync};
-use trilith_frontend::info::{Lines, Process};
+use trilith_frontend::info::{InfoFields, Process};
 use trilith_frontend::{Host, Platform, Shared};
 use trilith_session::clients::Origin;
 
@@ -76,13 +76,13 @@ impl Host for WebHost {
 
     fn cluster_session(_: &Shared<Self>, _: &Origin) {}
 
-    async fn answer_cluster(&self, _: Session, _: &[Bytes], (): &mut ()) -> Reply {
+    async fn execute_cluster(&self, _: Session, _: &[Bytes], (): &mut ()) -> Reply {
         Reply::error(
             "ERR the server of the npm package is a single node: use the native server for RING",
         )
     }
 
-    fn fixed_settings(&self, shared: &Shared<Self>) -> Lines {
+    fn fixed_settings(&self, shared: &Shared<Self>) -> InfoFields {
         let Extension { name, sync, port } = &shared.extension;
         let fsync = match sync {
             Sync::Always => "always",

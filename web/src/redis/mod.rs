@@ -114,7 +114,7 @@ impl Server {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
         spawn_local(leave_on_failure(host.clone(), Arc::clone(&shared)));
         future_to_promise(async move {
-            shared.asked_to_leave().await;
+            shared.await_shutdown_request().await;
             let _closing = KeepAlive::new();
             shared.stop();
             shared.drain(&host, Some(CLOSE_STUCK_S)).await;
@@ -126,7 +126,7 @@ impl Server {
 
     /// Makes `run` close the server.
     pub fn stop(&self) {
-        self.shared.leave();
+        self.shared.request_shutdown();
     }
 }
 
@@ -134,7 +134,7 @@ impl Server {
 async fn leave_on_failure(host: WebHost, shared: Arc<Shared<WebHost>>) {
     while shared.sleep(&host, FAILURE_POLL_INTERVAL).await {
         if host.failure().is_some() {
-            return shared.leave();
+            return shared.request_shutdown();
         }
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use trilith::ring::driver::{Driver, DriverOptions, NoPeers, OpenedStore, StartMode};
 use trilith::ring::{Mode, Quorum};
 use trilith::{Error, ErrorKind, Result, Runtime as _};
-use trilith_frontend::access::take_users;
+use trilith_frontend::access::adopt_users;
 use trilith_frontend::archive::SavePoints;
-use trilith_frontend::live::{Live, OutputLimits, Setting};
+use trilith_frontend::live_settings::{LiveSettings, OutputLimits, Setting};
 use trilith_frontend::{Shared, lifecycle};
 use trilith_session::access::{UsersStatus, default_user_rules};
 use wasm_bindgen::JsValue;
@@ -45,7 +45,7 @@ pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<
         return Err(error);
     }
     lifecycle::attach(&shared, &host);
-    take_users(&host, &shared, UsersStatus::Current);
+    adopt_users(&host, &shared, UsersStatus::Current);
     Ok((host, shared))
 }
 
@@ -54,7 +54,7 @@ fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
         Setting::MaxMemory => options.memory_bytes as i64,
         _ => setting.default_value(),
     };
-    let live = Live::new(value, SavePoints::default(), OutputLimits::standard());
+    let live = LiveSettings::new(value, SavePoints::default(), OutputLimits::standard());
     let extension = Extension {
         name,
         sync: options.sync,

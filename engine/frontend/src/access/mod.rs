@@ -1,4 +1,4 @@
-//! Stores changes to users: in the cluster's map, and in the ACL file.
+//! Persists changes to ACL users, in the cluster map and in the ACL file.
 
 mod upgrade;
 
@@ -12,46 +12,46 @@ use trilith_store::ErrorKind;
 use trilith_store::sorted::SortedMap;
 
 pub use crate::protection::{DENIED, STARTING};
-pub use upgrade::too_new;
+pub use upgrade::find_unsupported_rule;
 
 use crate::Host;
 use crate::shared::Shared;
 use crate::wait::{RetryWindow, sleep};
 
-/// How often a change is tried that others' changes get in the way of, and the pause between.
-const ATTEMPTS: u32 = 20;
-const PAUSE: Duration = Duration::from_millis(20);
+/// The attempt limit for a change that conflicts with concurrent changes.
+const MAX_ATTEMPTS: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-const NO_FILE: Reply = Reply::error(
+const NO_ACL_FILE: Reply = Reply::error(
     "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store users in the Redis configuration.",
 );
 
-fn failed(text: impl std::fmt::Display) -> Reply {
+fn error_reply(text: impl std::fmt::Display) -> Reply {
     Reply::Error(format!("ERR {text}").into())
 }
 
 /// Reads the ACL file, for ACL LOAD.
 pub fn load<H: Host>(shared: &Shared<H>) -> Result<UserEdit, Reply> {
-    let read = H::read_acl_file(shared).ok_or(NO_FILE)?.map_err(|what| {
-        failed(format!(
-            "{what}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
+    let users = H::read_acl_file(shared).ok_or(NO_ACL_FILE)?.map_err(|error| {
+        error_reply(format!(
+            "{error}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
         ))
     })?;
-    Ok(UserEdit::Replace(read))
+    Ok(UserEdit::Replace(users))
 }
 
-/// Answers ACL SAVE.
+/// Writes the ACL file, for ACL SAVE.
 pub fn save<H: Host>(shared: &Shared<H>) -> Result<Reply, Reply> {
-    let written = H::write_acl_file(shared, &shared.hub.access.rules()).ok_or(NO_FILE)?;
+    let written = H::write_acl_file(shared, &shared.hub.access.rules()).ok_or(NO_ACL_FILE)?;
     written.map_err(|_| {
-        failed("There was an error trying to save the ACLs. Please check the server logs for more information")
+        error_reply("There was an error trying to save the ACLs. Please check the server logs for more information")
     })?;
     Ok(Reply::OK)
 }
 
-/// Changes the users on all nodes. `edit` is applied to the current rules, and again if another client changes
-/// the same users meanwhile, or if a node that was lost leaves open what came of the change. `identity` is of the
-/// connection that asks, which may stay whatever it has changed.
+/// Changes the users on all nodes. `edit` is applied to the current rules, and reapplied if another client changes the same
+/// users concurrently, or if a node failure leaves the outcome unknown. `identity` belongs to the requesting connection,
+/// which stays admitted whatever it changed.
 pub async fn change<H: Host>(
     identity: &mut Identity,
     shared: &Shared<H>,
@@ -69,74 +69,77 @@ pub async fn change_all<H: Host>(
     host: &H,
     edit: &UserEdit,
 ) -> Result<Reply, Reply> {
-    // What is said if a change that no node answered for turns out to have been made.
-    let mut unsure = None;
+    // The reply to send if a proposal with an unknown outcome turns out to have been applied.
+    let mut in_doubt = None;
     let mut is_confirmed = false;
     let window = RetryWindow::open(host);
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_ATTEMPTS {
         refresh_users(host, shared);
         let before = shared.hub.access.rules();
         let mut after = before.clone();
         let reply = edit.apply(&mut after)?;
         let view = host.view();
-        let in_map = view.map.as_ref().map(|map| &map.users);
-        let changes = changes(in_map, &before, &after);
-        if changes.is_empty() && (is_confirmed || unsure.is_some()) {
-            return Ok(unsure.unwrap_or(reply));
+        let map_users = view.map.as_ref().map(|map| &map.users);
+        let changes = diff_users(map_users, &before, &after);
+        if changes.is_empty() && (is_confirmed || in_doubt.is_some()) {
+            return Ok(in_doubt.unwrap_or(reply));
         }
         if changes.is_empty() {
-            // It may only seem to change nothing, because this node has not heard of the last change.
+            // The edit may only appear to be a no-op, because this node's cluster map is stale.
             is_confirmed = confirm_map(host).await;
             if is_confirmed {
                 continue;
             }
-            return Err(failed(
+            return Err(error_reply(
                 "users were not changed: cannot reach a majority of nodes; check RING STATUS and retry",
             ));
         }
-        if let Some(rule) = (view.map.as_ref()).and_then(|map| upgrade::too_new(&changes, map)) {
-            return Err(failed(format!(
+        if let Some(rule) =
+            (view.map.as_ref()).and_then(|map| upgrade::find_unsupported_rule(&changes, map))
+        {
+            return Err(error_reply(format!(
                 "ACL rule '{rule}' is not supported by older nodes in the cluster; upgrade all nodes first"
             )));
         }
         if window.is_over(host) {
-            if unsure.is_some() {
+            if in_doubt.is_some() {
                 break;
             }
-            return Err(failed("users were not changed: timed out; retry"));
+            return Err(error_reply("users were not changed: timed out; retry"));
         }
-        let proposed = host.propose(Proposal::Users(changes)).await;
-        take_users(host, shared, UsersStatus::Cached);
-        match proposed {
+        let result = host.propose(Proposal::Users(changes)).await;
+        adopt_users(host, shared, UsersStatus::Cached);
+        match result {
             Ok(()) => return Ok(reply),
-            Err(error) if error.kind() == ErrorKind::Invalid => sleep(host, PAUSE).await,
+            Err(error) if error.kind() == ErrorKind::Invalid => sleep(host, RETRY_DELAY).await,
             Err(error) if error.kind() == ErrorKind::Unknown => {
-                // It says what it replaces, so that it cannot be made twice.
-                unsure = Some(reply);
-                sleep(host, PAUSE).await;
+                // The proposal includes the rules that it replaces, so a retry cannot apply it twice.
+                in_doubt = Some(reply);
+                sleep(host, RETRY_DELAY).await;
             }
-            Err(_) if unsure.is_some() => break,
+            Err(_) if in_doubt.is_some() => break,
             Err(error) if error.kind() == ErrorKind::Full => return Err(STORAGE_FULL),
             Err(error) => {
-                return Err(failed(format!(
+                return Err(error_reply(format!(
                     "users were not changed: {error}; check RING STATUS for unreachable nodes and retry"
                 )));
             }
         }
     }
-    Err(match unsure {
+    Err(match in_doubt {
         Some(_) => Reply::error(
             "UNKNOWN the ACL change may or may not have been applied; check with ACL LIST",
         ),
-        None => {
-            failed("users were not changed: too many concurrent changes to the same users; retry")
-        }
+        None => error_reply(
+            "users were not changed: too many concurrent changes to the same users; retry",
+        ),
     })
 }
 
-/// What differs, by name. The default user may be in force without being in the map.
-fn changes(
-    in_map: Option<&SortedMap<String, String>>,
+/// Returns the changes from `before` to `after`, by user name. The default user may be active without being in the cluster
+/// map.
+fn diff_users(
+    map_users: Option<&SortedMap<String, String>>,
     before: &SortedMap<String, String>,
     after: &SortedMap<String, String>,
 ) -> Vec<UserChange> {
@@ -147,7 +150,7 @@ fn changes(
         .filter(|name| before.get(*name) != after.get(*name))
         .map(|name| UserChange {
             name: name.clone(),
-            before: in_map
+            before: map_users
                 .is_none_or(|users| users.contains_key(name))
                 .then(|| before.get(name).cloned())
                 .flatten(),
@@ -156,17 +159,17 @@ fn changes(
         .collect()
 }
 
-/// Asks the other nodes for the latest cluster map. Returns `false` if this node is not yet known to have it.
+/// Queries the other nodes for the latest cluster map. Returns `false` if this node's map is not confirmed to be current.
 pub async fn confirm_map<H: Host>(host: &H) -> bool {
     let view = host.view();
-    let is_alone = view.map.as_ref().is_some_and(|map| map.members.len() == 1);
-    // There is no other node to ask.
-    (is_alone && host.leads(META)) || host.confirm_map().await
+    let is_single_node = view.map.as_ref().is_some_and(|map| map.members.len() == 1);
+    // A single node has no peers to query.
+    (is_single_node && host.leads(META)) || host.confirm_map().await
 }
 
-/// Takes the users of the newest map that is known here. It is durable: a node that is killed never comes back with
-/// users that are older than those that it has answered for.
-pub fn take_users<H: Host>(host: &H, shared: &Shared<H>, status: UsersStatus) {
+/// Adopts the users of this node's newest cluster map. That map is durable, so a killed node never restarts with users
+/// older than those it has acknowledged.
+pub fn adopt_users<H: Host>(host: &H, shared: &Shared<H>, status: UsersStatus) {
     if let Some(map) = &host.view().map {
         let users = map.users.clone();
         shared.hub.set_users(status, map.version, users);
@@ -177,6 +180,6 @@ pub fn take_users<H: Host>(host: &H, shared: &Shared<H>, status: UsersStatus) {
 pub fn refresh_users<H: Host>(host: &H, shared: &Shared<H>) {
     let is_newer = |map: &ClusterMap| map.version > shared.hub.access.version();
     if host.view().map.as_ref().is_some_and(is_newer) {
-        take_users(host, shared, UsersStatus::Cached);
+        adopt_users(host, shared, UsersStatus::Cached);
     }
 }

@@ -7,7 +7,7 @@ use trilith_session::access::is_unimplemented;
 /// The first semantics whose nodes accept the names of unimplemented commands. An older node would disable the user.
 const SINCE_SEMANTICS: u8 = 4;
 
-/// Commands that came with those semantics, and are never logged, so that their rows do not say so.
+/// Commands introduced with `SINCE_SEMANTICS`. They are never logged, so the command table has no version for them.
 const NEW_COMMANDS: &[&str] = &[
     "cluster|myshardid",
     "compact",
@@ -31,8 +31,8 @@ fn is_new(target: &str) -> bool {
         || NEW_COMMANDS.contains(&target)
 }
 
-/// A rule among `changes` that some member of the cluster is too old to read.
-pub fn too_new<'a>(changes: &'a [UserChange], map: &ClusterMap) -> Option<&'a str> {
+/// Returns a rule in `changes` that some member of the cluster is too old to parse.
+pub fn find_unsupported_rule<'a>(changes: &'a [UserChange], map: &ClusterMap) -> Option<&'a str> {
     if map.semantics >= SINCE_SEMANTICS {
         return None;
     }
@@ -62,11 +62,17 @@ mod tests {
         };
         let newer = change("on -@all +get (~a -@all +hexpire)");
         map.semantics = SINCE_SEMANTICS - 1;
-        assert_eq!(too_new(&newer, &map), Some("+hexpire"));
+        assert_eq!(find_unsupported_rule(&newer, &map), Some("+hexpire"));
         let sentinel = change("on +sentinel|masters");
-        assert_eq!(too_new(&sentinel, &map), Some("+sentinel|masters"));
-        assert_eq!(too_new(&change("on ~json.a -@all +get"), &map), None);
+        assert_eq!(
+            find_unsupported_rule(&sentinel, &map),
+            Some("+sentinel|masters")
+        );
+        assert_eq!(
+            find_unsupported_rule(&change("on ~json.a -@all +get"), &map),
+            None
+        );
         map.semantics = SINCE_SEMANTICS;
-        assert_eq!(too_new(&newer, &map), None);
+        assert_eq!(find_unsupported_rule(&newer, &map), None);
     }
 }

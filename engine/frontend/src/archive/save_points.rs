@@ -1,4 +1,4 @@
-//! The setting `save`: when snapshots are written without being asked for.
+//! The `save` setting, which schedules automatic RDB snapshots.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::units::parse_seconds;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavePoints {
     points: Vec<SavePoint>,
-    /// Whether a large store puts its snapshots off until much has been written.
+    /// Whether the setting is `auto`, with which a large store defers snapshots until enough has been written.
     pub is_auto: bool,
 }
 
@@ -20,12 +20,12 @@ impl SavePoints {
     pub fn parse(text: &str) -> Result<Self, String> {
         let is_auto = text.trim().eq_ignore_ascii_case("auto");
         let text = if is_auto { "300" } else { text };
-        let words: Vec<&str> = text.split_ascii_whitespace().collect();
-        let points = match &words[..] {
-            [seconds] => point(seconds, "1").map(|point| vec![point]),
-            words => (words.chunks(2))
+        let tokens: Vec<&str> = text.split_ascii_whitespace().collect();
+        let points = match &tokens[..] {
+            [seconds] => parse_point(seconds, "1").map(|point| vec![point]),
+            tokens => (tokens.chunks(2))
                 .map(|pair| match pair {
-                    [seconds, changes] => point(seconds, changes),
+                    [seconds, changes] => parse_point(seconds, changes),
                     _ => None,
                 })
                 .collect(),
@@ -47,7 +47,7 @@ impl SavePoints {
     }
 }
 
-fn point(seconds: &str, changes: &str) -> Option<SavePoint> {
+fn parse_point(seconds: &str, changes: &str) -> Option<SavePoint> {
     let seconds = parse_seconds(seconds).ok().filter(|&seconds| seconds > 0)?;
     Some(SavePoint {
         after: Duration::from_secs(seconds),
@@ -57,9 +57,9 @@ fn point(seconds: &str, changes: &str) -> Option<SavePoint> {
 
 impl fmt::Display for SavePoints {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, SavePoint { after, changes }) in self.points.iter().enumerate() {
-            let blank = if place == 0 { "" } else { " " };
-            write!(f, "{blank}{} {changes}", after.as_secs())?;
+        for (index, SavePoint { after, changes }) in self.points.iter().enumerate() {
+            let separator = if index == 0 { "" } else { " " };
+            write!(f, "{separator}{} {changes}", after.as_secs())?;
         }
         Ok(())
     }
@@ -70,8 +70,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn points_are_read_and_shown_as_redis_does() {
-        for (text, shown) in [
+    fn save_points_are_parsed_and_formatted_as_in_redis() {
+        for (text, expected) in [
             ("3600 1 300 100 60 10000", "3600 1 300 100 60 10000"),
             ("  60   0 ", "60 0"),
             ("900", "900 1"),
@@ -79,11 +79,11 @@ mod tests {
             ("", ""),
         ] {
             let points = SavePoints::parse(text).unwrap();
-            assert_eq!(points.to_string(), shown, "{text:?}");
+            assert_eq!(points.to_string(), expected, "{text:?}");
         }
         for text in ["0", "0 1", "-1 1", "60 -1", "60 1 300", "often", "60 many"] {
-            let refusal = SavePoints::parse(text).unwrap_err();
-            assert!(refusal.starts_with("Invalid save parameters"), "{text:?}");
+            let error = SavePoints::parse(text).unwrap_err();
+            assert!(error.starts_with("Invalid save parameters"), "{text:?}");
         }
     }
 }

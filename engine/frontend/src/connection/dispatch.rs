@@ -8,35 +8,35 @@ use trilith_redis::command::{Command, Parsed, parse, restore_target_key};
 use trilith_session::pubsub::is_confirmed_by_push;
 use trilith_session::{CommandId, ReplyMode};
 
-use super::wire::SEND_BYTES;
-use super::{Connection, Slot};
+use super::socket::FLUSH_BYTES;
+use super::{Connection, ReplySlot};
 use crate::Host;
 use crate::eviction::{OOM, adds_data};
 
 impl<H: Host> Connection<H> {
     /// Handles one request, honouring CLIENT REPLY.
-    pub(super) async fn take(&mut self, words: &mut [Bytes]) -> io::Result<()> {
+    pub(super) async fn dispatch(&mut self, args: &mut [Bytes]) -> io::Result<()> {
         match self.client.reply_mode {
-            ReplyMode::On => self.take_command(words).await,
-            _ => self.take_unanswered(words).await,
+            ReplyMode::On => self.dispatch_command(args).await,
+            _ => self.dispatch_muted(args).await,
         }
     }
 
-    /// Takes a command whose reply is not wanted.
-    async fn take_unanswered(&mut self, words: &mut [Bytes]) -> io::Result<()> {
+    /// Dispatches a command whose reply CLIENT REPLY suppresses.
+    async fn dispatch_muted(&mut self, args: &mut [Bytes]) -> io::Result<()> {
         self.finish_batch().await?;
-        self.wire.send().await?;
+        self.socket.send().await?;
         if self.client.reply_mode == ReplyMode::SkipNext {
             self.client.reply_mode = ReplyMode::Skip;
         }
-        let is_mute = !is_confirmed_by_push(words);
-        self.wire.is_mute = is_mute;
-        self.take_command(words).await?;
+        let is_mute = !is_confirmed_by_push(args);
+        self.socket.is_muted = is_mute;
+        self.dispatch_command(args).await?;
         self.finish_batch().await?;
-        self.wire.is_mute = false;
-        // CLIENT REPLY ON is answered.
+        self.socket.is_muted = false;
+        // CLIENT REPLY ON itself gets a reply.
         if is_mute && self.client.reply_mode != ReplyMode::On {
-            self.wire.out.clear();
+            self.socket.out.clear();
         }
         if self.client.reply_mode == ReplyMode::Skip {
             self.client.reply_mode = ReplyMode::On;
@@ -44,45 +44,45 @@ impl<H: Host> Connection<H> {
         Ok(())
     }
 
-    /// Answers a command if that can be done at once, else adds it to the batch.
-    async fn take_command(&mut self, words: &mut [Bytes]) -> io::Result<()> {
-        let spec = words.first().and_then(|name| find(name));
-        let which = spec.map(|spec| CommandId::new(spec, words));
-        self.last = which;
-        self.round.take(which);
+    /// Replies to a command immediately if possible, and otherwise adds it to the batch.
+    async fn dispatch_command(&mut self, args: &mut [Bytes]) -> io::Result<()> {
+        let spec = args.first().and_then(|name| find(name));
+        let command_id = spec.map(|spec| CommandId::new(spec, args));
+        self.last_command = command_id;
+        self.stats.begin_command(command_id);
         if self.client.is_sentinel() {
-            // Boxed, so that a connection's task is no larger for it.
-            return Box::pin(self.take_for_sentinel(words)).await;
+            // Boxed, to keep the connection's future small.
+            return Box::pin(self.dispatch_sentinel(args)).await;
         }
-        if self.shared.hub.prechecks.any() && !self.admit(words).await? {
+        if self.shared.hub.prechecks.any() && !self.admit(args).await? {
             self.client.abort_multi();
             return Ok(());
         }
-        if self.host.is_full() && spec.is_some_and(|spec| adds_data(spec, words, &self.client)) {
-            self.refuse(OOM);
+        if self.host.is_full() && spec.is_some_and(|spec| adds_data(spec, args, &self.client)) {
+            self.reject(OOM);
             self.client.abort_multi();
             return Ok(());
         }
         if self.client.is_in_multi() {
-            return self.enqueue(words).await;
+            return self.enqueue(args).await;
         }
-        // Its words are gone once it has been read.
+        // Save RESTORE's key now, because parsing consumes the arguments.
         let restore = spec.filter(|spec| spec.name == "restore");
-        let restored = restore.and_then(|_| restore_target_key(words));
+        let restore_key = restore.and_then(|_| restore_target_key(args));
         let parsed = match spec {
-            Some(spec) => spec.parse(words),
-            None => parse(words),
+            Some(spec) => spec.parse(args),
+            None => parse(args),
         };
         match parsed {
             Ok(Parsed::Store(_))
                 if self.client.is_in_subscribed_mode()
-                    && let Some(error) = self.client.check_subscribed_mode(None, &words[0]) =>
+                    && let Some(error) = self.client.check_subscribed_mode(None, &args[0]) =>
             {
-                self.refuse(error);
+                self.reject(error);
             }
             Ok(Parsed::Store(command)) => {
                 if let Some(reply) = self.redirect(&command) {
-                    self.refuse(reply);
+                    self.reject(reply);
                     return Ok(());
                 }
                 if self.client.is_tracking() {
@@ -90,36 +90,36 @@ impl<H: Host> Connection<H> {
                 }
                 let command = command.in_database(self.client.database());
                 if command.may_block() {
-                    // Boxed, so that a connection's task is no larger for it.
-                    return Box::pin(self.take_blocking(command)).await;
+                    // Boxed, to keep the connection's future small.
+                    return Box::pin(self.run_blocking(command)).await;
                 }
-                // Only what nothing waits for: replies keep the order of their commands.
+                // The fast path requires that no reply is pending, because replies must keep the order of their commands.
                 if self.slots.is_empty()
                     && !command.is_write()
                     && self.host.execute_now(
                         &command,
                         self.quorums.consistency,
-                        &mut self.wire.encoder(self.client.protocol),
+                        &mut self.socket.encoder(self.client.protocol),
                     )
                 {
-                    if self.wire.out.len() >= SEND_BYTES {
-                        self.wire.send().await?;
+                    if self.socket.out.len() >= FLUSH_BYTES {
+                        self.socket.send().await?;
                     }
                     return Ok(());
                 }
-                self.push(command, Slot::Batch(which));
+                self.push(command, ReplySlot::Batch(command_id));
             }
-            Ok(Parsed::Session(session)) => self.take_own(session, words).await?,
-            Err(reply) if restored.is_some() => {
-                let command = Command::Exists(restored.into_iter().collect())
+            Ok(Parsed::Session(session)) => self.run_session_command(session, args).await?,
+            Err(reply) if restore_key.is_some() => {
+                let command = Command::Exists(restore_key.into_iter().collect())
                     .in_database(self.client.database());
                 match self.redirect(&command) {
-                    Some(moved) => self.refuse(moved),
-                    None => self.push(command, Slot::Unless(which, reply)),
+                    Some(moved) => self.reject(moved),
+                    None => self.push(command, ReplySlot::RestoreError(command_id, reply)),
                 }
             }
-            Err(reply) if spec.is_some_and(|spec| spec.accepts(words.len())) => self.reply(reply),
-            Err(reply) => self.refuse(reply),
+            Err(reply) if spec.is_some_and(|spec| spec.accepts(args.len())) => self.reply(reply),
+            Err(reply) => self.reject(reply),
         }
         Ok(())
     }

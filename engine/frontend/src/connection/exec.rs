@@ -1,4 +1,4 @@
-//! EXEC: sends a transaction's commands to the store, and runs the others once those have committed.
+//! EXEC: sends a transaction's data commands to the store, and runs its other commands once those have committed.
 
 use std::io;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use trilith_session::transaction::{
 };
 use trilith_session::{HostAction, waits_for_replies};
 
-use super::{Connection, Slot};
+use super::{Connection, ReplySlot};
 use crate::Host;
 use crate::fence::FENCED;
 use crate::scripting::{self, Invocation};
 
 /// A transaction that waits for the store's reply.
-pub(super) struct Pending<H: Host> {
+pub(super) struct PendingExec<H: Host> {
     transaction: transaction::PendingExec<Arc<Invocation<H>>>,
     /// The connection's consistency before the transaction.
     consistency: Consistency,
 }
 
-impl<H: Host> Default for Pending<H> {
+impl<H: Host> Default for PendingExec<H> {
     fn default() -> Self {
         Self {
             transaction: transaction::PendingExec::default(),
@@ -41,35 +41,35 @@ impl<H: Host> Connection<H> {
         let consistency = self.quorums.consistency;
         let mut plan = exec.plan();
         self.prepare(&mut plan).await?;
-        let (for_store, transaction) = plan.finish();
+        let (store_part, transaction) = plan.finish();
         let has_deferred = transaction.has_deferred();
         let affects_later_commands = has_deferred || transaction.changes_settings();
-        let pending = Pending {
+        let pending = PendingExec {
             transaction,
             consistency,
         };
         if has_deferred {
-            // HELLO, for one, must not change how earlier replies are written.
+            // A deferred command, such as HELLO, must not change how earlier replies are encoded.
             self.finish_batch().await?;
         }
-        let Some(for_store) = for_store else {
-            let reply = self.conclude(pending, Reply::Array(Vec::new())).await;
+        let Some(store_part) = store_part else {
+            let reply = self.finish_exec(pending, Reply::Array(Vec::new())).await;
             self.reply(reply);
             return Ok(());
         };
-        self.track(for_store.commands());
-        let command = Command::Exec(for_store.into());
+        self.track(store_part.commands());
+        let command = Command::Exec(store_part.into());
         let moved = match pending.transaction.has_scripts() {
             true => self.redirect_script(&command),
             false => None,
         };
         if let Some(rejection) = moved.or_else(|| (!self.passes_fence(&command)).then_some(FENCED))
         {
-            let rejection = self.conclude(pending, rejection).await;
+            let rejection = self.finish_exec(pending, rejection).await;
             self.reply(rejection);
             return Ok(());
         }
-        self.push(command, Slot::Transaction(pending));
+        self.push(command, ReplySlot::Transaction(pending));
         if affects_later_commands {
             self.finish_batch().await?;
         }
@@ -78,43 +78,43 @@ impl<H: Host> Connection<H> {
 
     async fn prepare(&mut self, plan: &mut Plan<Arc<Invocation<H>>>) -> io::Result<()> {
         let mut staged = None;
-        while let Some(step) = plan.next_action(&self.client) {
-            match step {
-                PlanAction::Script(mut words) => {
-                    match self.invoke(&mut words, staged.as_ref()).await {
-                        Ok((command, invocation)) => plan.add_script(command, invocation),
-                        Err(reply) => plan.add_reply(reply),
-                    }
-                }
-                PlanAction::RunNow(session, mut words) => {
+        while let Some(action) = plan.next_action(&self.client) {
+            match action {
+                PlanAction::Script(mut args) => match self.invoke(&mut args, staged.as_ref()).await
+                {
+                    Ok((command, invocation)) => plan.add_script(command, invocation),
+                    Err(reply) => plan.add_reply(reply),
+                },
+                PlanAction::RunNow(session, mut args) => {
                     if waits_for_replies(session) {
                         self.finish_batch().await?;
                     }
-                    let reply = self.answer_within(session, &mut words).await;
+                    let reply = self.run_in_exec(session, &mut args).await;
                     plan.add_reply(reply);
                 }
-                PlanAction::Stage(session, words) => {
+                PlanAction::Stage(session, args) => {
                     let (scripts, host) = (&self.shared.scripts, &self.host);
-                    scripting::stage(session, words, &mut staged, scripts, host).await;
+                    scripting::stage(session, args, &mut staged, scripts, host).await;
                 }
             }
         }
         Ok(())
     }
 
-    /// Carries out what the batch's scripts and transactions do outside the store, and completes their replies. This
-    /// precedes writing any reply, so that a client which hangs up or reads slowly cannot withhold committed effects.
+    /// Performs the side effects that the batch's scripts and transactions have outside the store, and completes their
+    /// replies. This precedes writing any reply, so that a client which disconnects or reads slowly cannot withhold
+    /// committed effects.
     pub(super) async fn release_effects(&mut self, replies: &mut [Reply]) {
         let mut slots = std::mem::take(&mut self.slots);
-        let answered = slots
+        let batch_slots = slots
             .iter_mut()
-            .filter(|slot| !matches!(slot, Slot::Known(_)));
-        for (slot, reply) in answered.zip(replies) {
+            .filter(|slot| !matches!(slot, ReplySlot::Ready(_)));
+        for (slot, reply) in batch_slots.zip(replies) {
             match slot {
-                Slot::Script(_, invocation) => invocation.finish(reply, &self.host).await,
-                Slot::Transaction(pending) => {
-                    let of_store = std::mem::replace(reply, NO_REPLY);
-                    *reply = self.conclude(std::mem::take(pending), of_store).await;
+                ReplySlot::Script(_, invocation) => invocation.finish(reply, &self.host).await,
+                ReplySlot::Transaction(pending) => {
+                    let store_reply = std::mem::replace(reply, NO_REPLY);
+                    *reply = self.finish_exec(std::mem::take(pending), store_reply).await;
                 }
                 _ => {}
             }
@@ -122,12 +122,12 @@ impl<H: Host> Connection<H> {
         self.slots = slots;
     }
 
-    /// The reply to EXEC, given that of the store. Only an array means that the transaction has committed.
-    async fn conclude(&mut self, pending: Pending<H>, of_store: Reply) -> Reply {
+    /// Builds the reply to EXEC from the store's reply. Only an array means that the transaction has committed.
+    async fn finish_exec(&mut self, pending: PendingExec<H>, store_reply: Reply) -> Reply {
         let changes_settings = pending.transaction.changes_settings();
         let outcomes = match pending
             .transaction
-            .into_outcomes(of_store, &mut self.client)
+            .into_outcomes(store_reply, &mut self.client)
         {
             Ok(outcomes) => outcomes,
             Err(reply) => {
@@ -138,39 +138,37 @@ impl<H: Host> Connection<H> {
             }
         };
         let mut replies = Vec::with_capacity(outcomes.len());
-        for (which, outcome) in outcomes {
+        for (command_id, outcome) in outcomes {
             let reply = match outcome {
                 Outcome::Reply(reply) => reply,
                 Outcome::Script(invocation, reply) => {
                     invocation.finish(&reply, &self.host).await;
                     reply
                 }
-                Outcome::Deferred(session, mut words) => {
-                    self.answer_within(session, &mut words).await
-                }
+                Outcome::Deferred(session, mut args) => self.run_in_exec(session, &mut args).await,
             };
-            self.round.ran(which);
+            self.stats.record_call(command_id);
             if reply.is_error() {
-                self.shared.note_reply(&reply);
-                self.round.fail(which);
+                self.shared.record_reply(&reply);
+                self.stats.record_failure(command_id);
             }
             replies.push(reply);
         }
         Reply::Array(replies)
     }
 
-    /// The reply to a command of the connection's own that is part of a transaction.
-    async fn answer_within(&mut self, session: Session, words: &mut [Bytes]) -> Reply {
-        match self.client.handle(session, words) {
-            // UNWATCH: what was watched is forgotten by then.
+    /// Executes a session command that is part of a transaction.
+    async fn run_in_exec(&mut self, session: Session, args: &mut [Bytes]) -> Reply {
+        match self.client.handle(session, args) {
+            // UNWATCH: the watches have already been cleared.
             HostAction::Transaction => Reply::OK,
             HostAction::ReplyAndClose(reply) => {
                 self.closing = true;
                 reply
             }
-            asked => {
+            action => {
                 // Boxed, so that transactions without such commands do not pay for the size of this future.
-                let reply = Box::pin(self.reply_to(asked, session, words)).await;
+                let reply = Box::pin(self.reply_to(action, session, args)).await;
                 reply.unwrap_or(NOT_ALLOWED_IN_MULTI)
             }
         }

@@ -1,10 +1,10 @@
-//! Publishing and subscribing in a standalone cluster, where messages travel in the log.
+//! Pub/Sub in a standalone cluster, where messages are replicated through the log.
 
 use bytes::Bytes;
 use trilith_redis::command::{Reply, Session};
 use trilith_session::pubsub::{self, PubSubMessage};
 
-use super::{Connection, Slot};
+use super::{Connection, ReplySlot};
 use crate::Host;
 use crate::announcements::announce;
 use crate::consistency::catch_up_briefly;
@@ -20,28 +20,28 @@ const UNWRITABLE: Reply = Reply::error(
 
 impl<H: Host> Connection<H> {
     /// Adds PUBLISH or SPUBLISH to the batch, like a write.
-    pub(super) fn log_message(&mut self, session: Session, words: &[Bytes]) {
-        if let Some(error) = self.client.check_subscribed_mode(Some(session), &words[0]) {
-            return self.refuse(error);
+    pub(super) fn log_message(&mut self, session: Session, args: &[Bytes]) {
+        if let Some(error) = self.client.check_subscribed_mode(Some(session), &args[0]) {
+            return self.reject(error);
         }
-        match PubSubMessage::parse(session, words) {
+        match PubSubMessage::parse(session, args) {
             Ok(published) => {
                 let command = self.shared.hub.channels.publish_command(published);
-                self.push(command, Slot::Batch(self.last));
+                self.push(command, ReplySlot::Batch(self.last_command));
             }
             Err(reply) => self.reply(reply),
         }
     }
 
-    /// Changes subscriptions between the messages that were acknowledged before the command, and those that are published
-    /// after its confirmation. The publishers of the latter count the change.
-    pub(super) async fn change_shared_subscriptions(&mut self, session: Session, words: &[Bytes]) {
+    /// Changes subscriptions at a point after all messages that were acknowledged before the command, and before all that
+    /// are published after its confirmation. The publishers of the later messages see the new subscriber count.
+    pub(super) async fn change_shared_subscriptions(&mut self, session: Session, args: &[Bytes]) {
         if pubsub::subscribes(session) {
             if misses_messages(&self.host) {
                 return self.reply(UNWRITABLE);
             }
-            // Few clients repeat a SUBSCRIBE that has failed, so it succeeds without a leader too. The subscriber is
-            // disconnected if it then misses a message.
+            // Few clients retry a failed SUBSCRIBE, so it succeeds even without a leader. The subscriber is disconnected if
+            // it then misses a message.
             if !self.host.await_applied(0).await && !self.host.has_replica(0) {
                 return self.reply(NO_REPLICA);
             }
@@ -49,7 +49,7 @@ impl<H: Host> Connection<H> {
             catch_up_briefly(&self.host).await;
         }
         self.client
-            .change_subscriptions(session, words, &mut self.wire.out);
+            .change_subscriptions(session, args, &mut self.socket.out);
         announce(&self.shared, &self.host).await;
     }
 }

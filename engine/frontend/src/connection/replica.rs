@@ -1,4 +1,4 @@
-//! A connection after SYNC or PSYNC: it is sent a snapshot and then the replication stream, until it ends.
+//! Serves a Redis replica after SYNC or PSYNC: sends a snapshot, then the replication stream until the connection closes.
 
 use std::io;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use trilith_redis::archiver;
 use trilith_redis::command::{Reply, parse_integer};
 use trilith_redis::resp::Requests;
 
-use super::{BATCH_MAX, Connection};
-use crate::live::Setting;
+use super::{Connection, MAX_BATCH_COMMANDS};
+use crate::live_settings::Setting;
 use crate::replicas::{Handshake, Replica, acknowledged_offset};
 use crate::replication::{
     FieldTtlWarning, NOT_CURRENT, await_current, exact_position, max_backlog_bytes, replication_id,
@@ -26,35 +26,35 @@ use crate::{Host, Platform};
 type Snapshot<H> = archiver::ReplicaSnapshot<<H as Platform>::Storage, <H as Platform>::Runtime>;
 type Subscription<H> = archiver::Subscription<<H as Platform>::Storage, <H as Platform>::Runtime>;
 
-/// How much is encoded and sent before other connections get their turn.
+/// The number of bytes that are encoded and sent before yielding to other connections.
 const PART_BYTES: usize = 64 << 10;
 const NEWLINE_INTERVAL: Duration = Duration::from_secs(1);
 
 const NO_FAILOVER: Reply =
     Reply::error("ERR PSYNC FAILOVER is not supported: this server is not a replica");
-const NOT_PLAIN: Reply =
+const REPLIES_DISABLED: Reply =
     Reply::error("ERR cannot replicate on a connection whose replies are turned off");
 
-/// A synchronization that has been accepted.
+/// An accepted SYNC or PSYNC.
 struct Transfer {
-    /// The SYNC or PSYNC, which the user has to remain allowed to run.
+    /// The command's arguments, kept to recheck that the user may still run it.
     request: Vec<Bytes>,
     handshake: Handshake,
     replica: Arc<Replica>,
 }
 
 impl Transfer {
-    /// A client of SYNC knows no offsets, and need not acknowledge any.
+    /// A replica that used SYNC has no offsets, and need not acknowledge any.
     fn is_psync(&self) -> bool {
         self.request.len() > 1
     }
 }
 
 impl<H: Host> Connection<H> {
-    /// Answers REPLCONF, unless it has no reply.
+    /// Executes REPLCONF. Returns `None` for options that have no reply.
     pub(super) async fn replconf(&mut self, arguments: &[Bytes]) -> Option<Reply> {
         match arguments {
-            [word] if word.eq_ignore_ascii_case(b"position") => Some(
+            [arg] if arg.eq_ignore_ascii_case(b"position") => Some(
                 exact_position(&self.shared, &self.host)
                     .await
                     .unwrap_or_else(|error| error),
@@ -64,8 +64,8 @@ impl<H: Host> Connection<H> {
     }
 
     /// Rejects SYNC or PSYNC, or serves it for the rest of the connection.
-    pub(super) async fn replicate(&mut self, words: &[Bytes]) -> io::Result<()> {
-        let (transfer, snapshot, subscription) = match self.accept_replica(words).await {
+    pub(super) async fn replicate(&mut self, args: &[Bytes]) -> io::Result<()> {
+        let (transfer, snapshot, subscription) = match self.accept_replica(args).await {
             Ok(accepted) => accepted,
             Err(error) => {
                 self.reply(error);
@@ -74,9 +74,9 @@ impl<H: Host> Connection<H> {
         };
         let (shared, host) = (Arc::clone(&self.shared), self.host.clone());
         let entry = Arc::clone(&self.client.entry);
-        self.client.record_activity(self.last, 0, 0);
+        self.client.record_activity(self.last_command, 0, 0);
         entry.become_replica();
-        self.round.end(&shared.calls, self.shared.now());
+        self.stats.end(&shared.command_stats, self.shared.now());
         tracing::info!(replica = %entry.origin, "starting a full synchronization");
         let backlog = subscription.as_ref().map(Subscription::<H>::backlog);
         let sending = async {
@@ -105,12 +105,12 @@ impl<H: Host> Connection<H> {
 
     async fn accept_replica(
         &mut self,
-        words: &[Bytes],
+        args: &[Bytes],
     ) -> Result<(Transfer, Snapshot<H>, Option<Subscription<H>>), Reply> {
-        match words {
+        match args {
             [_, _, offset] if parse_integer(offset).is_none() => return Err(Reply::NOT_AN_INTEGER),
             [_, _, _, _, ..] => return Err(NO_FAILOVER),
-            _ if self.wire.is_mute => return Err(NOT_PLAIN),
+            _ if self.socket.is_muted => return Err(REPLIES_DISABLED),
             _ => {}
         }
         let (archiver, replicas) = (self.host.store().archiver(), &self.shared.replicas);
@@ -120,24 +120,24 @@ impl<H: Host> Connection<H> {
         await_current(&self.host).await?;
         let (snapshot, mut subscription) =
             archiver.subscribe(max_backlog_bytes(&self.shared)).await?;
-        // A range that has left since the confirmation would pass for an empty one.
+        // A range that has moved away since the confirmation would appear to be empty.
         if archiver.stream_gaps() != gaps {
             return Err(NOT_CURRENT);
         }
         let start = subscription.start().await?;
         replicas.full_syncs.fetch_add(1, Relaxed);
-        if let Some(wanted_id) = words.get(1) {
+        if let Some(requested_id) = args.get(1) {
             replicas
                 .denied_partial_syncs
-                .fetch_add((wanted_id != "?").into(), Relaxed);
+                .fetch_add((requested_id != "?").into(), Relaxed);
             let id = replication_id(&self.shared, start);
-            self.wire
+            self.socket
                 .out
                 .extend(format!("+FULLRESYNC {id} {}\r\n", start.offset).bytes());
         }
         let subscription = (!handshake.is_snapshot_only).then_some(subscription);
         let transfer = Transfer {
-            request: words.to_vec(),
+            request: args.to_vec(),
             handshake: std::mem::take(handshake),
             replica,
         };
@@ -151,7 +151,7 @@ impl<H: Host> Connection<H> {
         warning: &mut FieldTtlWarning,
     ) -> io::Result<()> {
         let handshake = &transfer.handshake;
-        let version = match self.shared.live.get(Setting::ReplRdbVersion) {
+        let version = match self.shared.settings.get(Setting::ReplRdbVersion) {
             0 => handshake
                 .rdb_version
                 .unwrap_or(EncodeOptions::default().version),
@@ -166,14 +166,14 @@ impl<H: Host> Connection<H> {
             .accepts_delimiter
             .then(|| random_delimiter(&self.shared.hub))
             .transpose()?;
-        let head = match &delimiter {
+        let header = match &delimiter {
             Some(delimiter) => format!("$EOF:{delimiter}\r\n"),
-            None => format!("${}\r\n", self.measure(transfer, open()?).await?),
+            None => format!("${}\r\n", self.snapshot_len(transfer, open()?).await?),
         };
-        self.wire.out.extend(head.bytes());
+        self.socket.out.extend(header.bytes());
         let mut reader = open()?;
         while reader
-            .read(&mut self.wire.out, PART_BYTES)
+            .read(&mut self.socket.out, PART_BYTES)
             .await
             .map_err(io::Error::other)?
         {
@@ -182,12 +182,14 @@ impl<H: Host> Connection<H> {
             }
             self.send_part(transfer).await?;
         }
-        self.wire.out.extend(delimiter.unwrap_or_default().bytes());
+        self.socket
+            .out
+            .extend(delimiter.unwrap_or_default().bytes());
         self.send_part(transfer).await
     }
 
-    /// The length of a snapshot. Encoding it twice needs no space for a file that may be as large as the store.
-    async fn measure(
+    /// Computes the length of a snapshot by encoding it. Encoding it twice avoids a temporary file as large as the store.
+    async fn snapshot_len(
         &mut self,
         transfer: &Transfer,
         mut reader: archiver::SnapshotReader<'_, H::Storage, H::Runtime>,
@@ -202,7 +204,7 @@ impl<H: Host> Connection<H> {
             part.clear();
             // Until the snapshot starts, an empty line serves as a ping.
             if self.shared.now().saturating_sub(sent_at) >= NEWLINE_INTERVAL {
-                self.wire.out.push(b'\n');
+                self.socket.out.push(b'\n');
                 sent_at = self.shared.now();
             }
             self.send_part(transfer).await?;
@@ -216,8 +218,9 @@ impl<H: Host> Connection<H> {
         mut subscription: Subscription<H>,
         mut warning: FieldTtlWarning,
     ) -> io::Result<()> {
-        // A replica recognizes the delimiter only at the end of a read, so nothing may follow until it says that it has.
-        while transfer.handshake.accepts_delimiter && !self.take_acknowledgements(transfer)? {
+        // A replica recognises the delimiter only at the end of a read, so nothing may follow it until the replica
+        // acknowledges.
+        while transfer.handshake.accepts_delimiter && !self.read_acknowledgements(transfer)? {
             self.check_replica(transfer)?;
             self.await_activity(std::future::pending::<()>()).await?;
         }
@@ -226,41 +229,41 @@ impl<H: Host> Connection<H> {
         let backlog = subscription.backlog();
         loop {
             subscription
-                .read(&mut self.wire.out, PART_BYTES)
+                .read(&mut self.socket.out, PART_BYTES)
                 .await
                 .map_err(io::Error::other)?;
-            warning.check(&self.wire.out, &self.client.entry.origin);
-            let is_idle = self.wire.out.is_empty();
+            warning.check(&self.socket.out, &self.client.entry.origin);
+            let is_idle = self.socket.out.is_empty();
             self.send_part(transfer).await?;
-            // Input first, or a steady stream of writes would keep acknowledgements from being read.
+            // Read input first, or a steady stream of writes would starve the acknowledgements.
             let has_work = async {
                 if is_idle {
                     or(backlog.filled(), self.client.entry.outbox.woken()).await;
                 }
             };
-            unless(has_work, self.wire.receive(0)).await.transpose()?;
-            self.take_acknowledgements(transfer)?;
+            unless(has_work, self.socket.receive(0)).await.transpose()?;
+            self.read_acknowledgements(transfer)?;
         }
     }
 
-    /// Sends what has gathered, if the replica may still have it.
+    /// Sends the buffered output, if the replica is still connected and authorised.
     async fn send_part(&mut self, transfer: &Transfer) -> io::Result<()> {
         self.check_replica(transfer)?;
-        self.wire.send().await?;
+        self.socket.send().await?;
         self.shared
             .replicas
             .sent_bytes
-            .fetch_add(self.wire.bytes_out, Relaxed);
-        self.count(0);
+            .fetch_add(self.socket.bytes_out, Relaxed);
+        self.flush_counters(0);
         if !(transfer.is_psync() && transfer.replica.is_online.load(Relaxed)) {
-            transfer.replica.silent_s.store(0, Relaxed);
+            transfer.replica.idle_s.store(0, Relaxed);
         }
         H::yield_now().await;
         Ok(())
     }
 
     fn check_replica(&mut self, transfer: &Transfer) -> io::Result<()> {
-        if self.wire.ended || self.client.entry.outbox.is_closed() {
+        if self.socket.is_eof || self.client.entry.outbox.is_closed() {
             return Err(io::Error::other("the connection was closed"));
         }
         let allowed = self.client.authorize(&transfer.request);
@@ -269,23 +272,23 @@ impl<H: Host> Connection<H> {
 
     /// Consumes the input, and returns whether it had an acknowledgement. Other requests are ignored, as a reply would
     /// corrupt the stream.
-    fn take_acknowledgements(&mut self, transfer: &Transfer) -> io::Result<bool> {
-        let (mut requests, mut words, mut found) = (Requests::default(), Vec::new(), false);
+    fn read_acknowledgements(&mut self, transfer: &Transfer) -> io::Result<bool> {
+        let (mut requests, mut args, mut found) = (Requests::default(), Vec::new(), false);
         loop {
-            let before = self.wire.input.len();
-            self.reader.read(&self.wire.input, BATCH_MAX);
-            self.reader.take(&mut self.wire.input, &mut requests);
+            let before = self.socket.input.len();
+            self.reader.read(&self.socket.input, MAX_BATCH_COMMANDS);
+            self.reader.take(&mut self.socket.input, &mut requests);
             if let Some(error) = self.reader.error() {
                 return Err(io::Error::other(error.to_string()));
             }
-            if self.wire.input.len() == before {
+            if self.socket.input.len() == before {
                 return Ok(found);
             }
             // This includes the empty lines that Redis sends while it loads the snapshot.
-            transfer.replica.silent_s.store(0, Relaxed);
-            self.client.record_activity(self.last, 0, 0);
-            while requests.next_into(&mut words) {
-                if let Some(offset) = acknowledged_offset(&words) {
+            transfer.replica.idle_s.store(0, Relaxed);
+            self.client.record_activity(self.last_command, 0, 0);
+            while requests.next_into(&mut args) {
+                if let Some(offset) = acknowledged_offset(&args) {
                     transfer.replica.offset.fetch_max(offset, Relaxed);
                     self.shared.replicas.acknowledgements.notify();
                     found = true;
@@ -295,7 +298,7 @@ impl<H: Host> Connection<H> {
     }
 }
 
-/// Forty characters that no client can have put into a value.
+/// Returns 40 random hex digits, which no client can have predicted and stored in a value.
 fn random_delimiter(hub: &trilith_session::Hub) -> io::Result<String> {
     let mut bytes = [0_u8; 20];
     if !hub.host().fill_random(&mut bytes) {

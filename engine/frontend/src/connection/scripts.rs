@@ -5,27 +5,27 @@ use std::sync::Arc;
 use bytes::Bytes;
 use trilith_redis::command::{Command, Reply};
 
-use super::{Connection, Slot};
+use super::{Connection, ReplySlot};
 use crate::Host;
-use crate::scripting::{Caller, Invocation, Loaded};
+use crate::scripting::{Caller, Invocation, LoadedLibraries};
 
 impl<H: Host> Connection<H> {
-    /// Takes a script outside of a transaction.
-    pub(super) async fn take_script(&mut self, words: &mut [Bytes]) {
-        match self.invoke(words, None).await {
+    /// Adds a script to the batch, outside a transaction.
+    pub(super) async fn queue_script(&mut self, args: &mut [Bytes]) {
+        match self.invoke(args, None).await {
             Ok((command, invocation)) => match self.redirect_script(&command) {
-                Some(moved) => self.refuse(moved),
-                None => self.push(command, Slot::Script(self.last, invocation)),
+                Some(moved) => self.reject(moved),
+                None => self.push(command, ReplySlot::Script(self.last_command, invocation)),
             },
             Err(reply) => self.reply(reply),
         }
     }
 
-    /// The command that runs a script, and what is to be finished once it is answered.
+    /// Returns the command that runs a script, and the invocation to finish once it has a reply.
     pub(super) async fn invoke(
         &mut self,
-        words: &mut [Bytes],
-        staged: Option<&Arc<Loaded>>,
+        args: &mut [Bytes],
+        staged: Option<&Arc<LoadedLibraries>>,
     ) -> Result<(Command, Arc<Invocation<H>>), Reply> {
         let new = || {
             Arc::new(Caller::new(
@@ -36,12 +36,12 @@ impl<H: Host> Connection<H> {
         };
         let caller = Arc::clone(self.caller.get_or_insert_with(new));
         let invocation =
-            Arc::new(Invocation::new(words, staged, &mut self.client, caller, &self.host).await?);
+            Arc::new(Invocation::new(args, staged, &mut self.client, caller, &self.host).await?);
         Ok((Command::script(invocation.clone()), invocation))
     }
 
-    /// During an upgrade scripts are not forwarded: where this node has no replica of the keys, even a plain client is
-    /// redirected.
+    /// Returns the redirection for a script. Scripts are not forwarded during an upgrade, so even a client that is not
+    /// cluster-aware is redirected if this node has no replica of the keys.
     pub(super) fn redirect_script(&mut self, command: &Command) -> Option<Reply> {
         self.redirect(command).or_else(|| {
             if self.host.is_upgraded() {
@@ -50,7 +50,7 @@ impl<H: Host> Connection<H> {
             let range = self.host.mode().range_of(command.keys().next()?);
             match self.host.has_replica(range) {
                 true => None,
-                false => self.move_to_leader(command),
+                false => self.redirect_to_leader(command),
             }
         })
     }

@@ -1,4 +1,4 @@
-//! A connection to the Sentinel port. It has the users and limits of any other, but must never reach the store.
+//! Connections to the Sentinel port. They have the same users and limits as others, but must never reach the store.
 
 use std::io;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::Host;
 use crate::shared::Shared;
 
 /// The subcommands of CLIENT that concern only the connection itself.
-const ABOUT_ITSELF: [&str; 5] = ["getname", "id", "info", "setinfo", "setname"];
+const ALLOWED_CLIENT_SUBCOMMANDS: [&str; 5] = ["getname", "id", "info", "setinfo", "setname"];
 
 impl<H: Host> Connection<H> {
-    /// For a client that has just connected to the Sentinel port.
-    pub fn of_sentinel(
+    /// Creates the connection of a client that was accepted on the Sentinel port.
+    pub fn new_sentinel(
         stream: H::Stream,
         entry: Arc<ClientEntry>,
         host: H,
@@ -29,40 +29,41 @@ impl<H: Host> Connection<H> {
         connection
     }
 
-    /// Answers a command. Neither CLIENT PAUSE nor a slow script delays it.
-    pub(super) async fn take_for_sentinel(&mut self, words: &mut [Bytes]) -> io::Result<()> {
-        let session = match served(words) {
+    /// Executes a command on the Sentinel port. Neither CLIENT PAUSE nor a slow script delays it.
+    pub(super) async fn dispatch_sentinel(&mut self, args: &mut [Bytes]) -> io::Result<()> {
+        let session = match parse_sentinel_command(args) {
             Ok(session) => session,
             Err(reply) => {
-                self.refuse(reply);
+                self.reject(reply);
                 return Ok(());
             }
         };
-        if self.shared.hub.prechecks.contains(Precheck::Access) && !self.is_allowed(words) {
+        if self.shared.hub.prechecks.contains(Precheck::Access) && !self.is_allowed(args) {
             return Ok(());
         }
-        let is_own = matches!(session, Session::Info | Session::Role | Session::Sentinel);
-        // A subscriber gets the usual error for these.
-        if !is_own || self.client.is_in_subscribed_mode() {
-            return self.take_own(session, words).await;
+        let is_sentinel_specific =
+            matches!(session, Session::Info | Session::Role | Session::Sentinel);
+        // In subscribed mode, these commands get the usual error.
+        if !is_sentinel_specific || self.client.is_in_subscribed_mode() {
+            return self.run_session_command(session, args).await;
         }
         let reply = self
             .host
-            .answer_sentinel(session, words, &self.cluster_session, &self.shared)
+            .execute_sentinel(session, args, &self.cluster_session, &self.shared)
             .await;
         self.reply(reply);
         Ok(())
     }
 }
 
-/// The command in `words`, if the Sentinel port has it and its arity is right.
-fn served(words: &[Bytes]) -> Result<Session, Reply> {
-    let spec = words.first().and_then(|name| find(name));
+/// Returns the command in `args`, if the Sentinel port supports it and its arity is valid.
+fn parse_sentinel_command(args: &[Bytes]) -> Result<Session, Reply> {
+    let spec = args.first().and_then(|name| find(name));
     let Some((spec, Handler::Session(session))) = spec.map(|spec| (spec, spec.handler)) else {
-        return Err(unknown_command(words));
+        return Err(unknown_command(args));
     };
-    let is_served = match session {
-        Session::Client => ABOUT_ITSELF.contains(&subcommand(words)?.name),
+    let is_supported = match session {
+        Session::Client => ALLOWED_CLIENT_SUBCOMMANDS.contains(&subcommand(args)?.name),
         Session::Auth
         | Session::Hello
         | Session::Info
@@ -77,8 +78,8 @@ fn served(words: &[Bytes]) -> Result<Session, Reply> {
         | Session::Unsubscribe => true,
         _ => false,
     };
-    match (is_served, spec.accepts(words.len())) {
-        (false, _) => Err(unknown_command(words)),
+    match (is_supported, spec.accepts(args.len())) {
+        (false, _) => Err(unknown_command(args)),
         (true, false) => Err(Reply::wrong_arity(spec.name)),
         (true, true) => Ok(session),
     }

@@ -11,7 +11,7 @@ use crate::Host;
 
 impl<H: Host> Connection<H> {
     /// Handles a request within MULTI.
-    pub(super) async fn enqueue(&mut self, words: &mut [Bytes]) -> io::Result<()> {
+    pub(super) async fn enqueue(&mut self, args: &mut [Bytes]) -> io::Result<()> {
         let redirect = |command: &Command| {
             redirect(
                 command,
@@ -21,28 +21,28 @@ impl<H: Host> Connection<H> {
                 &mut self.view,
             )
         };
-        let memory_bytes = self.shared.live.memory();
+        let memory_bytes = self.shared.settings.memory();
         match self
             .client
-            .enqueue(self.last, words, memory_bytes, redirect)
+            .enqueue(self.last_command, args, memory_bytes, redirect)
         {
             EnqueueResult::Queued(reply) => {
-                self.round.put_back();
+                self.stats.uncount();
                 self.reply(reply);
             }
-            EnqueueResult::Rejected(reply) => self.refuse(reply),
-            EnqueueResult::Immediate(session) => self.take_own(session, words).await?,
+            EnqueueResult::Rejected(reply) => self.reject(reply),
+            EnqueueResult::Immediate(session) => self.run_session_command(session, args).await?,
         }
         Ok(())
     }
 
-    /// Answers MULTI, EXEC, DISCARD, WATCH and UNWATCH.
+    /// Executes MULTI, EXEC, DISCARD, WATCH and UNWATCH.
     pub(super) async fn transact(
         &mut self,
         session: Session,
-        words: &mut [Bytes],
+        args: &mut [Bytes],
     ) -> io::Result<()> {
-        let reply = match self.client.transact(session, words) {
+        let reply = match self.client.transact(session, args) {
             Action::Reply(reply) => reply,
             Action::Watch(command) => self.watch(command).await?,
             Action::Exec(exec) => return self.exec(exec).await,
@@ -60,7 +60,7 @@ impl<H: Host> Connection<H> {
         let keys = self.client.unwatched_keys(&command);
         if !self.host.is_upgraded() {
             let mut reads = keys.iter().map(|key| Command::Watch(vec![key.clone()]));
-            if let Some(moved) = reads.find_map(|read| self.move_to_leader(&read)) {
+            if let Some(moved) = reads.find_map(|read| self.redirect_to_leader(&read)) {
                 return Ok(moved);
             }
         }
@@ -69,8 +69,8 @@ impl<H: Host> Connection<H> {
         Ok(self.client.add_watches(watches))
     }
 
-    /// Redirects even a client that does not know the map. During an upgrade, a leader may run nothing for other nodes.
-    pub(super) fn move_to_leader(&mut self, command: &Command) -> Option<Reply> {
+    /// Redirects even a client that is not cluster-aware. During an upgrade, a leader may not accept forwarded work.
+    pub(super) fn redirect_to_leader(&mut self, command: &Command) -> Option<Reply> {
         self.host
             .force_redirect(command, &self.cluster_session, &mut self.view)
     }

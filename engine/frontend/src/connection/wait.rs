@@ -17,9 +17,9 @@ use crate::wait::timeout;
 
 impl<H: Host> Connection<H> {
     /// Replies to a WAIT outside a transaction, which may block.
-    pub(super) async fn take_wait(&mut self, arguments: &[Bytes]) -> io::Result<()> {
+    pub(super) async fn run_wait(&mut self, arguments: &[Bytes]) -> io::Result<()> {
         let reply = match WaitRequest::parse(arguments) {
-            Ok(_) if self.shared.replicas.is_empty() => self.replicas_at(None),
+            Ok(_) if self.shared.replicas.is_empty() => self.count_replicas_at(None),
             Ok(request) => self.wait_for_replicas(request).await?,
             Err(error) => error,
         };
@@ -29,35 +29,35 @@ impl<H: Host> Connection<H> {
 
     /// The reply to a WAIT in a transaction. It does not block, so no Redis replica can have the transaction's writes.
     pub(super) fn wait_in_transaction(&self, arguments: &[Bytes]) -> Reply {
-        WaitRequest::parse(arguments).map_or_else(|error| error, |_| self.replicas_at(None))
+        WaitRequest::parse(arguments).map_or_else(|error| error, |_| self.count_replicas_at(None))
     }
 
     async fn wait_for_replicas(&mut self, request: WaitRequest) -> io::Result<Reply> {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
         let entry = Arc::clone(&self.client.entry);
-        let wanted = request.replicas.saturating_sub(self.followers());
-        let (mut offset, mut error, began) = (None, None, shared.now());
+        let needed = request.replicas.saturating_sub(self.followers());
+        let (mut offset, mut error, start) = (None, None, shared.now());
         let acknowledged = async {
             offset = offset_of_writes(&host).await;
             if let Some(offset) = offset {
-                await_acknowledgements(offset, wanted, &shared, &host).await;
+                await_acknowledgements(offset, needed, &shared, &host).await;
             }
         };
         // CLIENT UNBLOCK without ERROR ends the wait like a timeout.
         let unblocked = async { error = entry.block().await.ok().filter(Reply::is_error) };
         let limit = request.timeout.unwrap_or(Duration::MAX);
         let waiting = timeout(&host, limit, or(acknowledged, unblocked));
-        let attended = self.attend_until(waiting).await;
+        let io_result = self.serve_socket_until(waiting).await;
         entry.unblock(shared.hub.clients.now_s());
-        // Waiting is no part of a command's time.
-        self.waited = shared.now().saturating_sub(began);
-        self.round.begin(shared.now());
-        attended?;
-        Ok(error.unwrap_or_else(|| self.replicas_at(offset)))
+        // Time spent blocked does not count as execution time.
+        self.blocked_time = shared.now().saturating_sub(start);
+        self.stats.begin(shared.now());
+        io_result?;
+        Ok(error.unwrap_or_else(|| self.count_replicas_at(offset)))
     }
 
     /// Serves the socket until `done` completes or the connection has to end.
-    async fn attend_until(&mut self, done: impl Future) -> io::Result<()> {
+    async fn serve_socket_until(&mut self, done: impl Future) -> io::Result<()> {
         let mut done = pin!(done);
         while self.keep_waiting().await? && !self.await_activity(&mut done).await? {}
         Ok(())
@@ -68,7 +68,7 @@ impl<H: Host> Connection<H> {
     }
 
     /// Counts the followers, and the Redis replicas that have acknowledged `offset`.
-    fn replicas_at(&self, offset: Option<u64>) -> Reply {
+    fn count_replicas_at(&self, offset: Option<u64>) -> Reply {
         let replicas = offset.map_or(0, |offset| self.shared.replicas.count_at(offset));
         Reply::Int((self.followers() + replicas) as i64)
     }

@@ -1,7 +1,7 @@
-//! WAITAOF: fsyncs the WAL, which is what makes a write durable here, whatever `appendfsync` and `appendonly` are.
+//! WAITAOF: fsyncs the WAL, which is what makes a write durable in Trilith, regardless of `appendfsync` and `appendonly`.
 //!
-//! An acknowledged write is in the WAL of W members, but the connection does not know which. So all members are asked to
-//! fsync, and each that does not confirm it is assumed to be one of the W.
+//! An acknowledged write is in the WALs of W members, but the connection does not track which. So all members get an fsync
+//! request, and each that does not confirm it is assumed to be one of the W.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use futures_lite::future::zip;
 use trilith_redis::command::{Reply, parse_integer};
 
 use super::Quorums;
-use super::{parse_timeout_ms, stored_by};
+use super::{effective_w, parse_timeout_ms};
 use crate::Host;
 use crate::broadcast::Broadcast;
 use crate::wait::timeout;
 
-/// Replies whether one replica is known to have fsynced the connection's writes, and how many others are.
+/// Executes WAITAOF. The reply has two counts: 1 if some replica has fsynced the connection's writes, and the number of
+/// further ones.
 pub async fn wait_aof<H: Host>(
     arguments: &[Bytes],
     quorums: &Quorums,
@@ -34,14 +35,14 @@ pub async fn wait_aof<H: Host>(
         ms => Duration::from_millis(ms),
     };
     let view = host.view();
-    let stored = usize::from(stored_by(quorums, &view, &host.ranges()));
+    let stored = usize::from(effective_w(quorums, &view, &host.ranges()));
     let request = Broadcast::Fsync;
-    let (own, others) = zip(
-        timeout(host, limit, fsync_here(host)),
+    let (local, others) = zip(
+        timeout(host, limit, fsync_local(host)),
         timeout(host, limit, request.send(host)),
     )
     .await;
-    let replies = own.into_iter().chain(others.unwrap_or_default());
+    let replies = local.into_iter().chain(others.unwrap_or_default());
     let confirmed = replies.filter(|reply| *reply == Reply::OK).count();
     let members = view
         .map
@@ -55,7 +56,7 @@ pub async fn wait_aof<H: Host>(
 }
 
 /// Fsyncs this node's WAL.
-pub async fn fsync_here<H: Host>(host: &H) -> Reply {
+pub async fn fsync_local<H: Host>(host: &H) -> Reply {
     host.store()
         .db()
         .sync()

@@ -1,4 +1,4 @@
-//! CONSISTENCY and WAIT: by how many replicas a connection wants to be served, and was.
+//! CONSISTENCY and WAIT: the quorums that a connection requests, and the number of replicas that have its writes.
 
 mod fsync;
 
@@ -12,27 +12,27 @@ use trilith_redis::command::{Reply, Session, parse_integer};
 use crate::Host;
 use crate::wait::timeout;
 
-pub(crate) use fsync::fsync_here;
+pub(crate) use fsync::fsync_local;
 
-/// The quorums that a connection asks for, and has used.
+/// The quorums that a connection has requested, and the smallest write quorum that it has used.
 #[derive(Debug, Default)]
 pub struct Quorums {
-    /// How its commands are to be run.
+    /// The consistency options for the connection's commands.
     pub consistency: Consistency,
-    /// The smallest W that a write of its was run with; 0 is the cluster's.
-    stored_by: Option<u8>,
+    /// The smallest W of any write on the connection; 0 stands for the cluster's default.
+    min_w: Option<u8>,
 }
 
 impl Quorums {
-    /// Records a write that is run.
-    pub fn writes(&mut self) {
+    /// Records the W of a write that is about to run.
+    pub fn record_write(&mut self) {
         let w = self.consistency.w;
-        self.stored_by = Some(self.stored_by.map_or(w, |least| least.min(w)));
+        self.min_w = Some(self.min_w.map_or(w, |min| min.min(w)));
     }
 }
 
-/// Answers CONSISTENCY and WAITAOF.
-pub(crate) async fn answer<H: Host>(
+/// Executes CONSISTENCY and WAITAOF.
+pub(crate) async fn execute<H: Host>(
     session: Session,
     arguments: &[Bytes],
     quorums: &mut Quorums,
@@ -46,66 +46,67 @@ pub(crate) async fn answer<H: Host>(
     }
 }
 
-/// CONSISTENCY. A request may ask for more than the cluster's W and R, never for less.
-pub fn consistency(mut words: &[Bytes], quorums: &mut Quorums, view: &View) -> Reply {
+/// Executes CONSISTENCY. A connection may raise W and R above the cluster's settings, but never lower them.
+pub fn consistency(mut args: &[Bytes], quorums: &mut Quorums, view: &View) -> Reply {
     let quorum = view.map.as_ref().map_or(Quorum::SINGLE, |map| map.quorum);
-    if words.is_empty() {
-        return tell(quorums.consistency, quorum);
+    if args.is_empty() {
+        return consistency_reply(quorums.consistency, quorum);
     }
-    let mut wanted = Consistency::default();
-    if let [word] = words
-        && word.eq_ignore_ascii_case(b"default")
+    let mut requested = Consistency::default();
+    if let [arg] = args
+        && arg.eq_ignore_ascii_case(b"default")
     {
-        quorums.consistency = wanted;
+        quorums.consistency = requested;
         return Reply::OK;
     }
     loop {
-        words = match words {
+        args = match args {
             [] => break,
-            [name, copies, rest @ ..] if name.eq_ignore_ascii_case(b"w") => {
-                wanted.w = match copies_of("W", copies, quorum.acknowledge(), quorum.replicas()) {
-                    Ok(w) => w,
-                    Err(reply) => return reply,
-                };
+            [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"w") => {
+                requested.w =
+                    match parse_quorum("W", count, quorum.acknowledge(), quorum.replicas()) {
+                        Ok(w) => w,
+                        Err(reply) => return reply,
+                    };
                 rest
             }
-            [name, copies, rest @ ..] if name.eq_ignore_ascii_case(b"r") => {
-                wanted.r = match copies_of("R", copies, quorum.read(), quorum.replicas()) {
+            [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"r") => {
+                requested.r = match parse_quorum("R", count, quorum.read(), quorum.replicas()) {
                     Ok(r) => r,
                     Err(reply) => return reply,
                 };
                 rest
             }
             [name, rest @ ..] if name.eq_ignore_ascii_case(b"weak") => {
-                wanted.weak = true;
+                requested.weak = true;
                 rest
             }
             _ => return Reply::SYNTAX,
         };
     }
-    if wanted.weak && wanted.r != 0 {
+    if requested.weak && requested.r != 0 {
         return Reply::error(
             "ERR WEAK and R cannot be combined: a weak read contacts no other replica",
         );
     }
-    quorums.consistency = wanted;
+    quorums.consistency = requested;
     Reply::OK
 }
 
-fn copies_of(name: &str, word: &[u8], least: u8, most: u8) -> Result<u8, Reply> {
-    let copies = parse_integer(word).ok_or(Reply::NOT_AN_INTEGER)?;
-    match u8::try_from(copies) {
-        Ok(copies) if (least..=most).contains(&copies) => Ok(copies),
+fn parse_quorum(name: &str, arg: &[u8], min: u8, max: u8) -> Result<u8, Reply> {
+    let count = parse_integer(arg).ok_or(Reply::NOT_AN_INTEGER)?;
+    match u8::try_from(count) {
+        Ok(count) if (min..=max).contains(&count) => Ok(count),
         _ => Err(Reply::Error(
             format!(
-                "ERR {name} must be between {least} (the cluster's setting) and {most} (the replication factor)"
+                "ERR {name} must be between {min} (the cluster's setting) and {max} (the replication factor)"
             )
             .into(),
         )),
     }
 }
 
-fn tell(consistency: Consistency, quorum: Quorum) -> Reply {
+fn consistency_reply(consistency: Consistency, quorum: Quorum) -> Reply {
     let number = |number: u8| Reply::Int(number.into());
     Reply::Map(vec![
         (
@@ -128,9 +129,9 @@ pub struct WaitRequest {
 
 impl WaitRequest {
     /// Parses the two arguments.
-    pub fn parse(words: &[Bytes]) -> Result<Self, Reply> {
-        let replicas = parse_integer(&words[0]).ok_or(Reply::NOT_AN_INTEGER)?;
-        let timeout_ms = parse_timeout_ms(&words[1])?;
+    pub fn parse(args: &[Bytes]) -> Result<Self, Reply> {
+        let replicas = parse_integer(&args[0]).ok_or(Reply::NOT_AN_INTEGER)?;
+        let timeout_ms = parse_timeout_ms(&args[1])?;
         Ok(Self {
             replicas: replicas.max(0).try_into().unwrap_or(usize::MAX),
             timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
@@ -138,38 +139,38 @@ impl WaitRequest {
     }
 }
 
-/// The number of followers that are sure to have this connection's acknowledged writes.
+/// Returns the number of followers that are guaranteed to have this connection's acknowledged writes.
 pub fn followers(quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> usize {
-    usize::from(stored_by(quorums, view, ranges)) - 1
+    usize::from(effective_w(quorums, view, ranges)) - 1
 }
 
-pub(super) fn parse_timeout_ms(word: &[u8]) -> Result<u64, Reply> {
-    let timeout = parse_integer(word).ok_or(Reply::error(
+pub(super) fn parse_timeout_ms(arg: &[u8]) -> Result<u64, Reply> {
+    let timeout = parse_integer(arg).ok_or(Reply::error(
         "ERR timeout is not an integer or out of range",
     ))?;
     u64::try_from(timeout).map_err(|_| Reply::error("ERR timeout is negative"))
 }
 
-/// How many replicas have a connection's acknowledged writes. That is the smallest W that can have been in force: a range
-/// that has fewer replicas as yet acknowledges by fewer.
-pub(super) fn stored_by(quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> u8 {
+/// Returns the number of replicas that have a connection's acknowledged writes: the smallest W that can have applied to
+/// them. A range that does not have all of its replicas yet has a lower W.
+pub(super) fn effective_w(quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> u8 {
     let configured = match &view.map {
-        // Fewer than three nodes hold one replica that counts, whatever N is.
+        // With fewer than three nodes, a range has only one voting replica, whatever N is.
         Some(map) if map.members.len() >= usize::from(map.quorum.replicas()) => {
             map.quorum.acknowledge()
         }
         _ => 1,
     };
-    let everywhere = ranges.iter().map(|range| range.w).min();
-    let everywhere = everywhere.map_or(configured, |least| least.min(configured));
-    let asked = quorums.stored_by.unwrap_or(quorums.consistency.w);
-    everywhere.max(asked).max(1)
+    let cluster_w = ranges.iter().map(|range| range.w).min();
+    let cluster_w = cluster_w.map_or(configured, |min| min.min(configured));
+    let requested = quorums.min_w.unwrap_or(quorums.consistency.w);
+    cluster_w.max(requested).max(1)
 }
 
-/// How long a request that can do without waits for the replica on this node to catch up.
+/// The longest that a request waits for the local replica to catch up before it proceeds anyway.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// In standalone mode, waits until the replica here has applied all acknowledged writes, unless that takes long.
+/// In standalone mode, waits up to `CATCH_UP_TIMEOUT` until the local replica has applied all acknowledged writes.
 pub async fn catch_up_briefly<H: Host>(host: &H) {
     if host.has_replica(0) {
         let _current = timeout(host, CATCH_UP_TIMEOUT, host.await_applied(0)).await;

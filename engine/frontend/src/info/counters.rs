@@ -1,7 +1,7 @@
 //! The counters of INFO, and CONFIG RESETSTAT.
 //!
-//! A reset records the value of each counter, and INFO subtracts it. The code that counts therefore needs no way to
-//! reset, and its metrics keep increasing. A new counter is a row of [`totals`] or a `counter` in [`Stats::more`].
+//! A reset records the value of each counter, and INFO subtracts it. The counters themselves therefore need no reset, and
+//! the exported metrics stay monotonic. A new counter is a row of [`totals`] or a `counter` in [`Stats::metrics`].
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,10 +10,10 @@ use crate::Host;
 use crate::shared::Shared;
 use crate::stats::Stats;
 
-/// The counters of the section Stats.
+/// The counters of the Stats section.
 pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'static str, u64)> {
     let (counters, hub) = (&shared.counters, &shared.hub);
-    let of_connections = [
+    let connection_counters = [
         ("total_connections_received", &counters.connections),
         ("total_commands_processed", &counters.commands),
         ("total_net_input_bytes", &counters.bytes_in),
@@ -27,7 +27,7 @@ pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'stati
         ),
         ("total_error_replies", &counters.errors),
     ];
-    let mut all = Vec::from(of_connections.map(|(name, count)| (name, count.load(Relaxed))));
+    let mut all = Vec::from(connection_counters.map(|(name, count)| (name, count.load(Relaxed))));
     all.extend([
         ("expired_keys", stats.expired),
         ("expired_subkeys", stats.expired_fields),
@@ -56,8 +56,8 @@ pub async fn reset<H: Host>(shared: &Shared<H>, host: &H) {
     let mut baseline = shared.baseline.0.lock();
     shared.reset_counts();
     baseline.extend(totals(shared, &stats));
-    let figures = stats.more.iter().chain(&cluster);
-    let counters = figures.filter(|figure| figure.is_counter);
+    let metrics = stats.metrics.iter().chain(&cluster);
+    let counters = metrics.filter(|metric| metric.is_counter);
     baseline.extend(counters.map(|counter| (counter.name, counter.value)));
     baseline.extend([
         ("rdb_saves", stats.archive.rdb.saves.successes),

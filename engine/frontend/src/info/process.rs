@@ -2,13 +2,13 @@
 
 use trilith_redis::resp::REDIS_VERSION;
 
-use crate::stats::{Lines, Process};
+use crate::stats::{InfoFields, Process};
 use crate::{Host, Shared};
 
 /// Redis's LRU clock counts seconds in 24 bits.
 const LRU_CLOCK_MASK: u64 = (1 << 24) - 1;
 
-pub(super) fn server<H: Host>(shared: &Shared<H>, mode: &str, process: &Process) -> Lines {
+pub(super) fn server<H: Host>(shared: &Shared<H>, mode: &str, process: &Process) -> InfoFields {
     let uptime_s = shared.uptime().as_secs();
     let now = shared.hub.host().unix_time();
     let supervisor = if process.is_supervised {
@@ -45,8 +45,8 @@ pub(super) fn server<H: Host>(shared: &Shared<H>, mode: &str, process: &Process)
     lines
 }
 
-/// Seconds that the processors have worked for this process, where the system tells.
-pub(super) fn processor(process: &Process) -> Lines {
+/// The CPU section: the process's CPU time in seconds, if the system reports it.
+pub(super) fn cpu(process: &Process) -> InfoFields {
     let Some((user_s, system_s)) = process.cpu_seconds else {
         return Vec::new();
     };

@@ -1,4 +1,4 @@
-//! REPLCONF: what a replica says about itself.
+//! REPLCONF: the options that a Redis replica sends before SYNC or PSYNC.
 
 use bytes::Bytes;
 use trilith_redis::archive::rdb::{REDIS_8_VERSION, VALKEY_9_VERSION};
@@ -11,22 +11,22 @@ const MAX_HOST_BYTES: usize = 255;
 pub struct Handshake {
     /// The address at which the replica serves clients. It is only reported, never connected to.
     pub host: Option<String>,
-    /// The port of that address.
+    /// The port on which the replica serves clients.
     pub port: u16,
-    /// The replica accepts a snapshot that ends with a delimiter instead of starting with its length.
+    /// Whether the replica accepts a snapshot that ends with a delimiter instead of starting with its length.
     pub accepts_delimiter: bool,
-    /// It wants no commands after the snapshot.
+    /// Whether the replica requested only the snapshot, without the command stream.
     pub is_snapshot_only: bool,
-    /// It wants a snapshot without keys.
+    /// Whether the snapshot is to omit keys.
     pub omits_keys: bool,
-    /// It wants a snapshot without function libraries.
+    /// Whether the snapshot is to omit function libraries.
     pub omits_libraries: bool,
-    /// The RDB version that suits the replica, as far as its options reveal what it is.
+    /// The RDB version that the replica supports, if its options reveal its server version.
     pub rdb_version: Option<u16>,
 }
 
 impl Handshake {
-    /// Applies the arguments of REPLCONF. `None` for those that have no reply.
+    /// Applies the arguments of REPLCONF. Returns `None` for ACK and GETACK, which have no reply.
     pub fn configure(&mut self, arguments: &[Bytes]) -> Option<Reply> {
         if !arguments.len().is_multiple_of(2) {
             return Some(Reply::SYNTAX);
@@ -76,28 +76,24 @@ impl Handshake {
             b"rdb-filter-only" if value.is_empty() || value.eq_ignore_ascii_case(b"functions") => {
                 (self.omits_keys, self.omits_libraries) = (true, value.is_empty());
             }
-            b"rdb-filter-only" => return Err(naming("Unsupported rdb-filter-only option", value)),
+            b"rdb-filter-only" => {
+                return Err(option_error("Unsupported rdb-filter-only option", value));
+            }
             // Hints from newer servers, which load the usual snapshot as well.
             b"version" | b"rdb-no-compress" | b"rdb-no-checksum" => {}
-            _ => return Err(naming("Unrecognized REPLCONF option", name)),
+            _ => return Err(option_error("Unrecognized REPLCONF option", name)),
         }
         Ok(())
     }
 }
 
-fn naming(error: &str, word: &[u8]) -> Reply {
-    Reply::Error(
-        format!(
-            "ERR {error}: {}",
-            word[..word.len().min(128)].escape_ascii()
-        )
-        .into(),
-    )
+fn option_error(error: &str, arg: &[u8]) -> Reply {
+    Reply::Error(format!("ERR {error}: {}", arg[..arg.len().min(128)].escape_ascii()).into())
 }
 
-/// The offset in a request, if that is REPLCONF ACK.
-pub fn acknowledged_offset(words: &[Bytes]) -> Option<u64> {
-    let [command, option, offset, ..] = words else {
+/// Returns the offset in a request, if it is REPLCONF ACK.
+pub fn acknowledged_offset(args: &[Bytes]) -> Option<u64> {
+    let [command, option, offset, ..] = args else {
         return None;
     };
     let is_ack = command.eq_ignore_ascii_case(b"replconf") && option.eq_ignore_ascii_case(b"ack");

@@ -1,4 +1,4 @@
-//! The replicas that are connected to this node, for INFO, ROLE and WAIT.
+//! The Redis replicas that are connected to this node, for INFO, ROLE and WAIT.
 
 mod handshake;
 
@@ -12,26 +12,26 @@ use trilith_session::clients::Origin;
 
 pub use handshake::{Handshake, acknowledged_offset};
 
-/// INFO's field for each replica. Their number is limited, as each holds buffers and pins a snapshot.
-const FIELDS: [&str; 16] = [
+/// The INFO field name of each replica. The number of replicas is limited, as each holds buffers and pins a snapshot.
+const INFO_FIELDS: [&str; 16] = [
     "slave0", "slave1", "slave2", "slave3", "slave4", "slave5", "slave6", "slave7", "slave8",
     "slave9", "slave10", "slave11", "slave12", "slave13", "slave14", "slave15",
 ];
 
-const TOO_MANY: Reply =
+const TOO_MANY_REPLICAS: Reply =
     Reply::error("ERR this node already serves 16 replicas: disconnect one, or use another node");
 
-/// One replica. It is listed until it is dropped.
+/// A connected Redis replica, which stays registered until it is dropped.
 #[derive(Debug)]
 pub struct Replica {
     host: String,
     port: u16,
-    /// Whether it has received the snapshot.
+    /// Whether the replica has received the snapshot.
     pub is_online: AtomicBool,
-    /// The offset that it has acknowledged.
+    /// The highest offset that the replica has acknowledged.
     pub offset: AtomicU64,
-    /// Seconds since its last sign of life.
-    pub silent_s: AtomicU64,
+    /// Seconds since the replica was last seen to be alive.
+    pub idle_s: AtomicU64,
     acknowledgements: Arc<Acknowledgements>,
 }
 
@@ -55,7 +55,7 @@ impl Acknowledgements {
         self.requested.fetch_max(offset, Relaxed) < offset
     }
 
-    /// Call after a replica has acknowledged an offset or has left.
+    /// Wakes the waiting clients. Call after a replica has acknowledged an offset or disconnected.
     pub fn notify(&self) {
         self.changed.notify(usize::MAX);
     }
@@ -71,27 +71,27 @@ impl Acknowledgements {
     }
 }
 
-/// See the module.
+/// The registry of connected Redis replicas, with replication counters.
 #[derive(Debug, Default)]
 pub struct Replicas {
     connected: Mutex<Vec<Weak<Replica>>>,
-    /// For WAIT.
+    /// The clients that wait in WAIT.
     pub acknowledgements: Arc<Acknowledgements>,
-    /// Synchronizations that were started.
+    /// The number of full synchronisations started.
     pub full_syncs: AtomicU64,
-    /// Those for which the replica had asked to continue at an offset.
+    /// The number of full synchronisations for which the replica had requested a partial one.
     pub denied_partial_syncs: AtomicU64,
     /// Bytes of snapshots and commands sent.
     pub sent_bytes: AtomicU64,
 }
 
 impl Replicas {
-    /// Lists a new replica, unless there are too many.
+    /// Registers a new replica, unless the limit is reached.
     pub fn register(&self, handshake: &Handshake, origin: &Origin) -> Result<Arc<Replica>, Reply> {
         let mut connected = self.connected.lock();
         connected.retain(|replica| replica.strong_count() > 0);
-        if connected.len() >= FIELDS.len() {
-            return Err(TOO_MANY);
+        if connected.len() >= INFO_FIELDS.len() {
+            return Err(TOO_MANY_REPLICAS);
         }
         let peer = || {
             origin
@@ -103,7 +103,7 @@ impl Replicas {
             port: handshake.port,
             is_online: false.into(),
             offset: 0.into(),
-            silent_s: 0.into(),
+            idle_s: 0.into(),
             acknowledgements: Arc::clone(&self.acknowledgements),
         });
         connected.push(Arc::downgrade(&replica));
@@ -131,31 +131,31 @@ impl Replicas {
         self.all().into_iter().filter(has_offset).count()
     }
 
-    /// Whether `wanted` replicas are at `offset`, or all of them.
-    pub(crate) fn are_enough_at(&self, offset: u64, wanted: usize) -> bool {
-        self.count_at(offset) >= wanted.min(self.all().len())
+    /// Whether `needed` replicas, or all connected ones, have acknowledged `offset`.
+    pub(crate) fn has_enough_acks(&self, offset: u64, needed: usize) -> bool {
+        self.count_at(offset) >= needed.min(self.all().len())
     }
 
-    pub(crate) fn for_info(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn info_fields(&self) -> Vec<(&'static str, String)> {
         let describe = |replica: Arc<Replica>| {
             let state = if replica.is_online.load(Relaxed) {
                 "online"
             } else {
                 "send_bulk"
             };
-            let (offset, lag) = (replica.offset.load(Relaxed), replica.silent_s.load(Relaxed));
+            let (offset, lag) = (replica.offset.load(Relaxed), replica.idle_s.load(Relaxed));
             format!(
                 "ip={},port={},state={state},offset={offset},lag={lag}",
                 replica.host, replica.port
             )
         };
-        FIELDS
+        INFO_FIELDS
             .into_iter()
             .zip(self.all().into_iter().map(describe))
             .collect()
     }
 
-    pub(crate) fn for_role(&self) -> Vec<Reply> {
+    pub(crate) fn role_entries(&self) -> Vec<Reply> {
         let describe = |replica: Arc<Replica>| {
             let fields = [
                 replica.host.clone(),

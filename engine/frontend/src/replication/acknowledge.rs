@@ -3,10 +3,10 @@
 use crate::Host;
 use crate::shared::Shared;
 
-/// The stream offset that includes every write acknowledged so far. `None` if this node cannot tell, because it is not
+/// Returns a stream offset that includes every write acknowledged so far. `None` if it is unknown, because this node is not
 /// receiving writes.
 pub async fn offset_of_writes<H: Host>(host: &H) -> Option<u64> {
-    // A follower passes on the reply to a write before it has applied that write itself.
+    // A follower relays the reply to a write before it has applied that write itself.
     if host.is_standalone_cluster() && !(host.has_replica(0) && host.await_applied(0).await) {
         return None;
     }
@@ -14,21 +14,21 @@ pub async fn offset_of_writes<H: Host>(host: &H) -> Option<u64> {
     Some(position.ok()?.offset)
 }
 
-/// Waits until `wanted` replicas have acknowledged `offset`, or all that are connected.
+/// Waits until `needed` replicas, or all connected ones, have acknowledged `offset`.
 pub async fn await_acknowledgements<H: Host>(
     offset: u64,
-    wanted: usize,
+    needed: usize,
     shared: &Shared<H>,
     host: &H,
 ) {
     let replicas = &shared.replicas;
-    if replicas.are_enough_at(offset, wanted) {
+    if replicas.has_enough_acks(offset, needed) {
         return;
     }
     // Without a request, Redis acknowledges only once a second.
     if replicas.acknowledgements.claim_request(offset) {
         host.store().archiver().request_acknowledgements();
     }
-    let enough = || replicas.are_enough_at(offset, wanted);
+    let enough = || replicas.has_enough_acks(offset, needed);
     replicas.acknowledgements.wait_until(enough).await;
 }

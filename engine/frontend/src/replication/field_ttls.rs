@@ -1,18 +1,18 @@
 //! Warns when the TTL of a hash field is sent to a replica that may not support it.
 //!
-//! Redis 7.0 and 7.2 exit on a snapshot that has one, and discard a whole transaction that sets one. Their primary is not
-//! told. Redis 7.4 accepts both, but sends the same handshake, so the replica cannot be rejected.
+//! Redis 7.0 and 7.2 exit on a snapshot that has such a TTL, and discard a whole transaction that sets one, without
+//! notifying their primary. Redis 7.4 accepts both, but sends the same handshake, so the replica cannot be rejected.
 
 use memchr::memmem::Finder;
 use trilith_session::clients::Origin;
 
 use crate::replicas::Handshake;
 
-/// Checks what is sent to one replica until it has warned.
+/// Scans the stream to one replica for hash field TTLs, and warns once.
 pub struct FieldTtlWarning(Option<Finder<'static>>);
 
 impl FieldTtlWarning {
-    /// For the replica that has sent this handshake.
+    /// Creates the scanner for the replica that sent `handshake`.
     pub fn new(handshake: &Handshake) -> Self {
         // Only Redis 8 and Valkey 9 reveal a version, and both support TTLs on fields.
         let is_needed = handshake.rdb_version.is_none() && !handshake.is_snapshot_only;

@@ -1,7 +1,7 @@
-//! Redis's replication protocol, as a primary speaks it: SYNC, PSYNC and REPLCONF.
+//! The primary's side of Redis's replication protocol: SYNC, PSYNC and REPLCONF.
 //!
-//! A *replica* here is a client of that protocol. It is no member of the cluster and counts towards no quorum,
-//! only for WAIT. Every synchronization is a full one. The snapshot and the stream come from the archiver, and
+//! A *replica* here is a client of that protocol. It is not a member of the cluster, and counts only for WAIT, not towards
+//! any quorum. Every synchronisation is a full one. The archiver produces the snapshot and the stream, and
 //! `connection::replica` sends them.
 
 mod acknowledge;
@@ -16,7 +16,7 @@ use super::leaderless::misses_messages;
 use super::shared::Shared;
 use crate::Host;
 use crate::access::confirm_map;
-use crate::stats::Lines;
+use crate::stats::InfoFields;
 
 pub use acknowledge::{await_acknowledgements, offset_of_writes};
 pub use field_ttls::FieldTtlWarning;
@@ -84,14 +84,14 @@ pub fn role<H: Host>(shared: &Shared<H>, host: &H) -> Reply {
                 .offset
                 .cast_signed(),
         ),
-        Reply::Array(shared.replicas.for_role()),
+        Reply::Array(shared.replicas.role_entries()),
     ])
 }
 
 /// The Replication section of INFO.
-pub fn info<H: Host>(shared: &Shared<H>, host: &H, cluster: Lines) -> Lines {
+pub fn info<H: Host>(shared: &Shared<H>, host: &H, cluster: InfoFields) -> InfoFields {
     let (replicas, position) = (
-        shared.replicas.for_info(),
+        shared.replicas.info_fields(),
         host.store().archiver().stream_position(),
     );
     let mut lines = vec![

@@ -16,22 +16,22 @@ use crate::wait::{sleep, timeout, unless};
 const SECOND: Duration = Duration::from_secs(1);
 /// Redis's default for `repl-timeout`.
 const TIMEOUT_S: u64 = 60;
-/// How long a node that stops waits for a replica to acknowledge the last writes.
+/// How long a node that is shutting down waits for a replica to acknowledge the last writes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const TOO_SLOW: &str = "its unsent commands exceed client-output-buffer-limit";
 const GAP: &str = "this node no longer applies every write, or its data was replaced";
 
-/// The size of the unsent commands at which a replica is disconnected at once.
+/// The size of unsent commands at which a replica is disconnected immediately.
 pub fn max_backlog_bytes<H: Host>(shared: &Shared<H>) -> usize {
-    match shared.live.output_limits().replica.hard_bytes {
+    match shared.settings.output_limits().replica.hard_bytes {
         0 => usize::MAX,
         bytes => bytes.try_into().unwrap_or(usize::MAX),
     }
 }
 
-/// Waits until a replica has to be disconnected, and returns the reason. One that only wants a snapshot has no backlog.
+/// Waits until a replica must be disconnected, and returns the reason. A snapshot-only replica has no backlog.
 pub async fn supervise<H: Host>(
     replica: &Replica,
     backlog: Option<&Backlog<H::Storage, H::Runtime>>,
@@ -51,17 +51,17 @@ pub async fn supervise<H: Host>(
             None => std::future::pending().await,
         }
     };
-    // Seconds are counted instead of measured, so that a process that was suspended first gets to hear from the replica.
+    // Seconds are counted instead of measured, so that a process that was suspended can first read the replica's input.
     let checks = async {
         let (mut now_s, mut over_since_s) = (0, None);
         loop {
             sleep(host, SECOND).await;
             now_s += 1;
-            if replica.silent_s.fetch_add(1, Relaxed) >= TIMEOUT_S {
+            if replica.idle_s.fetch_add(1, Relaxed) >= TIMEOUT_S {
                 return "timed out";
             }
             let Some(backlog) = backlog else { continue };
-            let limit = shared.live.output_limits().replica;
+            let limit = shared.settings.output_limits().replica;
             backlog.set_max_bytes(max_backlog_bytes(shared));
             if limit.is_exceeded(backlog.bytes() as u64, now_s, &mut over_since_s) {
                 return TOO_SLOW;
@@ -71,7 +71,7 @@ pub async fn supervise<H: Host>(
             }
         }
     };
-    let reason = unless(drained(replica, shared, host), or(ended, checks))
+    let reason = unless(await_drain(replica, shared, host), or(ended, checks))
         .await
         .unwrap_or("this node is shutting down");
     if reason == TOO_SLOW {
@@ -80,8 +80,9 @@ pub async fn supervise<H: Host>(
     reason
 }
 
-/// Ready once the server stops, its other clients have left, and the replica has their writes.
-async fn drained<H: Host>(replica: &Replica, shared: &Shared<H>, host: &H) {
+/// Completes once the server is stopping, its other clients have disconnected, and the replica has acknowledged their
+/// writes.
+async fn await_drain<H: Host>(replica: &Replica, shared: &Shared<H>, host: &H) {
     shared.stopped().await;
     let caught_up = async {
         while shared.hub.clients.count() > shared.replicas.all().len() {

@@ -1,4 +1,4 @@
-//! This node's scripts, by their digests. The cache is bounded: clients send a script again after NOSCRIPT.
+//! This node's script cache, keyed by SHA-1 digest. It can be bounded because clients resend a script after NOSCRIPT.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,55 +13,58 @@ use crate::Platform;
 
 /// The length of a SHA-1 digest in hexadecimal.
 const DIGEST_BYTES: usize = 40;
-/// What the cache may take.
-const CACHE_BYTES_MAX: usize = 64 << 20;
-/// What a script takes besides its text, about.
-const SCRIPT_BYTES: usize = 256;
+const MAX_CACHE_BYTES: usize = 64 << 20;
+/// The approximate memory that a cached script uses besides its source.
+const SCRIPT_OVERHEAD_BYTES: usize = 256;
 /// Longer scripts are hashed and compiled on another thread.
-const INLINE_BYTES_MAX: usize = 64 << 10;
+const MAX_INLINE_BYTES: usize = 64 << 10;
 
-/// The command that has first brought a script, in the order of eviction: programs that build a new text for every EVAL
-/// must not push out what others have loaded.
+/// The command that first cached a script, in eviction order: programs that generate a new script for every EVAL must not
+/// evict scripts that others have loaded.
 #[derive(Clone, Copy, Debug)]
-pub enum SentBy {
+pub enum CacheOrigin {
     /// EVAL.
     Eval,
     /// SCRIPT LOAD.
     Load,
 }
 
-/// See the module.
+/// A bounded cache of compiled scripts, keyed by digest.
 #[derive(Debug, Default)]
 pub struct Cache(RwLock<Programs>);
 
 #[derive(Debug, Default)]
 struct Programs {
     by_digest: BTreeMap<Box<[u8]>, Arc<Program>>,
-    /// For each [`SentBy`], the oldest first.
+    /// One queue for each [`CacheOrigin`], oldest first.
     by_age: [VecDeque<Arc<Program>>; 2],
     bytes: usize,
     evicted: u64,
 }
 
 impl Cache {
-    /// The script of a digest in any letter case.
+    /// Looks up a script by its digest, case-insensitively.
     pub(crate) fn get(&self, digest: &[u8]) -> Option<Arc<Program>> {
         let mut digest: [u8; DIGEST_BYTES] = digest.try_into().ok()?;
         digest.make_ascii_lowercase();
         self.0.read().by_digest.get(&digest[..]).cloned()
     }
 
-    /// The script of a text, which is compiled and cached if it is new.
-    pub async fn load<H: Platform>(&self, body: &Bytes, by: SentBy) -> Result<Arc<Program>, Reply> {
-        let program = if body.len() > INLINE_BYTES_MAX {
+    /// Returns the script with this source, compiling and caching it if it is new.
+    pub async fn load<H: Platform>(
+        &self,
+        body: &Bytes,
+        origin: CacheOrigin,
+    ) -> Result<Arc<Program>, Reply> {
+        let program = if body.len() > MAX_INLINE_BYTES {
             let body = body.clone();
             H::off_thread(move || Program::compile(&body)).await?
-        } else if let Some(known) = self.get(script::sha1_hex(body).as_bytes()) {
-            return Ok(known);
+        } else if let Some(cached) = self.get(script::sha1_hex(body).as_bytes()) {
+            return Ok(cached);
         } else {
             Program::compile(body)?
         };
-        Ok(self.0.write().insert(program, by, CACHE_BYTES_MAX))
+        Ok(self.0.write().insert(program, origin, MAX_CACHE_BYTES))
     }
 
     /// Removes all scripts.
@@ -75,12 +78,12 @@ impl Cache {
         script::flush();
     }
 
-    /// How many scripts were removed to make room.
+    /// The number of scripts that were evicted.
     pub fn evicted(&self) -> u64 {
         self.0.read().evicted
     }
 
-    /// How many scripts there are, and their bytes.
+    /// The number of cached scripts, and their size in bytes.
     pub fn size(&self) -> (usize, usize) {
         let programs = self.0.read();
         (programs.by_digest.len(), programs.bytes)
@@ -88,13 +91,13 @@ impl Cache {
 }
 
 impl Programs {
-    fn insert(&mut self, program: Program, by: SentBy, bytes_max: usize) -> Arc<Program> {
-        if let Some(known) = self.by_digest.get(program.sha().as_bytes()) {
-            return Arc::clone(known);
+    fn insert(&mut self, program: Program, origin: CacheOrigin, max_bytes: usize) -> Arc<Program> {
+        if let Some(cached) = self.by_digest.get(program.sha().as_bytes()) {
+            return Arc::clone(cached);
         }
-        let bytes_of = |program: &Program| program.body().len() + SCRIPT_BYTES;
+        let bytes_of = |program: &Program| program.body().len() + SCRIPT_OVERHEAD_BYTES;
         self.bytes += bytes_of(&program);
-        while self.bytes > bytes_max
+        while self.bytes > max_bytes
             && let Some(oldest) = self.by_age.iter_mut().find_map(VecDeque::pop_front)
         {
             self.by_digest.remove(oldest.sha().as_bytes());
@@ -104,7 +107,7 @@ impl Programs {
         let program = Arc::new(program);
         self.by_digest
             .insert(program.sha().as_bytes().into(), Arc::clone(&program));
-        self.by_age[by as usize].push_back(Arc::clone(&program));
+        self.by_age[origin as usize].push_back(Arc::clone(&program));
         program
     }
 }
@@ -116,22 +119,22 @@ mod tests {
     #[test]
     fn a_flood_of_evals_evicts_no_script_that_was_loaded() {
         let cache = Cache::default();
-        let insert = |number: usize, by| {
+        let insert = |number: usize, origin| {
             let program = Program::compile(format!("return {number}").as_bytes()).unwrap();
             cache
                 .0
                 .write()
-                .insert(program, by, 4 * SCRIPT_BYTES)
+                .insert(program, origin, 4 * SCRIPT_OVERHEAD_BYTES)
                 .sha()
                 .to_uppercase()
         };
-        let mut digests = vec![insert(0, SentBy::Load)];
-        digests.extend((1..5).map(|number| insert(number, SentBy::Eval)));
-        let kept: Vec<_> = digests
+        let mut digests = vec![insert(0, CacheOrigin::Load)];
+        digests.extend((1..5).map(|number| insert(number, CacheOrigin::Eval)));
+        let is_cached: Vec<_> = digests
             .iter()
             .map(|digest| cache.get(digest.as_bytes()).is_some())
             .collect();
-        assert_eq!(kept, [true, false, false, true, true]);
+        assert_eq!(is_cached, [true, false, false, true, true]);
         cache.flush();
         assert_eq!(cache.evicted(), 2);
     }

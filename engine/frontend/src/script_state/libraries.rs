@@ -1,5 +1,5 @@
-//! Libraries of functions. Their code is in the cluster's map, so it is durable and the same on every node; a node loads
-//! what has changed when it next needs a function.
+//! Function libraries. Their code is in the cluster map, so it is durable and the same on every node. A node loads changed
+//! libraries when it next needs a function.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,52 +13,52 @@ use trilith_redis::command::Reply;
 use trilith_store::fifo_lock::FifoLock;
 use trilith_store::{ErrorKind, Runtime as _};
 
-use super::failed;
+use super::error_reply;
 use crate::Platform;
 use crate::wait::{RetryWindow, sleep};
 
-/// The code of all libraries, at most: the map is written and sent whole with each change.
-const CODE_BYTES_MAX: usize = 1 << 20;
-/// How often a change is tried that another has come before, and the pause for news of that one.
-const ATTEMPTS: usize = 20;
-const PAUSE: Duration = Duration::from_millis(50);
-/// When a library is tried again that could not be loaded: on a busy machine it may have run out of time.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Limits the total code of all libraries, because every change writes and sends the whole cluster map.
+const MAX_CODE_BYTES: usize = 1 << 20;
+/// The attempt limit for a change that conflicts with a concurrent one. The delay lets the other change reach this node.
+const MAX_ATTEMPTS: usize = 20;
+const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The delay before retrying a library that failed to load: on a busy machine it may have timed out.
+const LOAD_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-type Codes = BTreeMap<String, Bytes>;
+type Sources = BTreeMap<String, Bytes>;
 
-/// See the module.
+/// This node's function libraries, reloaded lazily when the cluster map changes.
 #[derive(Debug, Default)]
 pub struct Libraries {
-    loaded: RwLock<Arc<Loaded>>,
-    /// One connection loads for all.
+    loaded: RwLock<Arc<LoadedLibraries>>,
+    /// Lets one connection load the libraries for all.
     loading: FifoLock,
 }
 
-/// The libraries of one version of the map.
+/// The libraries of one version of the cluster map.
 #[derive(Debug, Default)]
-pub struct Loaded {
+pub struct LoadedLibraries {
     pub(crate) version: u64,
     retry_at: Option<Duration>,
-    pub(crate) codes: Codes,
+    pub(crate) sources: Sources,
     pub(crate) by_name: BTreeMap<String, Arc<Library>>,
     /// The library and the index of each function, by its name in lower case.
     functions: BTreeMap<Vec<u8>, (Arc<Library>, usize)>,
 }
 
-/// Which of the present libraries a change removes.
+/// The existing libraries that a change removes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Removes<'a> {
+pub(crate) enum Removal<'a> {
     Nothing,
-    /// Those with the names of new ones.
+    /// The libraries that have the same name as an added one.
     Replaced,
     One(&'a str),
     All,
 }
 
 impl Libraries {
-    /// Those of the newest map that is known here.
-    pub async fn current<H: Platform>(&self, host: &H) -> Arc<Loaded> {
+    /// Returns the libraries of this node's newest cluster map, loading them if necessary.
+    pub async fn current<H: Platform>(&self, host: &H) -> Arc<LoadedLibraries> {
         let now = || host.store().db().runtime().monotonic();
         let last = || Arc::clone(&self.loaded.read());
         let view = host.view();
@@ -69,10 +69,10 @@ impl Libraries {
         let _loading = self.loading.acquire().await;
         let (before, version) = (last(), map.version);
         if version >= before.version && !before.is_current(version, now) {
-            let began = now();
-            let codes = map.libraries.clone().into_iter().collect();
+            let start = now();
+            let sources = map.libraries.clone().into_iter().collect();
             if let Ok(loaded) =
-                H::off_thread(move || Ok(before.reload(version, codes, began))).await
+                H::off_thread(move || Ok(before.reload(version, sources, start))).await
             {
                 *self.loaded.write() = Arc::new(loaded);
             }
@@ -80,76 +80,78 @@ impl Libraries {
         last()
     }
 
-    /// Removes and adds libraries, on all nodes: all of that or nothing.
+    /// Atomically removes and adds libraries, on all nodes.
     pub(crate) async fn change<H: Platform>(
         &self,
-        removes: Removes<'_>,
+        removal: Removal<'_>,
         added: &[Library],
         host: &H,
     ) -> Result<(), Reply> {
         let window = RetryWindow::open(host);
-        for attempt in 0..ATTEMPTS {
-            let present = self.current(host).await;
-            let changes = differences(&present.codes, &present.edited(removes, added)?);
+        for attempt in 0..MAX_ATTEMPTS {
+            let current = self.current(host).await;
+            let changes = diff(&current.sources, &current.sources_after(removal, added)?);
             if changes.is_empty() {
                 return Ok(());
             }
-            // The first attempt may have spent the time on loading the present libraries.
+            // The first attempt may have used up the window by loading the current libraries.
             if attempt > 0 && window.is_over(host) {
                 break;
             }
             match host.propose(Proposal::Libraries(changes)).await {
-                Err(error) if error.kind() == ErrorKind::Invalid => sleep(host, PAUSE).await,
-                proposed => return proposed.map_err(|error| Reply::from(&error)),
+                Err(error) if error.kind() == ErrorKind::Invalid => {
+                    sleep(host, CONFLICT_RETRY_DELAY).await
+                }
+                result => return result.map_err(|error| Reply::from(&error)),
             }
         }
-        Err(failed(
+        Err(error_reply(
             "function libraries are being modified concurrently; try again",
         ))
     }
 }
 
-impl Loaded {
-    /// How many libraries there are, and how many functions.
+impl LoadedLibraries {
+    /// The numbers of libraries and of functions.
     pub fn counts(&self) -> (usize, usize) {
         (self.by_name.len(), self.functions.len())
     }
 
     /// The size of the libraries' source code.
     pub fn code_bytes(&self) -> usize {
-        self.codes.values().map(Bytes::len).sum()
+        self.sources.values().map(Bytes::len).sum()
     }
 
     pub(crate) fn function(&self, name: &[u8]) -> Option<(Arc<Library>, usize)> {
         self.functions.get(&name.to_ascii_lowercase()).cloned()
     }
 
-    /// The libraries as they would be after a change, which is not made.
+    /// Returns the libraries as they would be after a change, without making it.
     pub(crate) async fn preview<H: Platform>(
         self: Arc<Self>,
-        removes: Removes<'_>,
+        removal: Removal<'_>,
         added: &[Library],
     ) -> Result<Self, Reply> {
-        let codes = self.edited(removes, added)?;
-        H::off_thread(move || Ok(self.reload(self.version, codes, Duration::ZERO))).await
+        let sources = self.sources_after(removal, added)?;
+        H::off_thread(move || Ok(self.reload(self.version, sources, Duration::ZERO))).await
     }
 
     fn is_current(&self, version: u64, now: impl FnOnce() -> Duration) -> bool {
         self.version >= version && self.retry_at.is_none_or(|at| now() < at)
     }
 
-    fn reload(&self, version: u64, codes: Codes, now: Duration) -> Self {
+    fn reload(&self, version: u64, sources: Sources, now: Duration) -> Self {
         let mut next = Self {
             version,
-            codes,
+            sources,
             ..Self::default()
         };
-        for (name, code) in &next.codes {
-            let same = self
+        for (name, code) in &next.sources {
+            let unchanged = self
                 .by_name
                 .get(name)
                 .filter(|library| library.code() == code);
-            match same
+            match unchanged
                 .cloned()
                 .map_or_else(|| Library::load(code).map(Arc::new), Ok)
             {
@@ -162,68 +164,73 @@ impl Loaded {
                 }
                 Err(reply) => {
                     tracing::warn!(library = name, ?reply, "cannot load function library");
-                    next.retry_at = Some(now + RETRY_AFTER);
+                    next.retry_at = Some(now + LOAD_RETRY_DELAY);
                 }
             }
         }
         next
     }
 
-    /// The code of all libraries after a change, or why that is refused.
-    fn edited(&self, removes: Removes<'_>, added: &[Library]) -> Result<Codes, Reply> {
-        let mut codes = self.codes.clone();
-        match removes {
-            Removes::Nothing => {}
-            Removes::Replaced => codes.retain(|name, _| added.iter().all(|new| new.name() != name)),
-            Removes::One(name) => {
-                codes
-                    .remove(name)
-                    .ok_or_else(|| failed("Library not found"))?;
+    /// Returns the source of all libraries after a change, or the error that rejects it.
+    fn sources_after(&self, removal: Removal<'_>, added: &[Library]) -> Result<Sources, Reply> {
+        let mut sources = self.sources.clone();
+        match removal {
+            Removal::Nothing => {}
+            Removal::Replaced => {
+                sources.retain(|name, _| added.iter().all(|new| new.name() != name))
             }
-            Removes::All => codes.clear(),
+            Removal::One(name) => {
+                sources
+                    .remove(name)
+                    .ok_or_else(|| error_reply("Library not found"))?;
+            }
+            Removal::All => sources.clear(),
         }
-        let kept = codes.keys().filter_map(|name| self.by_name.get(name));
+        let kept = sources.keys().filter_map(|name| self.by_name.get(name));
         let functions = kept.flat_map(|library| library.functions());
-        let mut taken: BTreeSet<_> = functions
+        let mut function_names: BTreeSet<_> = functions
             .map(|function| function.name.to_ascii_lowercase())
             .collect();
         for library in added {
             let name = library.name();
-            if codes
+            if sources
                 .insert(name.to_owned(), library.code().clone())
                 .is_some()
             {
-                return Err(failed(format!("Library '{name}' already exists")));
+                return Err(error_reply(format!("Library '{name}' already exists")));
             }
             for function in library.functions() {
-                if !taken.insert(function.name.to_ascii_lowercase()) {
-                    return Err(failed(format!("Function {} already exists", function.name)));
+                if !function_names.insert(function.name.to_ascii_lowercase()) {
+                    return Err(error_reply(format!(
+                        "Function {} already exists",
+                        function.name
+                    )));
                 }
             }
         }
         if !added.is_empty() {
-            check_size(codes.values())?;
+            check_size(sources.values())?;
         }
-        Ok(codes)
+        Ok(sources)
     }
 }
 
-/// Runs the code of new libraries, to learn their names and functions.
-pub(crate) async fn load<H: Platform>(codes: Vec<Bytes>) -> Result<Vec<Library>, Reply> {
-    check_size(codes.iter())?;
-    H::off_thread(move || codes.iter().map(|code| Library::load(code)).collect()).await
+/// Runs the code of new libraries, to determine their names and functions.
+pub(crate) async fn load<H: Platform>(sources: Vec<Bytes>) -> Result<Vec<Library>, Reply> {
+    check_size(sources.iter())?;
+    H::off_thread(move || sources.iter().map(|code| Library::load(code)).collect()).await
 }
 
-fn check_size<'a>(codes: impl Iterator<Item = &'a Bytes>) -> Result<(), Reply> {
-    if codes.map(Bytes::len).sum::<usize>() > CODE_BYTES_MAX {
-        return Err(failed(format!(
-            "total size of all function libraries exceeds the limit of {CODE_BYTES_MAX} bytes"
+fn check_size<'a>(sources: impl Iterator<Item = &'a Bytes>) -> Result<(), Reply> {
+    if sources.map(Bytes::len).sum::<usize>() > MAX_CODE_BYTES {
+        return Err(error_reply(format!(
+            "total size of all function libraries exceeds the limit of {MAX_CODE_BYTES} bytes"
         )));
     }
     Ok(())
 }
 
-fn differences(before: &Codes, after: &Codes) -> Vec<LibraryChange> {
+fn diff(before: &Sources, after: &Sources) -> Vec<LibraryChange> {
     let new = after.keys().filter(|name| !before.contains_key(*name));
     let changes = before.keys().chain(new).map(|name| LibraryChange {
         name: name.clone(),

@@ -8,22 +8,22 @@ pub mod running;
 
 use trilith_redis::command::Reply;
 
-pub use cache::SentBy;
-pub use libraries::Loaded;
-pub use running::Kind;
+pub use cache::CacheOrigin;
+pub use libraries::LoadedLibraries;
+pub use running::ScriptKind;
 
-/// What the scripts of all connections share.
+/// The script state that all connections share.
 #[derive(Debug, Default)]
 pub struct Scripts {
-    /// The scripts that EVALSHA can name.
+    /// The script cache, for EVALSHA.
     pub cache: cache::Cache,
-    /// The libraries of the cluster's map, loaded.
+    /// The function libraries, loaded from the cluster map.
     pub libraries: libraries::Libraries,
-    /// The scripts that run on threads of their own.
-    pub running: running::Running,
+    /// The slow scripts, which run on their own threads.
+    pub running: running::SlowScripts,
 }
 
 /// An error reply with the code `ERR`.
-pub fn failed(what: impl std::fmt::Display) -> Reply {
-    Reply::Error(format!("ERR {what}").into())
+pub fn error_reply(message: impl std::fmt::Display) -> Reply {
+    Reply::Error(format!("ERR {message}").into())
 }

@@ -1,4 +1,4 @@
-//! Scripts that have left the serving threads: they can be seen and killed, and may make the node answer BUSY.
+//! Slow scripts, which have moved off the serving threads. They can be listed and killed, and may make the node reply BUSY.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -10,21 +10,21 @@ use serde::{Deserialize, Serialize};
 use trilith_redis::command::Reply;
 use trilith_session::{Hub, Precheck};
 
-use crate::live::{Live, Setting};
+use crate::live_settings::{LiveSettings, Setting};
 
 pub(crate) const NOT_BUSY: Reply = Reply::error("NOTBUSY No scripts in execution right now.");
 
-/// What a client runs. Each has a KILL of its own.
+/// Distinguishes scripts from functions, each of which has its own KILL command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Kind {
+pub enum ScriptKind {
     /// EVAL and its variants.
     Script,
     /// FCALL and FCALL_RO.
     Function,
 }
 
-impl Kind {
-    /// The command that has its KILL.
+impl ScriptKind {
+    /// The name of the command whose KILL subcommand stops this kind.
     pub(crate) fn command(self) -> &'static str {
         match self {
             Self::Script => "SCRIPT",
@@ -32,7 +32,7 @@ impl Kind {
         }
     }
 
-    fn busy(self) -> Reply {
+    fn busy_error(self) -> Reply {
         let command = self.command();
         let text = format!(
             "BUSY Redis is busy running a script. You can only call {command} KILL or SHUTDOWN NOSAVE."
@@ -41,38 +41,43 @@ impl Kind {
     }
 }
 
-/// A script on a thread of its own, here or on a leader that runs it for this node, over all its attempts.
+/// A slow script across all its attempts, whether it runs on a local thread or on a leader on behalf of this node.
 #[derive(Debug)]
-pub(crate) struct Run {
-    pub(crate) kind: Kind,
-    pub(crate) words: Vec<Bytes>,
-    pub(crate) began: Duration,
+pub(crate) struct SlowScript {
+    pub(crate) kind: ScriptKind,
+    pub(crate) args: Vec<Bytes>,
+    pub(crate) start: Duration,
     pub(crate) is_killed: AtomicBool,
 }
 
-impl Run {
+impl SlowScript {
     pub(crate) fn elapsed(&self, hub: &Hub) -> Duration {
-        hub.host().monotonic().saturating_sub(self.began)
+        hub.host().monotonic().saturating_sub(self.start)
     }
 }
 
-/// See the module. The oldest is first.
+/// The registry of this node's slow scripts, oldest first.
 #[derive(Clone, Debug, Default)]
-pub struct Running(Arc<Mutex<Vec<Arc<Run>>>>);
+pub struct SlowScripts(Arc<Mutex<Vec<Arc<SlowScript>>>>);
 
-/// Keeps a run listed until it is dropped.
-pub(crate) struct Listed {
-    pub(crate) run: Arc<Run>,
-    running: Running,
+/// Keeps a slow script registered until the guard is dropped.
+pub(crate) struct SlowScriptGuard {
+    pub(crate) run: Arc<SlowScript>,
+    running: SlowScripts,
     hub: Arc<Hub>,
 }
 
-impl Listed {
-    pub(crate) fn new(run: &Arc<Run>, running: &Running, live: &Live, hub: &Arc<Hub>) -> Self {
+impl SlowScriptGuard {
+    pub(crate) fn new(
+        run: &Arc<SlowScript>,
+        running: &SlowScripts,
+        settings: &LiveSettings,
+        hub: &Arc<Hub>,
+    ) -> Self {
         let mut runs = running.0.lock();
         runs.push(Arc::clone(run));
         hub.prechecks
-            .set(Precheck::Script, busy_after(live).is_some());
+            .set(Precheck::Script, busy_after(settings).is_some());
         Self {
             run: Arc::clone(run),
             running: running.clone(),
@@ -81,7 +86,7 @@ impl Listed {
     }
 }
 
-impl Drop for Listed {
+impl Drop for SlowScriptGuard {
     fn drop(&mut self) {
         let mut runs = self.running.0.lock();
         runs.retain(|run| !Arc::ptr_eq(run, &self.run));
@@ -91,42 +96,43 @@ impl Drop for Listed {
     }
 }
 
-/// How long a script runs before clients are answered BUSY. `None` for never, also if it is ended by then.
-fn busy_after(live: &Live) -> Option<Duration> {
-    Some(duration(live, Setting::BusyReplyThreshold))
-        .filter(|after| *after < duration(live, Setting::ScriptTimeLimit))
+/// How long a script runs before other clients get BUSY. `None` if never, which includes a threshold at or above the time
+/// limit.
+fn busy_after(settings: &LiveSettings) -> Option<Duration> {
+    Some(duration(settings, Setting::BusyReplyThreshold))
+        .filter(|after| *after < duration(settings, Setting::ScriptTimeLimit))
 }
 
-/// A setting in milliseconds, of which 0 stands for never.
-pub(crate) fn duration(live: &Live, setting: Setting) -> Duration {
-    Duration::from_millis(match live.get(setting) {
+/// Reads a setting in milliseconds, where 0 means unlimited.
+pub(crate) fn duration(settings: &LiveSettings, setting: Setting) -> Duration {
+    Duration::from_millis(match settings.get(setting) {
         0 => u32::MAX.into(),
         time_ms => time_ms.unsigned_abs(),
     })
 }
 
-impl Running {
-    /// The refusal of other commands, while a script has run for longer than `busy-reply-threshold`.
-    pub fn busy(&self, live: &Live, hub: &Hub) -> Option<Reply> {
-        let threshold = busy_after(live)?;
+impl SlowScripts {
+    /// Returns the BUSY error for other commands, if a script has run for longer than `busy-reply-threshold`.
+    pub fn busy_error(&self, settings: &LiveSettings, hub: &Hub) -> Option<Reply> {
+        let threshold = busy_after(settings)?;
         let runs = self.0.lock();
-        let late = runs
+        let overdue = runs
             .iter()
             .find(|run| run.elapsed(hub) >= threshold && !run.is_killed.load(SeqCst));
-        late.map(|run| run.kind.busy())
+        overdue.map(|run| run.kind.busy_error())
     }
 
-    pub(crate) fn oldest(&self, kind: Kind) -> Option<Arc<Run>> {
+    pub(crate) fn oldest(&self, kind: ScriptKind) -> Option<Arc<SlowScript>> {
         self.0.lock().iter().find(|run| run.kind == kind).cloned()
     }
 
-    /// Ends all of one kind.
-    pub fn kill(&self, kind: Kind) -> Reply {
+    /// Kills all slow scripts of one kind.
+    pub fn kill(&self, kind: ScriptKind) -> Reply {
         let runs = self.0.lock();
         let Some(first) = runs.first() else {
             return NOT_BUSY;
         };
-        let mut reply = first.kind.busy();
+        let mut reply = first.kind.busy_error();
         for run in runs.iter().filter(|run| run.kind == kind) {
             run.is_killed.store(true, SeqCst);
             reply = Reply::OK;
@@ -134,7 +140,7 @@ impl Running {
         reply
     }
 
-    /// Ends all, as the server stops.
+    /// Kills all slow scripts, at shutdown.
     pub fn kill_all(&self) {
         for run in self.0.lock().iter() {
             run.is_killed.store(true, SeqCst);

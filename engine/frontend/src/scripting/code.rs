@@ -6,12 +6,12 @@ use bytes::Bytes;
 use trilith_lua::{Flags, Library, Program};
 use trilith_redis::command::{Reply, parse_integer};
 
-use super::invocation::HEAD_WORDS;
+use super::invocation::LEADING_ARGS;
 use crate::Host;
-use crate::script_state::cache::SentBy;
-use crate::script_state::libraries::Loaded;
-use crate::script_state::running::Kind;
-use crate::script_state::{Scripts, failed};
+use crate::script_state::cache::CacheOrigin;
+use crate::script_state::libraries::LoadedLibraries;
+use crate::script_state::running::ScriptKind;
+use crate::script_state::{Scripts, error_reply};
 use crate::shared::Shared;
 
 pub(super) const FUNCTION_NOT_FOUND: Reply = Reply::error("ERR Function not found");
@@ -28,30 +28,30 @@ pub(super) enum Code {
 }
 
 impl Code {
-    /// What a command runs, and its number of keys. Errors come in Redis's order.
-    pub(super) async fn of<H: Host>(
-        words: &[Bytes],
-        staged: Option<&Arc<Loaded>>,
+    /// Resolves the code that a command runs, and its number of keys. Errors are checked in Redis's order.
+    pub(super) async fn resolve<H: Host>(
+        args: &[Bytes],
+        staged: Option<&Arc<LoadedLibraries>>,
         shared: &Shared<H>,
         host: &H,
     ) -> Result<(Self, usize), Reply> {
-        let is = |prefix| is_command(words, prefix);
+        let is_named = |prefix| is_command(args, prefix);
         let scripts = &shared.scripts;
-        if is("fcall") {
+        if is_named("fcall") {
             let function = match staged {
-                Some(staged) => Self::function_in(staged, &words[1], None)?,
+                Some(staged) => Self::function_in(staged, &args[1], None)?,
                 None => {
                     let loaded = scripts.libraries.current(host).await;
-                    Self::function_in(&loaded, &words[1], Some(loaded.version))?
+                    Self::function_in(&loaded, &args[1], Some(loaded.version))?
                 }
             };
-            let keys = key_count(words, Reply::error("ERR Bad number of keys provided"))?;
+            let keys = key_count(args, Reply::error("ERR Bad number of keys provided"))?;
             return Ok((function, keys));
         }
-        let keys = key_count(words, Reply::NOT_AN_INTEGER)?;
-        let program = match is("evalsha") {
-            true => scripts.cache.get(&words[1]),
-            false => Some(scripts.cache.load::<H>(&words[1], SentBy::Eval).await?),
+        let keys = key_count(args, Reply::NOT_AN_INTEGER)?;
+        let program = match is_named("evalsha") {
+            true => scripts.cache.get(&args[1]),
+            false => Some(scripts.cache.load::<H>(&args[1], CacheOrigin::Eval).await?),
         };
         let program = program.ok_or(Reply::error(
             "NOSCRIPT No matching script. Please use EVAL.",
@@ -60,7 +60,7 @@ impl Code {
     }
 
     pub(super) fn function_in(
-        loaded: &Loaded,
+        loaded: &LoadedLibraries,
         name: &[u8],
         map_version: Option<u64>,
     ) -> Result<Self, Reply> {
@@ -72,7 +72,7 @@ impl Code {
         })
     }
 
-    /// `None` for a script without a shebang.
+    /// The declared flags; `None` for a script without a shebang.
     pub(super) fn flags(&self) -> Option<Flags> {
         match self {
             Self::Script(program) => program.flags(),
@@ -80,38 +80,42 @@ impl Code {
         }
     }
 
-    pub(super) fn kind(&self) -> Kind {
+    pub(super) fn kind(&self) -> ScriptKind {
         match self {
-            Self::Script(_) => Kind::Script,
-            Self::Function { .. } => Kind::Function,
+            Self::Script(_) => ScriptKind::Script,
+            Self::Function { .. } => ScriptKind::Function,
         }
     }
 }
 
 /// The flags of the code that EVAL, EVALSHA or FCALL would run, without compiling it. `None` if it is unknown or
 /// invalid, or has no shebang.
-pub fn declared_flags(words: &[Bytes], scripts: &Scripts, libraries: &Loaded) -> Option<Flags> {
-    if is_command(words, "fcall") {
-        Code::function_in(libraries, &words[1], None).ok()?.flags()
-    } else if is_command(words, "evalsha") {
-        scripts.cache.get(&words[1])?.flags()
+pub fn declared_flags(
+    args: &[Bytes],
+    scripts: &Scripts,
+    libraries: &LoadedLibraries,
+) -> Option<Flags> {
+    if is_command(args, "fcall") {
+        Code::function_in(libraries, &args[1], None).ok()?.flags()
+    } else if is_command(args, "evalsha") {
+        scripts.cache.get(&args[1])?.flags()
     } else {
-        trilith_lua::script_flags(&words[1]).ok()?
+        trilith_lua::script_flags(&args[1]).ok()?
     }
 }
 
 /// Whether a request is the command `name`, or its read-only form.
-fn is_command(words: &[Bytes], name: &str) -> bool {
-    let start = words[0].get(..name.len());
+fn is_command(args: &[Bytes], name: &str) -> bool {
+    let start = args[0].get(..name.len());
     start.is_some_and(|start| start.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-fn key_count(words: &[Bytes], no_number: Reply) -> Result<usize, Reply> {
-    let count = parse_integer(&words[2]).ok_or(no_number)?;
+fn key_count(args: &[Bytes], not_an_integer: Reply) -> Result<usize, Reply> {
+    let count = parse_integer(&args[2]).ok_or(not_an_integer)?;
     match usize::try_from(count) {
-        Ok(count) if count <= words.len() - HEAD_WORDS => Ok(count),
-        _ if count < 0 => Err(failed("Number of keys can't be negative")),
-        _ => Err(failed(
+        Ok(count) if count <= args.len() - LEADING_ARGS => Ok(count),
+        _ if count < 0 => Err(error_reply("Number of keys can't be negative")),
+        _ => Err(error_reply(
             "Number of keys can't be greater than number of args",
         )),
     }

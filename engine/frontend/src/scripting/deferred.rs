@@ -1,4 +1,4 @@
-//! What a run of a script does outside the store. It is held back until the script is answered.
+//! The effects of a script outside the store, which are deferred until the script has a reply.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,8 +12,8 @@ use crate::Backpressure;
 use crate::Host;
 use crate::messages;
 
-/// The reasons of a denial.
-const REASONS: [&str; 3] = ["command", "key", "channel"];
+/// The reasons that ACL LOG can record for a denial.
+const DENIAL_REASONS: [&str; 3] = ["command", "key", "channel"];
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Effect {
@@ -37,28 +37,29 @@ struct PublishedFields {
     is_shard: bool,
 }
 
-/// The effects of one run. Those of a run on another node are sent to the node of its client.
+/// The deferred effects of one run. If the script ran on another node, they are sent to its client's node.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Deferred {
+pub(super) struct DeferredEffects {
     effects: Vec<Effect>,
     bytes: usize,
-    /// The error that the script itself has ended with: it keeps its writes, unlike one of the store or of a limit.
-    pub(super) own_error: Option<Reply>,
+    /// The error that the script itself returned. Its writes are kept, unlike after an error of the store or an exceeded
+    /// limit.
+    pub(super) script_error: Option<Reply>,
     /// Present if the client tracks keys. Encoded after the rest, because nodes before 0.3.0 neither send nor expect it.
     #[serde(skip)]
     pub(super) reads: Option<ReadKeys>,
 }
 
-impl Deferred {
-    /// Adds an effect, unless all of them would take more than `bytes_max`.
-    pub(super) fn push(&mut self, effect: Effect, bytes_max: usize) -> Result<(), StopReason> {
+impl DeferredEffects {
+    /// Adds an effect, unless the total size would exceed `max_bytes`.
+    pub(super) fn push(&mut self, effect: Effect, max_bytes: usize) -> Result<(), StopReason> {
         let bytes = match &effect {
             Effect::Publish(published) => published.channel.len() + published.message.len(),
             Effect::Log(_, text) | Effect::Monitor(text) | Effect::Denial { object: text, .. } => {
                 text.len()
             }
         };
-        if self.bytes + size_of::<Effect>() + bytes > bytes_max {
+        if self.bytes + size_of::<Effect>() + bytes > max_bytes {
             return Err(StopReason::Memory);
         }
         self.bytes += size_of::<Effect>() + bytes;
@@ -81,7 +82,8 @@ impl Deferred {
         }
     }
 
-    /// Carries the effects out, if the script's reply shows that the run counts. `command` is EVAL or the like.
+    /// Performs the effects, if the script's reply shows that the run committed. `command` is the name of the client's
+    /// command.
     pub(super) fn release<H: Host>(
         self,
         reply: &Reply,
@@ -89,22 +91,22 @@ impl Deferred {
         caller: &Caller<H>,
         host: &H,
     ) -> Backpressure {
-        let mut backlog = None;
-        if reply.is_error() && self.own_error.as_ref() != Some(reply) {
-            return backlog;
+        let mut backpressure = None;
+        if reply.is_error() && self.script_error.as_ref() != Some(reply) {
+            return backpressure;
         }
         let Caller { shared, entry, .. } = caller;
         for effect in self.effects {
             match effect {
                 Effect::Publish(published) => {
-                    (_, backlog) = messages::publish(&published, &shared.hub, host);
+                    (_, backpressure) = messages::publish(&published, &shared.hub, host);
                 }
                 Effect::Log(0 | 1, text) => tracing::debug!(text, "script log"),
                 Effect::Log(2, text) => tracing::info!(text, "script log"),
                 Effect::Log(_, text) => tracing::warn!(text, "script log"),
                 Effect::Monitor(line) => shared.hub.feed_monitors(&line),
                 Effect::Denial { reason, object } => {
-                    let reason = REASONS.into_iter().find(|known| *known == reason);
+                    let reason = DENIAL_REASONS.into_iter().find(|known| *known == reason);
                     if let Some((reason, entry)) = reason.zip(entry.as_ref()) {
                         let user = &entry.attributes().user;
                         let command = String::from_utf8_lossy(command).to_ascii_lowercase();
@@ -115,7 +117,7 @@ impl Deferred {
                 }
             }
         }
-        backlog
+        backpressure
     }
 }
 
@@ -125,14 +127,14 @@ mod tests {
 
     #[test]
     fn nodes_that_do_not_report_reads_still_exchange_effects() {
-        let mut deferred = Deferred::default();
+        let mut deferred = DeferredEffects::default();
         deferred.push(Effect::Log(2, "text".into()), 1000).unwrap();
         deferred.reads = Some(ReadKeys::default());
         let (old, new) = (postcard::to_allocvec(&deferred).unwrap(), deferred.encode());
-        let at_old_node: Deferred = postcard::from_bytes(&new).unwrap();
+        let at_old_node: DeferredEffects = postcard::from_bytes(&new).unwrap();
         assert_eq!(at_old_node.effects.len(), 1);
         for (encoded, has_reads) in [(&old[..], false), (&new[..], true)] {
-            let decoded = Deferred::decode(encoded);
+            let decoded = DeferredEffects::decode(encoded);
             assert_eq!(
                 (decoded.effects.len(), decoded.reads.is_some()),
                 (1, has_reads)

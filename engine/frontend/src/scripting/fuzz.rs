@@ -1,16 +1,16 @@
-//! What the fuzz targets need of forwarded scripts.
+//! The fuzz targets' entry points to the decoders of forwarded scripts.
 
 use trilith_cluster::ring::driver::fuzz::round_trip;
 
-use super::deferred::Deferred;
-use super::remote::Exported;
+use super::deferred::DeferredEffects;
+use super::remote::ExportedCall;
 
-/// Whether these bytes are a script call that another node has exported.
-pub fn exported(bytes: &[u8]) -> bool {
-    round_trip::<Exported>(bytes).is_some()
+/// Whether `bytes` decode as a script call that another node has exported.
+pub fn decodes_call(bytes: &[u8]) -> bool {
+    round_trip::<ExportedCall>(bytes).is_some()
 }
 
-/// Whether these bytes are the effects of a script outside the store.
-pub fn output(bytes: &[u8]) -> bool {
-    round_trip::<Deferred>(bytes).is_some()
+/// Whether `bytes` decode as a script's deferred effects.
+pub fn decodes_effects(bytes: &[u8]) -> bool {
+    round_trip::<DeferredEffects>(bytes).is_some()
 }

@@ -1,4 +1,4 @@
-//! `redis.call`: which commands a script may run, and those that the store does not answer.
+//! `redis.call`: checks which commands a script may run, and executes those that do not go to the store.
 
 use bytes::Bytes;
 use trilith_lua::StopReason;
@@ -13,10 +13,10 @@ use trilith_session::databases;
 use trilith_session::pubsub::{self, PubSubMessage};
 
 use super::Invocation;
-use super::deferred::{Deferred, Effect};
+use super::deferred::{DeferredEffects, Effect};
 use crate::Host;
 use crate::eviction::OOM;
-use crate::script_state::failed;
+use crate::script_state::error_reply;
 use crate::{info, memory};
 
 const UNKNOWN: Reply = Reply::error("ERR Unknown Redis command called from script");
@@ -27,46 +27,42 @@ const INFO_NOT_READY: Reply =
     Reply::error("TRYAGAIN the statistics are still being loaded; call INFO outside the script");
 const READ_ONLY: Reply = Reply::error("ERR Write commands are not allowed from read-only scripts.");
 
-/// Lines for logs and monitors are dropped once the effects of a run take so much.
-const NOTES_BYTES_MAX: usize = 1 << 20;
+/// Log, MONITOR and ACL LOG entries are dropped once the deferred effects of a run reach this size.
+const MAX_LOG_BYTES: usize = 1 << 20;
 
-/// The server as one run of a script sees it.
+/// The interface of one run of a script to the server.
 pub(super) struct ScriptHost<'a, 'b, 'c, H: Host> {
     pub(super) invocation: &'a Invocation<H>,
     pub(super) calls: &'a mut ScriptContext<'b, 'c>,
-    /// SELECT in a script holds until its end.
+    /// The selected database. SELECT in a script lasts until the script ends.
     pub(super) database: u8,
-    pub(super) deferred: Deferred,
-    /// What its messages may take.
+    pub(super) deferred: DeferredEffects,
+    /// The memory limit for the script's published messages.
     pub(super) memory_bytes: usize,
-    /// What they take so far.
+    /// The memory that the published messages use so far.
     pub(super) published_bytes: usize,
     /// As in Redis, a script without a shebang gets `OOM` only up to its first write, so that it does not stop halfway.
     pub(super) rejects_growth: bool,
-    /// The reason behind [`StopReason::Host`].
+    /// The cause of a [`StopReason::Host`].
     pub(super) interrupt: Option<Interrupt>,
 }
 
 impl<H: Host> trilith_lua::Host for ScriptHost<'_, '_, '_, H> {
-    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, StopReason> {
-        let spec = match self.admit(words) {
+    fn call(&mut self, args: &mut Vec<Bytes>) -> Result<Reply, StopReason> {
+        let spec = match self.admit(args) {
             Ok(spec) => spec,
-            Err(refusal) => return Ok(refusal),
+            Err(rejection) => return Ok(rejection),
         };
         let hub = &self.invocation.caller.shared.hub;
-        if self.invocation.context.is_monitored && bytes_of(words) <= NOTES_BYTES_MAX {
-            self.note(Effect::Monitor(hub.monitor_line(
-                words,
-                self.database,
-                None,
-            )));
+        if self.invocation.context.is_monitored && bytes_of(args) <= MAX_LOG_BYTES {
+            self.record(Effect::Monitor(hub.monitor_line(args, self.database, None)));
         }
-        match spec.parse(words) {
+        match spec.parse(args) {
             Ok(Parsed::Store(command)) if command.is_write() && self.invocation.is_read_only => {
                 Ok(READ_ONLY)
             }
             Ok(Parsed::Store(command)) => self.run(command),
-            Ok(Parsed::Session(session)) => self.answer(session, words),
+            Ok(Parsed::Session(session)) => self.run_session_command(session, args),
             Err(reply) => Ok(reply),
         }
     }
@@ -75,51 +71,51 @@ impl<H: Host> trilith_lua::Host for ScriptHost<'_, '_, '_, H> {
         self.published_bytes
     }
 
-    fn may_call(&mut self, words: &[Bytes]) -> Option<bool> {
-        Some(self.denial(find(words.first()?)?, words).is_none())
+    fn may_call(&mut self, args: &[Bytes]) -> Option<bool> {
+        Some(self.denial(find(args.first()?)?, args).is_none())
     }
 
     fn log(&mut self, level: u8, message: &[u8]) {
-        if message.len() <= NOTES_BYTES_MAX {
+        if message.len() <= MAX_LOG_BYTES {
             let text = String::from_utf8_lossy(message).into_owned();
-            self.note(Effect::Log(level, text));
+            self.record(Effect::Log(level, text));
         }
     }
 }
 
-fn bytes_of(words: &[Bytes]) -> usize {
-    words.iter().map(Bytes::len).sum()
+fn bytes_of(args: &[Bytes]) -> usize {
+    args.iter().map(Bytes::len).sum()
 }
 
 impl<H: Host> ScriptHost<'_, '_, '_, H> {
-    /// The row of a command that the script may run.
-    fn admit(&mut self, words: &[Bytes]) -> Result<&'static Spec, Reply> {
-        let spec = words.first().and_then(|name| find(name)).ok_or(UNKNOWN)?;
-        let flags = match words.get(1) {
-            _ if !spec.accepts(words.len()) => return Err(WRONG_ARITY),
+    /// Returns the specification of a command, if the script may run it.
+    fn admit(&mut self, args: &[Bytes]) -> Result<&'static Spec, Reply> {
+        let spec = args.first().and_then(|name| find(name)).ok_or(UNKNOWN)?;
+        let flags = match args.get(1) {
+            _ if !spec.accepts(args.len()) => return Err(WRONG_ARITY),
             _ if spec.name == "explain" => return Err(NOT_ALLOWED),
             // Any other command without flags exists for its subcommands only.
             Some(name) if spec.flags.is_empty() => {
                 spec.subcommand(name).ok_or(UNKNOWN)?;
-                subcommand(words).map_err(|_| WRONG_ARITY)?.flags
+                subcommand(args).map_err(|_| WRONG_ARITY)?.flags
             }
             _ => spec.flags,
         };
         if flags.contains(&Flag::NoScript) {
             return Err(NOT_ALLOWED);
         }
-        if let Some(Rejection::Denied { reason, object, .. }) = self.denial(spec, words) {
-            self.note(Effect::Denial {
+        if let Some(Rejection::Denied { reason, object, .. }) = self.denial(spec, args) {
+            self.record(Effect::Denial {
                 reason: reason.into(),
                 object,
             });
-            let what = match reason {
+            let action = match reason {
                 "key" => "access at least one of the keys mentioned in the command arguments",
                 "channel" => "publish to the channel mentioned in the command",
                 _ => "run this command or subcommand",
             };
-            return Err(failed(format!(
-                "The user executing the script can't {what}"
+            return Err(error_reply(format!(
+                "The user executing the script can't {action}"
             )));
         }
         let writes = || {
@@ -135,7 +131,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
         Ok(spec)
     }
 
-    fn denial(&self, spec: &'static Spec, words: &[Bytes]) -> Option<Rejection> {
+    fn denial(&self, spec: &'static Spec, args: &[Bytes]) -> Option<Rejection> {
         let Invocation {
             caller, context, ..
         } = self.invocation;
@@ -143,12 +139,12 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
             .shared
             .hub
             .access
-            .check_permissions(context.identity.as_ref()?, spec, words)
+            .check_permissions(context.identity.as_ref()?, spec, args)
     }
 
-    fn note(&mut self, effect: Effect) {
-        // A script does not fail for being watched.
-        let _dropped = self.deferred.push(effect, NOTES_BYTES_MAX);
+    fn record(&mut self, effect: Effect) {
+        // Logging and monitoring must not make a script fail.
+        let _dropped = self.deferred.push(effect, MAX_LOG_BYTES);
     }
 
     fn stop(&mut self, interrupt: Interrupt) -> StopReason {
@@ -160,23 +156,27 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
         if let Some(reads) = &mut self.deferred.reads {
             reads.record(&command);
         }
-        let called = self.calls.call(&command.in_database(self.database));
-        called.map_err(|interrupt| self.stop(interrupt))
+        let result = self.calls.call(&command.in_database(self.database));
+        result.map_err(|interrupt| self.stop(interrupt))
     }
 
-    /// Answers a command about the connection or the server.
-    fn answer(&mut self, session: Session, words: &[Bytes]) -> Result<Reply, StopReason> {
+    /// Executes a command about the connection or the server.
+    fn run_session_command(
+        &mut self,
+        session: Session,
+        args: &[Bytes],
+    ) -> Result<Reply, StopReason> {
         let caller = &self.invocation.caller;
         let channels = &caller.shared.hub.channels;
-        Ok(match (session, &words[1..]) {
+        Ok(match (session, &args[1..]) {
             (Session::Ping, []) => Reply::Simple("PONG".into()),
             (Session::Ping | Session::Echo, [message]) => Reply::Bulk(message.clone()),
             (Session::Ping, _) => Reply::wrong_arity("ping"),
             (Session::Time, _) => caller.shared.hub.time(),
-            (Session::Command, _) => command_reply(words),
-            (Session::PubSub, _) => pubsub::introspect(words, channels),
+            (Session::Command, _) => command_reply(args),
+            (Session::PubSub, _) => pubsub::introspect(args, channels),
             (Session::SwapDb, [first, second]) => {
-                match databases::swap_command(words, self.calls.mode()) {
+                match databases::swap_command(args, self.calls.mode()) {
                     Some(command) => self.run(command)?,
                     None => databases::swap(first, second),
                 }
@@ -189,12 +189,12 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
                 Err(reply) => reply,
             },
             (Session::Publish | Session::SPublish, _) => {
-                let published = match PubSubMessage::parse(session, words) {
+                let published = match PubSubMessage::parse(session, args) {
                     Ok(published) => published,
                     Err(reply) => return Ok(reply),
                 };
-                // The list of effects doubles when it is full.
-                self.published_bytes += 2 * size_of::<Effect>() + bytes_of(words);
+                // Counted twice, because the vector of effects doubles its capacity when it is full.
+                self.published_bytes += 2 * size_of::<Effect>() + bytes_of(args);
                 if self.calls.logs_messages() {
                     return self.run(channels.publish_command(published));
                 }
@@ -213,7 +213,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
                 )
             }
             (Session::Info, sections) if self.calls.has_own_thread() => {
-                H::block_on(info::text(sections, &caller.shared, &caller.host))
+                H::block_on(info::render(sections, &caller.shared, &caller.host))
                     .map_or(INFO_NOT_READY, Reply::Verbatim)
             }
             (Session::Info, _) => return Err(self.stop(Interrupt::Slow)),

@@ -19,28 +19,28 @@ use trilith_session::{Client, PendingReads, Precheck};
 use trilith_store::MaybeSend;
 
 use super::code::Code;
-use super::deferred::Deferred;
+use super::deferred::DeferredEffects;
 use super::host::ScriptHost;
 use super::reads::ReadKeys;
 use super::remote;
 use crate::Host;
-use crate::script_state::failed;
-use crate::script_state::libraries::Loaded;
-use crate::script_state::running::{Listed, Run, duration};
+use crate::script_state::error_reply;
+use crate::script_state::libraries::LoadedLibraries;
+use crate::script_state::running::{SlowScript, SlowScriptGuard, duration};
 
 use crate::eviction::OOM;
 
-use crate::live::Setting;
+use crate::live_settings::Setting;
 use crate::shared::Shared;
 
-/// What a script may take on a thread that serves clients.
-const INLINE_TIME: Duration = Duration::from_millis(5);
-const INLINE_BYTES: usize = 16 << 20;
+/// The time and memory limits of a script on a thread that serves clients.
+const MAX_INLINE_TIME: Duration = Duration::from_millis(5);
+const MAX_INLINE_BYTES: usize = 16 << 20;
 
-/// The words before the keys: the command, the script or function, and the number of keys.
-pub(super) const HEAD_WORDS: usize = 3;
+/// The number of arguments before the keys: the command, the script or function, and the number of keys.
+pub(super) const LEADING_ARGS: usize = 3;
 
-/// What all scripts of one connection share.
+/// The state that all scripts of one connection share.
 pub struct Caller<H: Host> {
     pub(super) shared: Arc<Shared<H>>,
     /// `None` for a client of another node.
@@ -49,7 +49,7 @@ pub struct Caller<H: Host> {
 }
 
 impl<H: Host> Caller<H> {
-    /// For the scripts of this client.
+    /// Creates the caller for a client's scripts.
     pub fn new(shared: &Arc<Shared<H>>, entry: Option<&Arc<ClientEntry>>, host: H) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -72,61 +72,61 @@ fn is_sharded<H: Host>(host: &H) -> bool {
     (host.view().map.as_ref()).is_some_and(|map| map.mode == Mode::Cluster && map.members.len() > 1)
 }
 
-/// What a script takes from its client's connection and node.
+/// The settings that a script inherits from its client's connection and node.
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) database: u8,
-    /// `None` where every client may do everything.
+    /// `None` if ACLs restrict no client.
     pub(super) identity: Option<Identity>,
     pub(super) time_limit: Duration,
     pub(super) memory_bytes: usize,
-    /// Whether some client of that node has sent MONITOR.
+    /// Whether some client of the caller's node has sent MONITOR.
     pub(super) is_monitored: bool,
-    /// Whether that node rejects writes that add data.
+    /// Whether the caller's node rejects writes that add data.
     pub(super) is_full: bool,
     /// Whether the client tracks the keys that the script reads.
     pub(super) is_tracked: bool,
 }
 
-/// See the module.
+/// One call of a script or function, with its arguments, limits and deferred effects.
 #[derive(Debug)]
 pub struct Invocation<H: Host> {
     pub(super) caller: Arc<Caller<H>>,
     pub(super) context: Context,
     pub(super) is_read_only: bool,
     pub(super) code: Code,
-    pub(super) words: Vec<Bytes>,
+    pub(super) args: Vec<Bytes>,
     pub(super) key_count: usize,
-    /// Of the last run.
-    deferred: Mutex<Deferred>,
-    /// Present on the node of a client that tracks keys, until the script is answered.
+    /// The deferred effects of the last run.
+    deferred: Mutex<DeferredEffects>,
+    /// Present on the node of a client that tracks keys, until the script has a reply.
     pending_reads: Mutex<Option<PendingReads>>,
-    slow: OnceLock<Arc<Run>>,
+    slow: OnceLock<Arc<SlowScript>>,
 }
 
 impl<H: Host> Invocation<H> {
-    /// Takes the words of EVAL, EVALSHA, FCALL or a read-only form of these. `staged` replaces the node's libraries.
+    /// Consumes the arguments of EVAL, EVALSHA, FCALL or a read-only variant. `staged` replaces the node's libraries.
     pub async fn new(
-        words: &mut [Bytes],
-        staged: Option<&Arc<Loaded>>,
+        args: &mut [Bytes],
+        staged: Option<&Arc<LoadedLibraries>>,
         client: &mut Client,
         caller: Arc<Caller<H>>,
         host: &H,
     ) -> Result<Self, Reply> {
         let shared = &caller.shared;
-        let (code, key_count) = Code::of(words, staged, shared, host).await?;
+        let (code, key_count) = Code::resolve(args, staged, shared, host).await?;
         let (attention, pending_reads) = (&shared.hub.prechecks, client.begin_reads());
         let context = Context {
             database: client.database(),
             identity: (attention.contains(Precheck::Access)).then(|| client.identity.clone()),
-            time_limit: duration(&shared.live, Setting::ScriptTimeLimit),
-            memory_bytes: shared.live.size(Setting::ScriptMemoryLimit),
+            time_limit: duration(&shared.settings, Setting::ScriptTimeLimit),
+            memory_bytes: shared.settings.size(Setting::ScriptMemoryLimit),
             is_monitored: attention.contains(Precheck::Monitor),
             is_full: host.is_full(),
             is_tracked: pending_reads.is_some(),
         };
-        let words = words.iter_mut().map(std::mem::take).collect();
-        let mut this = Self::of(code, words, key_count, context, caller)?;
+        let args = args.iter_mut().map(std::mem::take).collect();
+        let mut this = Self::from_parts(code, args, key_count, context, caller)?;
         *this.pending_reads.get_mut() = pending_reads;
         if this.context.is_full
             && (this.code.flags()).is_some_and(|flags| !flags.allow_oom && !flags.no_writes)
@@ -134,26 +134,26 @@ impl<H: Host> Invocation<H> {
             return Err(OOM);
         }
         if this.code.flags().is_some_and(|flags| flags.no_cluster) && is_sharded(host) {
-            return Err(failed(
+            return Err(error_reply(
                 "Can not run script on cluster, 'no-cluster' flag is set.",
             ));
         }
         Ok(this)
     }
 
-    pub(super) fn of(
+    pub(super) fn from_parts(
         code: Code,
-        words: Vec<Bytes>,
+        args: Vec<Bytes>,
         key_count: usize,
         context: Context,
         caller: Arc<Caller<H>>,
     ) -> Result<Self, Reply> {
-        let asks_read_only = words[0]
+        let is_ro_command = args[0]
             .last_chunk::<3>()
             .is_some_and(|end| end.eq_ignore_ascii_case(b"_ro"));
-        let is_read_only = (code.flags()).map_or(asks_read_only, |flags| flags.no_writes);
-        if asks_read_only && !is_read_only {
-            return Err(failed(
+        let is_read_only = (code.flags()).map_or(is_ro_command, |flags| flags.no_writes);
+        if is_ro_command && !is_read_only {
+            return Err(error_reply(
                 "Can not execute a script with write flag using *_ro command.",
             ));
         }
@@ -162,7 +162,7 @@ impl<H: Host> Invocation<H> {
             context,
             is_read_only,
             code,
-            words,
+            args,
             key_count,
             deferred: Mutex::default(),
             pending_reads: Mutex::default(),
@@ -170,35 +170,37 @@ impl<H: Host> Invocation<H> {
         })
     }
 
-    /// Lists it among the node's slow scripts, until the result is dropped.
-    fn list(&self) -> Listed {
+    /// Registers the invocation as a slow script, until the guard is dropped.
+    fn register(&self) -> SlowScriptGuard {
         let run = self.slow.get_or_init(|| {
-            Arc::new(Run {
+            Arc::new(SlowScript {
                 kind: self.code.kind(),
-                words: self.args(),
-                began: self.caller.shared.now(),
+                args: self.args(),
+                start: self.caller.shared.now(),
                 is_killed: AtomicBool::new(false),
             })
         });
         let shared = &self.caller.shared;
-        let listed = Listed::new(run, &shared.scripts.running, &shared.live, &shared.hub);
-        // In this order, either the run sees that the server stops, or the server finds the run and kills it.
+        let guard =
+            SlowScriptGuard::new(run, &shared.scripts.running, &shared.settings, &shared.hub);
+        // In this order, either the run sees that the server is stopping, or the server finds the run and kills it.
         run.is_killed.fetch_or(shared.is_stopping(), SeqCst);
-        listed
+        guard
     }
 
-    /// Does what the script has left to do outside the store, now that it has this reply.
+    /// Performs the script's deferred effects, given its final reply.
     pub async fn finish(&self, reply: &Reply, host: &H) {
         let deferred = std::mem::take(&mut *self.deferred.lock());
         if self.context.is_tracked {
             self.track(deferred.reads.as_ref(), host);
         }
-        if let Some(backpressure) = deferred.release(reply, &self.words[0], &self.caller, host) {
+        if let Some(backpressure) = deferred.release(reply, &self.args[0], &self.caller, host) {
             backpressure.await;
         }
     }
 
-    /// Tracks the keys that the script has read. An older leader does not report them, so the declared keys stand in.
+    /// Tracks the keys that the script has read. An older leader does not report them, so the declared keys are used
+    /// instead.
     fn track(&self, reads: Option<&ReadKeys>, host: &H) {
         let Some(pending) = self.pending_reads.lock().take() else {
             return;
@@ -206,11 +208,11 @@ impl<H: Host> Invocation<H> {
         let Shared {
             stale_ranges, hub, ..
         } = &*self.caller.shared;
-        let holds = |key: &[u8]| stale_ranges.is_current(host.mode().range_of(key), host, hub);
+        let is_current = |key: &[u8]| stale_ranges.is_current(host.mode().range_of(key), host, hub);
         match reads.map(ReadKeys::keys) {
-            Some(Some(keys)) => pending.track(keys.iter(), holds),
+            Some(Some(keys)) => pending.track(keys.iter(), is_current),
             Some(None) => pending.invalidate_all(),
-            None => pending.track(self.keys().iter(), holds),
+            None => pending.track(self.keys().iter(), is_current),
         }
     }
 
@@ -219,7 +221,7 @@ impl<H: Host> Invocation<H> {
         limits: &Limits<'_>,
         calls: &mut ScriptContext<'_, '_>,
     ) -> Result<Reply, Interrupt> {
-        let mut deferred = Deferred::default();
+        let mut deferred = DeferredEffects::default();
         deferred.reads = self.context.is_tracked.then(ReadKeys::default);
         let mut server = ScriptHost {
             invocation: self,
@@ -231,37 +233,37 @@ impl<H: Host> Invocation<H> {
             rejects_growth: self.context.is_full && self.code.flags().is_none(),
             interrupt: None,
         };
-        let (keys, args) = self.words[HEAD_WORDS..].split_at(self.key_count);
-        let ran = match &self.code {
+        let (keys, args) = self.args[LEADING_ARGS..].split_at(self.key_count);
+        let result = match &self.code {
             Code::Script(program) => program.run(keys, args, &mut server, limits),
             Code::Function { library, index, .. } => {
                 library.run(*index, keys, args, &mut server, limits)
             }
         };
-        match (ran, server.interrupt) {
+        match (result, server.interrupt) {
             (_, Some(interrupt)) => Err(interrupt),
             (Err(stopped), None) if server.calls.has_own_thread() => {
-                Err(Interrupt::Terminated(self.aborted(stopped)))
+                Err(Interrupt::Terminated(self.abort_error(stopped)))
             }
             (Err(_), None) => Err(Interrupt::Slow),
             (Ok(reply), None) => {
-                server.deferred.own_error = reply.is_error().then(|| reply.clone());
+                server.deferred.script_error = reply.is_error().then(|| reply.clone());
                 *self.deferred.lock() = server.deferred;
                 Ok(reply)
             }
         }
     }
 
-    fn aborted(&self, stopped: StopReason) -> Reply {
+    fn abort_error(&self, stopped: StopReason) -> Reply {
         let limit = match stopped {
             StopReason::Time => "script-time-limit",
             StopReason::Memory => "script-memory-limit",
             StopReason::Killed | StopReason::Host => {
                 let command = self.code.kind().command();
-                return failed(format!("Script killed by user with {command} KILL..."));
+                return error_reply(format!("Script killed by user with {command} KILL..."));
             }
         };
-        failed(format!(
+        error_reply(format!(
             "Script exceeded {limit} and was stopped. Nothing was written."
         ))
     }
@@ -269,32 +271,32 @@ impl<H: Host> Invocation<H> {
 
 impl<H: Host> Script for Invocation<H> {
     fn keys(&self) -> &[Bytes] {
-        &self.words[HEAD_WORDS..][..self.key_count]
+        &self.args[LEADING_ARGS..][..self.key_count]
     }
 
     fn args(&self) -> Vec<Bytes> {
-        self.words.clone()
+        self.args.clone()
     }
 
     fn argument_bytes(&self) -> usize {
-        self.words.iter().map(Bytes::len).sum()
+        self.args.iter().map(Bytes::len).sum()
     }
 
     fn run(&self, calls: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt> {
         let memory_bytes = self.context.memory_bytes;
         if !calls.has_own_thread() {
             let limits = Limits {
-                time: INLINE_TIME,
+                time: MAX_INLINE_TIME,
                 cpu_time: None,
-                memory_bytes: memory_bytes.min(INLINE_BYTES),
+                memory_bytes: memory_bytes.min(MAX_INLINE_BYTES),
                 kill: None,
             };
             return self.run_within(&limits, calls);
         }
-        let listed = self.list();
-        let run = &listed.run;
+        let guard = self.register();
+        let run = &guard.run;
         let mut limits = Limits::new(self.context.time_limit, memory_bytes);
-        // Each record that has to be loaded restarts the script, so only a limit over all attempts is sure to end it.
+        // Each cache miss restarts the script, so only a limit across all attempts guarantees that it ends.
         limits.time = limits
             .time
             .saturating_sub(run.elapsed(&self.caller.shared.hub));
@@ -319,10 +321,10 @@ impl<H: Host> Script for Invocation<H> {
     }
 
     fn set_output(&self, output: &[u8]) {
-        *self.deferred.lock() = Deferred::decode(output);
+        *self.deferred.lock() = DeferredEffects::decode(output);
     }
 
     fn mark_running_remotely(&self) -> Box<dyn MaybeSend> {
-        Box::new(self.list())
+        Box::new(self.register())
     }
 }

@@ -1,4 +1,4 @@
-//! Scripts on their way to the leader of their keys' range, which runs them for the node of their client.
+//! Encodes and decodes script calls that are forwarded from the client's node to the leader of their keys' range.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,15 @@ use trilith_cluster::ring::driver::ImportResult;
 use trilith_redis::command::Reply;
 
 use super::code::{Code, FUNCTION_NOT_FOUND};
-use super::invocation::{Context, HEAD_WORDS};
+use super::invocation::{Context, LEADING_ARGS};
 use super::{Caller, Invocation};
 use crate::Host;
-use crate::live::Setting;
-use crate::script_state::cache::SentBy;
+use crate::live_settings::Setting;
+use crate::script_state::cache::CacheOrigin;
 use crate::script_state::libraries;
 use crate::shared::Shared;
 
-/// A script up to this length is always sent with its text, which costs less than being asked for it.
+/// A script up to this length is always sent with its source, which costs less than a round trip on a cache miss.
 const SHORT_SCRIPT_BYTES: usize = 256;
 
 const MALFORMED: Reply = Reply::error(
@@ -27,13 +27,13 @@ const UNKNOWN_USER: Reply =
     Reply::error("NOPERM the leader does not know this user, and nothing was written");
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Exported {
+pub(super) struct ExportedCall {
     source: Source,
-    /// The client's words, with a script's digest in place of its text.
-    words: Vec<Bytes>,
+    /// The client's arguments, with a script's digest in place of its source.
+    args: Vec<Bytes>,
     key_count: usize,
     database: u8,
-    /// `None` where every client may do everything.
+    /// `None` if ACLs restrict no client.
     user: Option<String>,
     time_limit: Duration,
     memory_bytes: usize,
@@ -41,22 +41,22 @@ pub(super) struct Exported {
     is_full: bool,
 }
 
-/// Where the leader finds the code.
+/// The source of the code for the leader.
 #[derive(Serialize, Deserialize)]
 enum Source {
-    /// In its script cache.
+    /// The leader's script cache.
     Cache,
     Script(Bytes),
-    /// In its cluster map, from this version on.
+    /// The leader's cluster map, at this version or later.
     Map(u64),
     Library(Bytes),
 }
 
 pub(super) fn export<H: Host>(invocation: &Invocation<H>, with_code: bool) -> Bytes {
-    let mut words = invocation.words.clone();
+    let mut args = invocation.args.clone();
     let source = match &invocation.code {
         Code::Script(program) => {
-            words[1] = Bytes::copy_from_slice(program.sha().as_bytes());
+            args[1] = Bytes::copy_from_slice(program.sha().as_bytes());
             match with_code || program.body().len() <= SHORT_SCRIPT_BYTES {
                 true => Source::Script(Bytes::copy_from_slice(program.body())),
                 false => Source::Cache,
@@ -72,9 +72,9 @@ pub(super) fn export<H: Host>(invocation: &Invocation<H>, with_code: bool) -> By
         },
     };
     let context = &invocation.context;
-    let exported = Exported {
+    let exported = ExportedCall {
         source,
-        words,
+        args,
         key_count: invocation.key_count,
         database: context.database,
         user: (context.identity.as_ref()).map(|identity| identity.name().into()),
@@ -88,7 +88,7 @@ pub(super) fn export<H: Host>(invocation: &Invocation<H>, with_code: bool) -> By
     encoded.unwrap_or_default().into()
 }
 
-/// Rebuilds a script that another node has exported. Must run within tokio.
+/// Rebuilds a script that another node has exported. In the native server, this must run within tokio.
 pub async fn import<H: Host>(exported: &[u8], shared: &Arc<Shared<H>>, host: &H) -> ImportResult {
     match try_import(exported, shared, host).await {
         Ok(Some(invocation)) => ImportResult::Script(Arc::new(invocation)),
@@ -102,15 +102,15 @@ async fn try_import<H: Host>(
     shared: &Arc<Shared<H>>,
     host: &H,
 ) -> Result<Option<Invocation<H>>, Reply> {
-    let (exported, rest): (Exported, _) =
+    let (exported, rest): (ExportedCall, _) =
         postcard::take_from_bytes(exported).map_err(|_| MALFORMED)?;
-    let arguments = exported.words.len().checked_sub(HEAD_WORDS);
-    if arguments < Some(exported.key_count)
+    let arg_count = exported.args.len().checked_sub(LEADING_ARGS);
+    if arg_count < Some(exported.key_count)
         || exported.database >= trilith_redis::command::DATABASES
     {
         return Err(MALFORMED);
     }
-    let Some(code) = find(exported.source, &exported.words[1], shared, host).await? else {
+    let Some(code) = find(exported.source, &exported.args[1], shared, host).await? else {
         return Ok(None);
     };
     let identity = |name: String| shared.hub.access.delegated(&name).ok_or(UNKNOWN_USER);
@@ -118,17 +118,17 @@ async fn try_import<H: Host>(
         database: exported.database,
         identity: exported.user.map(identity).transpose()?,
         time_limit: exported.time_limit,
-        // The memory is this node's.
-        memory_bytes: (exported.memory_bytes).min(shared.live.size(Setting::ScriptMemoryLimit)),
+        // The script uses this node's memory, so this node's limit applies too.
+        memory_bytes: (exported.memory_bytes).min(shared.settings.size(Setting::ScriptMemoryLimit)),
         is_monitored: exported.is_monitored,
         is_full: exported.is_full,
         is_tracked: postcard::from_bytes(rest).unwrap_or(false),
     };
     let caller = Arc::new(Caller::new(shared, None, host.clone()));
-    Invocation::of(code, exported.words, exported.key_count, context, caller).map(Some)
+    Invocation::from_parts(code, exported.args, exported.key_count, context, caller).map(Some)
 }
 
-/// The code of a digest or function name; `None` if the other node has to send it.
+/// Resolves a digest or function name to its code; `None` if the forwarding node must send the code.
 async fn find<H: Host>(
     source: Source,
     name: &[u8],
@@ -139,7 +139,7 @@ async fn find<H: Host>(
     Ok(match (source, scripts.cache.get(name)) {
         (Source::Cache, cached) | (Source::Script(_), cached @ Some(_)) => cached.map(Code::Script),
         (Source::Script(body), None) => Some(Code::Script(
-            scripts.cache.load::<H>(&body, SentBy::Eval).await?,
+            scripts.cache.load::<H>(&body, CacheOrigin::Eval).await?,
         )),
         (Source::Map(version), _) => {
             let loaded = scripts.libraries.current(host).await;
@@ -154,7 +154,8 @@ async fn find<H: Host>(
                 .pop()
                 .ok_or(MALFORMED)?;
             let mut functions = library.functions().iter();
-            let index = functions.position(|it| it.name.as_bytes().eq_ignore_ascii_case(name));
+            let index =
+                functions.position(|function| function.name.as_bytes().eq_ignore_ascii_case(name));
             Some(Code::Function {
                 index: index.ok_or(FUNCTION_NOT_FOUND)?,
                 library: Arc::new(library),

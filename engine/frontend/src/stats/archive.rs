@@ -1,17 +1,17 @@
-//! INFO's section about persistence, by the names that Redis gives its fields, and metrics.
+//! The archive's statistics: the Persistence section of INFO, with Redis's field names, and Prometheus metrics.
 
 use trilith_redis::archive::{ArchiveStats, JobStats};
 
-use super::{Figure, figures};
+use super::{Metric, metrics};
 
-/// The fields of INFO that are Redis's, and some more.
+/// Returns Redis's fields of the Persistence section, and Trilith's additions.
 pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
     let (aof, rdb) = (&stats.aof, &stats.rdb);
-    let yes = |is: bool| u8::from(is).to_string();
+    let flag = |is_set: bool| u8::from(is_set).to_string();
     let status = |is_ok: bool| if is_ok { "ok" } else { "err" }.to_owned();
     let seconds = |ms: Option<u64>| ms.map_or("-1".to_owned(), |ms| (ms / 1000).to_string());
     let (saves, rewrites) = (&rdb.saves, &aof.rewrites);
-    let share = |job: &JobStats| match job.keys_total {
+    let percent_done = |job: &JobStats| match job.keys_total {
         0 => 0.0,
         total => job.keys as f64 * 100.0 / total as f64,
     };
@@ -21,24 +21,24 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
         rewrites
     };
     let mut lines = vec![
-        ("loading", yes(false)),
-        ("async_loading", yes(false)),
-        ("current_fork_perc", format!("{:.2}", share(running))),
+        ("loading", flag(false)),
+        ("async_loading", flag(false)),
+        ("current_fork_perc", format!("{:.2}", percent_done(running))),
         ("current_save_keys_processed", running.keys.to_string()),
         ("current_save_keys_total", running.keys_total.to_string()),
         ("rdb_changes_since_last_save", rdb.changes.to_string()),
-        ("rdb_bgsave_in_progress", yes(saves.running_ms.is_some())),
+        ("rdb_bgsave_in_progress", flag(saves.running_ms.is_some())),
         ("rdb_last_save_time", rdb.last_s.to_string()),
         ("rdb_last_bgsave_status", status(saves.error.is_none())),
         ("rdb_last_bgsave_time_sec", seconds(saves.last_ms)),
         ("rdb_current_bgsave_time_sec", seconds(saves.running_ms)),
         ("rdb_saves", saves.successes.to_string()),
-        ("aof_enabled", yes(aof.is_enabled)),
+        ("aof_enabled", flag(aof.is_enabled)),
         (
             "aof_rewrite_in_progress",
-            yes(rewrites.running_ms.is_some()),
+            flag(rewrites.running_ms.is_some()),
         ),
-        ("aof_rewrite_scheduled", yes(rewrites.is_scheduled)),
+        ("aof_rewrite_scheduled", flag(rewrites.is_scheduled)),
         ("aof_last_rewrite_time_sec", seconds(rewrites.last_ms)),
         ("aof_current_rewrite_time_sec", seconds(rewrites.running_ms)),
         (
@@ -51,13 +51,13 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
             rewrites.failures.to_string(),
         ),
         ("aof_last_write_status", status(aof.write_error.is_none())),
-        ("archive_stalled", yes(stats.is_stalled)),
+        ("archive_stalled", flag(stats.is_stalled)),
     ];
     if aof.is_enabled {
         lines.extend([
             ("aof_current_size", aof.bytes.to_string()),
             ("aof_base_size", aof.rewritten_bytes.to_string()),
-            ("aof_pending_rewrite", yes(aof.gap_s.is_some())),
+            ("aof_pending_rewrite", flag(aof.gap_s.is_some())),
             ("aof_buffer_length", aof.waiting_bytes.to_string()),
             ("aof_history_size", aof.history_bytes.to_string()),
             ("aof_gap_since", aof.gap_s.unwrap_or(0).to_string()),
@@ -74,10 +74,10 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// The same for Prometheus.
-pub fn figures(stats: &ArchiveStats) -> Vec<Figure> {
+/// Returns the archive's Prometheus metrics.
+pub fn metrics(stats: &ArchiveStats) -> Vec<Metric> {
     let (aof, rdb) = (&stats.aof, &stats.rdb);
-    let mut all = Vec::from(figures! {
+    let mut all = Vec::from(metrics! {
         /// RDB snapshots written.
         counter snapshots = rdb.saves.successes,
         /// Consecutive failed RDB snapshots.
@@ -90,7 +90,7 @@ pub fn figures(stats: &ArchiveStats) -> Vec<Figure> {
         gauge archive_stalled = stats.is_stalled.into(),
     });
     if aof.is_enabled {
-        all.extend(figures! {
+        all.extend(metrics! {
             /// Size of the AOF, including its base file.
             gauge aof_bytes = aof.bytes,
             /// Size of the files retained from earlier AOF rewrites.

@@ -9,16 +9,16 @@ use crate::Platform;
 use crate::broadcast::Broadcast;
 use crate::wait::timeout;
 
-/// How long INFO waits for the counts of keys, which are not known for a while after a crash.
+/// How long INFO waits for the key counts, which are unavailable for a while after a crash.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it waits for the leader.
+/// How long INFO waits for the local replica to catch up with the leader.
 const READ_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The counts of each database.
+/// The key counts of each database.
 #[derive(Default)]
 pub struct Keyspace {
     pub databases: DatabaseCounts,
-    /// The hashes that have a field with a deadline. `None` until they are counted.
+    /// The number of hashes that have a field with a deadline; `None` until they are counted.
     pub expiring_hashes: Option<HashCounts>,
 }
 
@@ -27,33 +27,33 @@ pub async fn databases<H: Platform>(host: &H) -> Option<Keyspace> {
     if host.mode() == Mode::Standalone {
         if !host.has_replica(0) {
             let replies = Broadcast::CountKeys.send(host).await;
-            return replies.iter().find_map(databases_in);
+            return replies.iter().find_map(decode_keyspace);
         }
-        // Without a leader, the counts are reported as they are.
+        // Without a leader, the possibly stale local counts are reported.
         let _current = timeout(host, READ_TIMEOUT, host.await_applied(0)).await;
     }
-    databases_here(host).await
+    local_keyspace(host).await
 }
 
-/// Answers `Broadcast::CountKeys` with two numbers for each database, and then the expiring hashes of each if they are
-/// counted. The reply is nil if the keys are not known here.
-pub async fn answer_count_keys<H: Platform>(host: &H) -> Reply {
-    // A replica that is still being filled has only some of the keys.
+/// Handles `Broadcast::CountKeys`. The response has two numbers for each database, followed by each database's expiring
+/// hashes if they are counted. It is nil if this node has no current counts.
+pub async fn handle_count_keys<H: Platform>(host: &H) -> Reply {
+    // A replica that is still catching up has only some of the keys.
     let is_current = timeout(host, READ_TIMEOUT, host.await_applied(0));
     if !host.has_replica(0) || is_current.await != Some(true) {
         return Reply::Null;
     }
-    databases_here(host).await.map_or(Reply::Null, |all| {
-        let numbers = all
+    local_keyspace(host).await.map_or(Reply::Null, |keyspace| {
+        let numbers = keyspace
             .databases
             .iter()
-            .flat_map(|it| [it.keys, it.with_deadline]);
-        let numbers = numbers.chain(all.expiring_hashes.into_iter().flatten());
+            .flat_map(|counts| [counts.keys, counts.with_deadline]);
+        let numbers = numbers.chain(keyspace.expiring_hashes.into_iter().flatten());
         Reply::Array(numbers.map(Reply::Int).collect())
     })
 }
 
-async fn databases_here<H: Platform>(host: &H) -> Option<Keyspace> {
+async fn local_keyspace<H: Platform>(host: &H) -> Option<Keyspace> {
     let ranges: Vec<RangeId> = host.mode().ranges().collect();
     let counted = host.store().database_counts(&ranges);
     let databases = timeout(host, COUNT_TIMEOUT, counted).await?.ok()?;
@@ -64,8 +64,8 @@ async fn databases_here<H: Platform>(host: &H) -> Option<Keyspace> {
     })
 }
 
-/// Reads a reply of [`answer_count_keys`].
-fn databases_in(reply: &Reply) -> Option<Keyspace> {
+/// Decodes a response of [`handle_count_keys`].
+fn decode_keyspace(reply: &Reply) -> Option<Keyspace> {
     let Reply::Array(numbers) = reply else {
         return None;
     };

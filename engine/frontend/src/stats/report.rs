@@ -1,22 +1,22 @@
 //! The parts of INFO that the host supplies.
 
-use super::Figure;
+use super::Metric;
 
-/// Names and their values.
-pub type Lines = Vec<(&'static str, String)>;
+/// The fields of an INFO section, as names and values.
+pub type InfoFields = Vec<(&'static str, String)>;
 
-/// What INFO reports about the cluster.
+/// The cluster's part of INFO.
 #[derive(Debug, Default)]
 pub struct ClusterInfo {
-    /// Fields of the section Replication.
-    pub replication: Lines,
-    /// Fields of the section Cluster.
-    pub cluster: Lines,
-    /// The metrics among them, for CONFIG RESETSTAT.
-    pub metrics: Vec<Figure>,
+    /// Fields of the Replication section.
+    pub replication: InfoFields,
+    /// Fields of the Cluster section.
+    pub cluster: InfoFields,
+    /// The metrics among those fields, for CONFIG RESETSTAT.
+    pub metrics: Vec<Metric>,
 }
 
-/// What INFO reports about the process. Numbers that the platform does not provide are 0.
+/// The process's part of INFO. Numbers that the platform does not provide are 0.
 #[derive(Debug, Default)]
 pub struct Process {
     /// The operating system and the architecture.
@@ -27,7 +27,7 @@ pub struct Process {
     pub port: u16,
     /// The sockets that accept clients, each as in `name=tcp,bind=127.0.0.1,port=6379`.
     pub listeners: Vec<String>,
-    /// Whether systemd expects notifications from it.
+    /// Whether systemd expects notifications from the process.
     pub is_supervised: bool,
     /// The name of the event loop.
     pub event_loop: &'static str,

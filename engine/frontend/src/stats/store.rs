@@ -4,39 +4,39 @@ use trilith_cluster::ring::driver::{Driver, StoreStats};
 use trilith_redis::archive::ArchiveStats;
 use trilith_store::{Runtime, Storage};
 
-use super::{Figure, Space, Stats, Trouble, archive, describe_corruption, figures};
+use super::{DiskUsage, Metric, Stats, StorageFailure, archive, describe_corruption, metrics};
 
-/// Collects the statistics that do not depend on the driver.
-pub fn of_driver<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> Stats {
-    let driven = driver.stats();
-    let mut stats = stats_of(&driven.store);
+/// Collects the statistics that the driver and its store provide, without the host's additions.
+pub fn from_driver<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> Stats {
+    let driver_stats = driver.stats();
+    let mut stats = from_store(&driver_stats.store);
     let commands = driver.store().commands();
     (stats.expired_fields, stats.evicted) = (commands.expired_fields(), commands.evicted());
     (stats.data_bytes, stats.is_measuring) = (driver.data_bytes(), driver.is_measuring());
     stats.archive = driver.store().archiver().stats();
-    stats.more.extend(archive::figures(&stats.archive));
-    if let Some(trouble) = Trouble::of_node(driver) {
-        stats.disk_full = trouble.full;
-        stats.read_only = Some(trouble.to_string());
+    stats.metrics.extend(archive::metrics(&stats.archive));
+    if let Some(failure) = StorageFailure::of_node(driver) {
+        stats.disk_full = failure.full;
+        stats.read_only = Some(failure.to_string());
     }
     let corruption = driver.store().db().corruption();
     stats.corruption = describe_corruption(&corruption);
-    stats.more.extend(figures! {
+    stats.metrics.extend(metrics! {
         /// Reads that found corrupt or missing data, including those of compactions.
         counter corrupt_reads = corruption.reads,
         /// SSTables and values files in use that are known to be corrupt. INFO persistence shows the error.
         gauge corrupt_files = corruption.files.len() as u64,
     });
     let ranges = driver.store().ranges();
-    stats.space = Space::of(ranges.stored_bytes(), ranges.dead_bytes());
+    stats.space = DiskUsage::new(ranges.stored_bytes(), ranges.dead_bytes());
     stats
 }
 
-/// A store's figures.
-pub(crate) fn stats_of(stats: &StoreStats) -> Stats {
+/// Converts a store's statistics to those of a node.
+pub(crate) fn from_store(stats: &StoreStats) -> Stats {
     let (db, memory) = (&stats.db, &stats.db.memory);
     let chunks = memory.chunks - memory.free_chunks;
-    let trouble = (db.trouble.as_ref()).map(|error| Trouble::of(error, false));
+    let failure = (db.trouble.as_ref()).map(|error| StorageFailure::new(error, false));
     Stats {
         keys: stats.keys,
         keys_with_deadline: stats.keys_with_deadline,
@@ -49,21 +49,21 @@ pub(crate) fn stats_of(stats: &StoreStats) -> Stats {
         is_measuring: false,
         memory_bytes: (chunks * memory.chunk_bytes) as u64 + db.cache.bytes,
         disk_bytes: db.stored_bytes(),
-        space: Space::default(),
-        disk_full: trouble.as_ref().is_some_and(|trouble| trouble.full),
-        read_only: trouble.map(|trouble| trouble.to_string()),
-        // The code that looks at the disk fills it in.
+        space: DiskUsage::default(),
+        disk_full: failure.as_ref().is_some_and(|failure| failure.full),
+        read_only: failure.map(|failure| failure.to_string()),
+        // Filled in by the host's disk check.
         warning: None,
         corruption: None,
-        // Likewise the code that keeps an archive.
+        // Filled in by `from_driver`.
         archive: ArchiveStats::default(),
-        more: store_figures(db),
+        metrics: store_metrics(db),
     }
 }
 
-fn store_figures(db: &trilith_store::Stats) -> Vec<Figure> {
+fn store_metrics(db: &trilith_store::Stats) -> Vec<Metric> {
     let tables = db.levels.iter().map(|level| level.tables as u64).sum();
-    Vec::from(figures! {
+    Vec::from(metrics! {
         /// Bytes appended to the WAL.
         counter log_written_bytes = db.log_bytes,
         /// Memtables flushed to SSTables.

@@ -11,7 +11,7 @@ use super::settings::{self, without_passwords};
 use crate::block_on;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
 use crate::operate::{Problem, count, put_out};
-use crate::server::human;
+use crate::server::format_size;
 use crate::timestamp;
 
 /// Says whether every range is there and sound.
@@ -58,7 +58,7 @@ fn text_of(
         folder.display(),
         manifest.count_files(manifest.ranges.len() as u64),
         count(manifest.keys(), "key"),
-        human(manifest.bytes()),
+        format_size(manifest.bytes()),
         timestamp::show(manifest.begun_ms / 1000),
         timestamp::show(manifest.ended_ms / 1000),
     );
@@ -72,7 +72,7 @@ fn text_of(
             plain(&file.file),
             plain(file.index),
             plain(file.keys),
-            plain(human(file.bytes)),
+            plain(format_size(file.bytes)),
             Cell::new(error, Tone::Bad),
         ]);
     }

@@ -34,7 +34,7 @@ use trilith::ring::Mode;
 use super::args::BackupArgs;
 use crate::NativeRuntime;
 use crate::operate::{Problem, count, put_out};
-use crate::server::human;
+use crate::server::format_size;
 
 pub use apply::carried;
 pub use check::check;
@@ -153,7 +153,7 @@ impl<'a> Summary<'a> {
             count(manifest.keys(), "key"),
             manifest.count_files(manifest.ranges.len() as u64),
             args.to.display(),
-            human(manifest.bytes()),
+            format_size(manifest.bytes()),
             took.as_secs_f64(),
         );
         let before = self.previous.map(|folder| folder.display().to_string());
@@ -169,7 +169,7 @@ impl<'a> Summary<'a> {
         ] {
             if part.ranges > 0 {
                 let ranges = manifest.count_files(part.ranges);
-                text.push_str(&format!("{ranges} ({}) {how}.\n", human(part.bytes)));
+                text.push_str(&format!("{ranges} ({}) {how}.\n", format_size(part.bytes)));
             }
         }
         if let Some(users) = &manifest.users {

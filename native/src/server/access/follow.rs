@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use trilith::ring::META;
 use trilith::ring::meta::{Proposal, UserChange};
-use trilith_frontend::access::{confirm_map, take_users, too_new};
+use trilith_frontend::access::{adopt_users, confirm_map, find_unsupported_rule};
 use trilith_session::access::UsersStatus;
 
 use super::reset;
@@ -51,10 +51,10 @@ pub async fn follow(member: Member, shared: Arc<Shared>, startup: StartupUsers) 
         });
         // Before any client is let in by a password that the node's own replaces.
         let offered = tokio::time::timeout(HEAR_WITHIN, &mut offering).await;
-        take_users(member, &shared, UsersStatus::Current);
+        adopt_users(member, &shared, UsersStatus::Current);
         if offered.is_err() {
             offering.await;
-            take_users(member, &shared, UsersStatus::Current);
+            adopt_users(member, &shared, UsersStatus::Current);
         }
     };
     let following = async {
@@ -63,7 +63,7 @@ pub async fn follow(member: Member, shared: Arc<Shared>, startup: StartupUsers) 
         loop {
             let newest = member.view().map.as_ref().map(|map| map.version);
             if newest != version {
-                take_users(member, &shared, UsersStatus::Cached);
+                adopt_users(member, &shared, UsersStatus::Cached);
                 version = newest;
             }
             tokio::time::sleep(LOOK_EVERY).await;
@@ -107,7 +107,7 @@ async fn offer(member: &Member, startup: &StartupUsers) {
             if changes.is_empty() {
                 return startup.warn(&stored);
             }
-            if too_new(&changes, map).is_none() {
+            if find_unsupported_rule(&changes, map).is_none() {
                 match member.propose(Proposal::Users(changes)).await {
                     Ok(()) => continue,
                     Err(error) => {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use trilith::ring::meta::{Proposal, UserChange};
-use trilith_frontend::access::take_users;
+use trilith_frontend::access::adopt_users;
 use trilith_session::access::{DEFAULT_USER, UsersStatus, default_user_rules, random_password};
 
 use super::file;
@@ -136,7 +136,7 @@ async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -
         .access
         .set_default_override(Some(rules.to_owned()));
     match shared.hub.access.is_loaded() {
-        true => take_users(member, shared, UsersStatus::Cached),
+        true => adopt_users(member, shared, UsersStatus::Cached),
         // Of the others nothing is known yet.
         false => shared
             .hub
@@ -146,7 +146,7 @@ async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -
         tokio::time::sleep(EVERY).await;
     }
     shared.hub.access.set_default_override(None);
-    take_users(member, shared, UsersStatus::Cached);
+    adopt_users(member, shared, UsersStatus::Cached);
     tracing::warn!("the default user's password was reset on all nodes");
     match member.dir.run(|dir| dir.remove_file(NAME.as_ref())) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

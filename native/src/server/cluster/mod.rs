@@ -25,7 +25,7 @@ pub use answer::answer;
 pub use reached::Reached;
 pub use redirect::redirect;
 pub use topology::{Endpoint, Topology};
-pub use trilith_frontend::stats::Trouble;
+pub use trilith_frontend::stats::StorageFailure;
 
 /// What a connection has said about the cluster.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use trilith::ring::meta::{ClusterMap, MemberInfo, MoveSettings};
 use trilith::ring::placement::State;
 use trilith::ring::{Mode, NodeId, Quorum, RangeId};
 
-use super::{Topology, Trouble, short_id};
+use super::{StorageFailure, Topology, short_id};
 use crate::server::process::unix_time_us;
 use crate::server::{Member, diagnosis::explain};
 
@@ -37,7 +37,7 @@ pub struct Findings {
     /// The body of `/readyz`, if the node is not ready.
     not_ready: Option<String>,
     /// What keeps this node from taking writes.
-    trouble: Option<Trouble>,
+    trouble: Option<StorageFailure>,
     /// What soon will, unless an operator acts.
     warning: Option<String>,
     /// The corruption that reads have found in this node's files.

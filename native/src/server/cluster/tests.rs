@@ -389,7 +389,7 @@ fn wait_answers_how_many_others_are_sure_to_have_what_was_written() {
     replicas[1].w = 1;
     assert_eq!(followers(session, &replicas), 0);
     assert_eq!(consistency("W 3", session), Reply::OK);
-    session.writes();
+    session.record_write();
     assert_eq!(followers(session, &replicas), 2);
     for line in ["x 0", "1 x", "1 -1"] {
         assert!(

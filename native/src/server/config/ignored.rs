@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use clap::builder::{EnumValueParser, TypedValueParser, ValueParser};
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
-use trilith_frontend::live::{IGNORED, IgnoredSetting};
+use trilith_frontend::live_settings::{IGNORED, IgnoredSetting};
 
 use super::archive::Switch;
 
@@ -12,7 +12,7 @@ use super::archive::Switch;
 static TEXTS: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
     let texts = |setting: &IgnoredSetting| {
         let name = setting.name.to_ascii_uppercase().replace('-', "_");
-        [format!("TRILITH_{name}"), setting.show(setting.default)]
+        [format!("TRILITH_{name}"), setting.format(setting.default)]
     };
     IGNORED.iter().map(texts).collect()
 });
@@ -22,7 +22,7 @@ static TEXTS: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
 pub struct IgnoredSettings(pub(in crate::server) Vec<i64>);
 
 fn parser(setting: IgnoredSetting) -> ValueParser {
-    match setting.is_switch() {
+    match setting.is_bool() {
         true => {
             (EnumValueParser::<Switch>::new().map(|switch| i64::from(switch == Switch::Yes))).into()
         }

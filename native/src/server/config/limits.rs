@@ -2,12 +2,12 @@
 
 use clap::Args;
 
-use trilith_frontend::live::{
+use trilith_frontend::live_settings::{
     DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits, Percentiles, parse_repl_rdb_version,
 };
 use trilith_frontend::units::{
-    parse_microseconds, parse_milliseconds, parse_seconds, parse_size, parse_size_or_share,
-    parse_some_size,
+    parse_microseconds, parse_milliseconds, parse_nonzero_size, parse_seconds, parse_size,
+    parse_size_or_percent,
 };
 use trilith_session::pubsub::EventClasses;
 
@@ -50,13 +50,13 @@ pub struct LimitSettings {
     pub tcp_keepalive: u32,
     /// Maximum total size of client buffers and unread replies, as a size or a percentage of --memory, such as 5%. When
     /// it is exceeded, the client with the largest buffers is disconnected. 0 means no limit.
-    #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_size_or_share, env = "TRILITH_MAXMEMORY_CLIENTS")]
+    #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_size_or_percent, env = "TRILITH_MAXMEMORY_CLIENTS")]
     pub maxmemory_clients: i64,
     /// Maximum size of a request.
-    #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_some_size, env = "TRILITH_CLIENT_QUERY_BUFFER_LIMIT")]
+    #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_nonzero_size, env = "TRILITH_CLIENT_QUERY_BUFFER_LIMIT")]
     pub client_query_buffer_limit: u64,
     /// Maximum size of one argument in a request, such as a value.
-    #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_some_size, env = "TRILITH_PROTO_MAX_BULK_LEN")]
+    #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_nonzero_size, env = "TRILITH_PROTO_MAX_BULK_LEN")]
     pub proto_max_bulk_len: u64,
     /// Maximum size of the messages queued for one subscriber, MONITOR client or tracking client. A client that
     /// exceeds it is disconnected.
@@ -84,7 +84,7 @@ pub struct LimitSettings {
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 5_000, value_parser = parse_milliseconds, env = "TRILITH_SCRIPT_TIME_LIMIT")]
     pub script_time_limit: u32,
     /// Maximum memory of a script. A script that exceeds it is aborted and writes nothing.
-    #[arg(long, value_name = "SIZE", default_value = "256mb", value_parser = parse_some_size, env = "TRILITH_SCRIPT_MEMORY_LIMIT")]
+    #[arg(long, value_name = "SIZE", default_value = "256mb", value_parser = parse_nonzero_size, env = "TRILITH_SCRIPT_MEMORY_LIMIT")]
     pub script_memory_limit: u64,
     /// Reply BUSY to other clients once a script has run for this long. Has no effect unless it is shorter than the
     /// script time limit. 0 disables BUSY replies.
@@ -118,7 +118,7 @@ pub struct WatchSettings {
     #[arg(long, value_name = "COUNT", default_value_t = 32, value_parser = clap::value_parser!(i32).range(2..), env = "TRILITH_SLOWLOG_ENTRY_MAX_ARGC")]
     pub slowlog_entry_max_argc: i32,
     /// Maximum size of an argument in an entry of the slow log.
-    #[arg(long, value_name = "SIZE", default_value_t = 128, value_parser = parse_some_size, env = "TRILITH_SLOWLOG_ENTRY_MAX_STRING_LEN")]
+    #[arg(long, value_name = "SIZE", default_value_t = 128, value_parser = parse_nonzero_size, env = "TRILITH_SLOWLOG_ENTRY_MAX_STRING_LEN")]
     pub slowlog_entry_max_string_len: u64,
     /// Record a latency histogram for each command, for INFO latencystats, LATENCY HISTOGRAM and the metrics.
     #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::Yes, env = "TRILITH_LATENCY_TRACKING")]

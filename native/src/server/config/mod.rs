@@ -16,7 +16,7 @@ use std::time::Duration;
 use clap::{Args, Command, ValueEnum};
 use trilith::ring::Mode;
 use trilith::sorted::sort_cold;
-use trilith_frontend::units::{parse_seconds, parse_size, parse_some_size};
+use trilith_frontend::units::{parse_nonzero_size, parse_seconds, parse_size};
 
 use super::tls::TlsSettings;
 use eviction::EvictionSettings;
@@ -93,7 +93,7 @@ pub struct Config {
         long,
         value_name = "SIZE",
         default_value = "512mb",
-        value_parser = parse_some_size,
+        value_parser = parse_nonzero_size,
         env = "TRILITH_MEMORY",
         help_heading = "Resources"
     )]

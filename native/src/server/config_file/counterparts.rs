@@ -1,7 +1,9 @@
 //! What the settings of a `redis.conf` are here, and which have no counterpart.
 
 use trilith_frontend::archive::SavePoints;
-use trilith_frontend::live::{IGNORED, IgnoredSetting, OutputLimits, PERCENTILES, canonical};
+use trilith_frontend::live_settings::{
+    IGNORED, IgnoredSetting, OutputLimits, PERCENTILES, canonical,
+};
 use trilith_session::access::default_user_rules;
 
 use super::redis_form::Directive;

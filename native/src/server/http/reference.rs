@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use trilith::command::table::find;
-use trilith_frontend::watch::Round;
+use trilith_frontend::command_stats::PipelineStats;
 use trilith_session::CommandId;
 
 use crate::server::tests::{config, start};
@@ -113,10 +113,10 @@ async fn complete_page() -> String {
     let shared = Arc::new(crate::server::shared::new_shared(config, 0));
 
     let words = [Bytes::from_static(b"get")];
-    let mut round = Round::default();
+    let mut round = PipelineStats::default();
     round.begin(Duration::ZERO);
-    round.take(Some(CommandId::new(find(b"get").unwrap(), &words)));
-    round.end(&shared.calls, Duration::ZERO);
+    round.begin_command(Some(CommandId::new(find(b"get").unwrap(), &words)));
+    round.end(&shared.command_stats, Duration::ZERO);
 
     // Metrics that are read from files are omitted while the disk is slow.
     let deadline = Instant::now() + Duration::from_secs(60);

@@ -7,13 +7,13 @@ mod reference;
 
 use trilith::sorted::SortedMap;
 use trilith_frontend::archive::SavePoints;
-use trilith_frontend::live::{Live, OutputLimits, Setting};
+use trilith_frontend::live_settings::{LiveSettings, OutputLimits, Setting};
 
 use super::config::{Config, Switch};
 use super::descriptors::make_room;
 
 /// The settings as the node was started.
-pub fn initial(config: &Config) -> Live {
+pub fn initial(config: &Config) -> LiveSettings {
     let (limits, watch, access) = (&config.limits, &config.watch, &config.access);
     let size = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let value = |setting| match setting {
@@ -44,7 +44,7 @@ pub fn initial(config: &Config) -> Live {
         Setting::SlowLogEntryMaxStringLen => size(watch.slowlog_entry_max_string_len),
         Setting::TrackingTableMaxKeys => size(limits.tracking_table_max_keys),
     };
-    let live = Live::new(
+    let live = LiveSettings::new(
         value,
         config.archive.save.clone(),
         limits.client_output_buffer_limit,
@@ -57,7 +57,7 @@ pub fn initial(config: &Config) -> Live {
 }
 
 /// Applies the log level and the open file limit.
-pub fn apply(live: &Live) {
+pub fn apply(live: &LiveSettings) {
     log::set_level(live.get(Setting::LogLevel));
     let clients = live.get(Setting::MaxClients);
     let most = i64::try_from(make_room(clients.unsigned_abs())).unwrap_or(clients);
@@ -83,8 +83,8 @@ pub fn option_of(name: &str) -> &str {
 /// What CONFIG GET shows of a node that was started without options, by name.
 pub(crate) fn defaults() -> SortedMap<&'static str, String> {
     let save = SavePoints::parse("auto").unwrap_or_default();
-    Live::new(Setting::default_value, save, OutputLimits::standard())
-        .shown()
+    LiveSettings::new(Setting::default_value, save, OutputLimits::standard())
+        .entries()
         .collect()
 }
 
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn flags_have_the_defaults_of_the_front_end() {
-        assert_eq!(defaults(), initial(&config(&[])).shown().collect());
+        assert_eq!(defaults(), initial(&config(&[])).entries().collect());
     }
 
     #[test]
@@ -103,7 +103,7 @@ mod tests {
         for name in ["nothing", "warning", "notice", "verbose", "debug", "trace"] {
             let live = initial(&config(&["--log-level", name]));
             assert!(
-                live.shown()
+                live.entries()
                     .any(|shown| shown == ("loglevel", name.to_owned())),
                 "{name}"
             );

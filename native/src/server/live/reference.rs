@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use clap::{Arg, CommandFactory};
-use trilith_frontend::live::{ALIASES, IGNORED, PASSWORD};
+use trilith_frontend::live_settings::{ALIASES, IGNORED, PASSWORD};
 
 use super::{defaults, option_of};
 use crate::cli::Cli;
@@ -67,7 +67,7 @@ fn markdown() -> String {
             page,
             "| `{}` | `{}` |",
             setting.name,
-            setting.show(setting.default)
+            setting.format(setting.default)
         )
         .unwrap();
     }

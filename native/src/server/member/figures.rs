@@ -2,7 +2,7 @@
 
 use trilith::ring::driver::{RangeStatus, View};
 use trilith::ring::{META, Quorum};
-use trilith_frontend::stats::{Figure, figures};
+use trilith_frontend::stats::{Metric, metrics};
 
 use crate::bus::{Link, LinkState};
 
@@ -98,8 +98,8 @@ impl Figures {
     }
 
     /// All of it for Prometheus.
-    pub fn metrics(&self) -> Vec<Figure> {
-        Vec::from(figures! {
+    pub fn metrics(&self) -> Vec<Metric> {
+        Vec::from(metrics! {
             /// Version of the cluster map on this node, or 0 before it has joined.
             gauge map_version = self.version,
             /// Nodes in the cluster map.

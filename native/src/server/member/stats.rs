@@ -2,7 +2,7 @@
 
 use trilith::ring::driver::DriverStats;
 use trilith::ring::health::Condition;
-use trilith_frontend::stats::{Figure, Stats, Trouble, describe_corruption, figures};
+use trilith_frontend::stats::{Metric, Stats, StorageFailure, describe_corruption, metrics};
 
 use super::{Figures, Member, disk_usage};
 use crate::server::room;
@@ -10,7 +10,7 @@ use crate::server::room;
 impl Member {
     /// Collects the statistics reported by `INFO` and `/metrics`.
     pub async fn stats(&self) -> Stats {
-        let mut stats = trilith_frontend::stats::of_driver(&self.driver);
+        let mut stats = trilith_frontend::stats::from_driver(&self.driver);
         self.add_stats(&mut stats).await;
         stats
     }
@@ -23,8 +23,8 @@ impl Member {
         if self.stall().is_none() {
             self.add_disk_usage(stats).await;
         }
-        stats.more.extend(self.metrics(&self.driver.stats()));
-        stats.more.extend(self.health_metrics());
+        stats.metrics.extend(self.metrics(&self.driver.stats()));
+        stats.metrics.extend(self.health_metrics());
     }
 
     async fn add_disk_usage(&self, stats: &mut Stats) {
@@ -37,11 +37,11 @@ impl Member {
             .unwrap_or(0);
     }
 
-    fn health_metrics(&self) -> Vec<Figure> {
+    fn health_metrics(&self) -> Vec<Metric> {
         let (condition, view) = (self.driver.check_health().condition, self.view());
         let is = |wanted| u64::from(condition == wanted);
         let replaced = (view.map.as_ref()).map_or(0, |map| map.replacements.replaced.len());
-        Vec::from(figures! {
+        Vec::from(metrics! {
             /// 1 if `/readyz` returns 200.
             gauge ready = is(Condition::Ready),
             /// 1 if a disk operation has exceeded `stall-timeout`.
@@ -63,10 +63,10 @@ impl Member {
         })
     }
 
-    fn metrics(&self, driven: &DriverStats) -> Vec<Figure> {
+    fn metrics(&self, driven: &DriverStats) -> Vec<Metric> {
         let refused = self.bus.refusals().into_iter();
         let refused = refused.map(|(_, count)| count).sum();
-        Vec::from(figures! {
+        Vec::from(metrics! {
             /// 1 if the store was recovered from its archive at startup.
             gauge recovered_from_archive = self.recovered.is_some().into(),
             /// Times this node became the leader of a range.
@@ -104,8 +104,8 @@ impl Member {
     }
 
     /// The storage error that makes this node reject writes, if any.
-    pub fn trouble(&self) -> Option<Trouble> {
-        Trouble::of_node(&self.driver)
+    pub fn trouble(&self) -> Option<StorageFailure> {
+        StorageFailure::of_node(&self.driver)
     }
 
     /// The corruption that reads have found in this node's files, with advice.

@@ -72,7 +72,7 @@ pub async fn answer(
         "ckquorum" => report.check_quorum(),
         "failover" => failover::run(member).await,
         "get-master-addr-by-name" => report.address(),
-        "info" => Reply::Verbatim(info::of_sentinel(
+        "info" => Reply::Verbatim(info::render_sentinel(
             &words[1..],
             shared,
             shared.extension.config.sentinel.sentinel_port,

@@ -17,7 +17,7 @@ use trilith::ring::mux::{
 };
 use trilith::ring::{LogId, Mode, NodeId};
 use trilith_frontend::broadcast::Broadcast;
-use trilith_frontend::scripting::Kind;
+use trilith_frontend::scripting::ScriptKind;
 use trilith_fuzz::keyspace::{KEYSPACES, commands};
 use trilith_fuzz::node::map;
 use trilith_session::pubsub::Announcement;
@@ -321,7 +321,7 @@ fn results() -> Outcome {
 fn broadcasts() -> Outcome {
     let subscribers = |number| Broadcast::Subscribers {
         node: 1,
-        process: 2,
+        run_id: 2,
         announcement: Announcement {
             sequence: number,
             starts_snapshot: number == 1,
@@ -332,7 +332,7 @@ fn broadcasts() -> Outcome {
     let sentinel = ["\0\x04name", "\x01", "\x02", "\x03"].map(Bytes::from);
     payload("sentinel", 10, Vec::from(sentinel.map(Broadcast::Host)))?;
     let others = vec![
-        Broadcast::Kill(Kind::Script),
+        Broadcast::Kill(ScriptKind::Script),
         Broadcast::LoadScript("return 1".into()),
         Broadcast::FlushScripts,
         Broadcast::KeyspaceEvents(7),

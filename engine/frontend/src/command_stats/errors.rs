@@ -1,15 +1,15 @@
-//! How many errors of each kind clients were answered: INFO errorstats.
+//! Counts of error replies by error code: INFO errorstats.
 
 use parking_lot::Mutex;
 use trilith_store::sorted::SortedMap;
 
-/// See the module. Kinds are the first words of replies, which are the server's own and so few.
+/// Counts error replies by their first word. The server chooses these codes, so there are few.
 #[derive(Debug, Default)]
-pub struct Errors(Mutex<SortedMap<String, u64>>);
+pub struct ErrorStats(Mutex<SortedMap<String, u64>>);
 
-impl Errors {
-    /// A client is answered this error.
-    pub fn note(&self, text: &str) {
+impl ErrorStats {
+    /// Counts an error reply.
+    pub fn record(&self, text: &str) {
         let kind = text.split(' ').next().unwrap_or_default();
         let mut counts = self.0.lock();
         match counts.get_mut(kind) {
@@ -18,12 +18,12 @@ impl Errors {
         }
     }
 
-    /// CONFIG RESETSTAT.
+    /// Resets all counts, for CONFIG RESETSTAT.
     pub fn reset(&self) {
         self.0.lock().clear();
     }
 
-    /// INFO's section `Errorstats`.
+    /// Renders the `Errorstats` section of INFO.
     pub fn errorstats(&self) -> String {
         let counts = self.0.lock();
         let lines = counts.iter();

@@ -1,12 +1,13 @@
-//! Parses and shows the values of settings, each of which is kept as a number.
+//! Parses and formats the values of settings, each of which is stored as an integer.
 
 use trilith_cluster::ring::driver::EvictionPolicy;
 use trilith_session::pubsub::EventClasses;
 
 use crate::eviction::parse_policy;
-use crate::units::{parse_rdb_version, parse_size, parse_size_or_share};
+use crate::units::{parse_rdb_version, parse_size, parse_size_or_percent};
 
-/// The names of each log level, from the least verbose. The first is shown, and is Redis's where it has one.
+/// The names of each log level, from the least verbose. CONFIG GET reports the first name, which is Redis's if it has the
+/// level.
 const LOG_LEVELS: [&[&str]; 6] = [
     &["nothing", "error"],
     &["warning", "warn"],
@@ -17,16 +18,16 @@ const LOG_LEVELS: [&[&str]; 6] = [
 ];
 pub(super) const NOTICE: i64 = 2;
 
-/// What the values of a setting are.
+/// The type of a setting's value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
     Number(i64, i64),
-    /// Of bytes, in Redis's units.
+    /// A size in bytes, with Redis's unit suffixes, between a minimum and a maximum.
     Size(i64, i64),
-    /// Of bytes, or of the memory budget: below 0 it is percent.
-    SizeOrShare,
-    Switch,
-    /// One of these names, kept as its position.
+    /// A size in bytes, or a percentage of the memory budget, which is stored negated.
+    SizeOrPercent,
+    Bool,
+    /// One of these names, stored as its index.
     Choice(&'static [&'static str]),
     Events,
     LogLevel,
@@ -35,13 +36,13 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn show(self, value: i64) -> String {
+    pub(super) fn format(self, value: i64) -> String {
         match self {
-            Self::SizeOrShare if value < 0 => format!("{}%", value.unsigned_abs()),
-            Self::Number(..) | Self::Size(..) | Self::RdbVersion | Self::SizeOrShare => {
+            Self::SizeOrPercent if value < 0 => format!("{}%", value.unsigned_abs()),
+            Self::Number(..) | Self::Size(..) | Self::RdbVersion | Self::SizeOrPercent => {
                 value.to_string()
             }
-            Self::Switch => if value == 0 { "no" } else { "yes" }.to_owned(),
+            Self::Bool => if value == 0 { "no" } else { "yes" }.to_owned(),
             Self::Choice(names) => names[value as usize].to_owned(),
             Self::Policy => EvictionPolicy::NAMES[value as usize].to_owned(),
             Self::LogLevel => LOG_LEVELS[value as usize][0].to_owned(),
@@ -49,28 +50,28 @@ impl Kind {
         }
     }
 
-    /// Reads a value; the error says what is wrong with it, as Redis does.
-    pub(crate) fn read(self, text: &str) -> Result<i64, String> {
-        let within = |value: i64, least: i64, most: i64| match (least..=most).contains(&value) {
+    /// Parses a value. Errors have Redis's messages.
+    pub(crate) fn parse(self, text: &str) -> Result<i64, String> {
+        let check_range = |value: i64, min: i64, max: i64| match (min..=max).contains(&value) {
             true => Ok(value),
             false => Err(format!(
-                "argument must be between {least} and {most} inclusive"
+                "argument must be between {min} and {max} inclusive"
             )),
         };
         match self {
-            Self::Number(least, most) => {
+            Self::Number(min, max) => {
                 let value = text
                     .parse()
                     .map_err(|_| "argument couldn't be parsed into an integer".to_owned())?;
-                within(value, least, most)
+                check_range(value, min, max)
             }
-            Self::Size(least, most) => {
+            Self::Size(min, max) => {
                 let bytes =
                     parse_size(text).map_err(|_| "argument must be a memory value".to_owned())?;
-                within(i64::try_from(bytes).unwrap_or(i64::MAX), least, most)
+                check_range(i64::try_from(bytes).unwrap_or(i64::MAX), min, max)
             }
-            Self::SizeOrShare => parse_size_or_share(text),
-            Self::Switch => match text.to_ascii_lowercase().as_str() {
+            Self::SizeOrPercent => parse_size_or_percent(text),
+            Self::Bool => match text.to_ascii_lowercase().as_str() {
                 "yes" => Ok(1),
                 "no" => Ok(0),
                 _ => Err("argument must be 'yes' or 'no'".to_owned()),
@@ -84,7 +85,7 @@ impl Kind {
     }
 }
 
-/// Reads `repl-rdb-version`.
+/// Parses a value of `repl-rdb-version`.
 pub fn parse_repl_rdb_version(text: &str) -> Result<u16, String> {
     if text == "0" {
         Ok(0)

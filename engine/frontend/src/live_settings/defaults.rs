@@ -1,4 +1,4 @@
-//! The default values of the settings. A test of the native server compares them with those of its flags.
+//! The default values of the settings. A test in the native server compares them with the defaults of its flags.
 
 use trilith_cluster::ring::driver::EvictionPolicy;
 
@@ -6,7 +6,7 @@ use super::Setting;
 use super::kind::NOTICE;
 
 impl Setting {
-    /// Its value unless one is configured.
+    /// The value that applies unless one is configured.
     pub fn default_value(self) -> i64 {
         match self {
             Self::LatencyMonitorThreshold

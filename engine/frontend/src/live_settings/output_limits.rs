@@ -5,12 +5,12 @@ use std::fmt;
 
 use trilith_session::clients::OutputLimit;
 
-use super::{Live, Setting};
+use super::{LiveSettings, Setting};
 use crate::units::parse_size;
 
 /// The name of the setting.
 pub const OUTPUT_LIMITS: &str = "client-output-buffer-limit";
-/// Its default.
+/// The default of `client-output-buffer-limit`.
 pub const DEFAULT_OUTPUT_LIMITS: &str = "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 0 0";
 /// The default of `pubsub-buffer-limit`.
 pub const DEFAULT_PUBSUB_LIMIT: &str = "32mb";
@@ -24,14 +24,14 @@ pub struct OutputLimits {
 }
 
 impl OutputLimits {
-    /// The limits unless others are configured.
+    /// The limits that apply unless others are configured.
     pub fn standard() -> Self {
         Self::default()
             .with(DEFAULT_OUTPUT_LIMITS)
             .unwrap_or_default()
     }
 
-    /// Reads the option. Classes that it does not name have their defaults.
+    /// Parses the setting. Classes that `text` omits keep their defaults.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         Self::standard().with(text)
     }
@@ -40,8 +40,8 @@ impl OutputLimits {
     pub(super) fn with(mut self, text: &str) -> Result<Self, &'static str> {
         const INVALID: &str =
             "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
-        let words: Vec<_> = text.split_ascii_whitespace().collect();
-        let (groups, []) = words.as_chunks() else {
+        let tokens: Vec<_> = text.split_ascii_whitespace().collect();
+        let (groups, []) = tokens.as_chunks() else {
             return Err("Wrong number of arguments in buffer limit configuration.");
         };
         for [class, hard, soft, seconds] in groups {
@@ -77,7 +77,7 @@ impl fmt::Display for OutputLimits {
     }
 }
 
-impl Live {
+impl LiveSettings {
     /// The current limits.
     pub fn output_limits(&self) -> OutputLimits {
         let mut limits = *self.output_limits.lock();
@@ -91,7 +91,7 @@ impl Live {
     /// Replaces the limits of the classes that `text` names.
     pub(crate) fn set_output_limits(&self, text: &str) -> Result<(), &'static str> {
         // Concurrent changes of different classes must both take effect.
-        let _changing = self.copying.lock();
+        let _guard = self.update_lock.lock();
         let limits = self.output_limits().with(text)?;
         *self.output_limits.lock() = limits;
         self.set(Setting::PubSubBufferLimit, limits.pubsub_buffer_limit());

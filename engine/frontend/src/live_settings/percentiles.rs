@@ -5,10 +5,10 @@ use std::fmt;
 /// The name of the setting.
 pub const PERCENTILES: &str = "latency-tracking-info-percentiles";
 
-/// Each one lengthens the line of every command.
+/// Limits the output of INFO latencystats, where each percentile lengthens every command's line.
 const MAX_PERCENTILES: usize = 100;
 
-/// Numbers between 0 and 100.
+/// A list of percentiles, each between 0 and 100.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Percentiles(pub(crate) Vec<f64>);
 
@@ -24,7 +24,7 @@ impl Percentiles {
     /// # Errors
     /// Redis's message for an invalid list.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let parse = |(index, word): (usize, &str)| match word.parse() {
+        let parse = |(index, token): (usize, &str)| match token.parse() {
             _ if index == MAX_PERCENTILES => Err(format!(
                 "{PERCENTILES} takes at most {MAX_PERCENTILES} parameters"
             )),
@@ -41,7 +41,7 @@ impl Percentiles {
 
 impl fmt::Display for Percentiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words: Vec<_> = self.0.iter().map(f64::to_string).collect();
-        f.write_str(&words.join(" "))
+        let tokens: Vec<_> = self.0.iter().map(f64::to_string).collect();
+        f.write_str(&tokens.join(" "))
     }
 }

@@ -1,35 +1,35 @@
-//! What was counted of each command, for Prometheus.
+//! Exports the per-command statistics to Prometheus.
 
 use std::fmt::Write;
 
-use super::calls::{Calls, Totals};
+use super::counters::{CommandStats, Totals};
 
-/// Bounds of the histogram: 2 to the power of so many nanoseconds, from a microsecond to 17 seconds.
+/// The histogram's bucket bounds, as base-2 exponents of nanoseconds: from a microsecond to 17 seconds.
 pub const BOUNDS: [u32; 13] = [10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 32, 34];
 
-/// A counter of each command.
+/// A per-command counter: its name, help text and accessor.
 type Counter = (&'static str, &'static str, fn(&Totals) -> u64);
 
 const COUNTERS: [Counter; 3] = [
-    ("command_calls", "Calls executed, by command.", |all| {
-        all.calls
+    ("command_calls", "Calls executed, by command.", |totals| {
+        totals.calls
     }),
     (
         "command_rejected",
         "Calls rejected before execution, by command.",
-        |all| all.rejected,
+        |totals| totals.rejected,
     ),
     (
         "command_failed",
         "Calls that were executed and returned an error, by command.",
-        |all| all.failed,
+        |totals| totals.failed,
     ),
 ];
 
-const DURATION: &str = "trilith_command_duration_seconds";
+const DURATION_METRIC: &str = "trilith_command_duration_seconds";
 
-impl Calls {
-    /// The counters and the histogram of how long commands take, in Prometheus's text format.
+impl CommandStats {
+    /// Renders the counters and the latency histogram in Prometheus's text format.
     pub fn metrics(&self) -> String {
         // Writing to a String cannot fail.
         let mut page = String::new();
@@ -43,23 +43,26 @@ impl Calls {
         }
         let _ = writeln!(
             page,
-            "# HELP {DURATION} Command latency, by command.\n# TYPE {DURATION} histogram"
+            "# HELP {DURATION_METRIC} Command latency, by command.\n# TYPE {DURATION_METRIC} histogram"
         );
         for (command, totals) in all.iter().filter(|(_, totals)| totals.calls > 0) {
             let bounds = BOUNDS.map(|bits| ((1_u64 << bits) as f64 / 1e9).to_string());
-            let bounds = bounds.into_iter().zip(totals.below);
-            for (bound, count) in bounds.chain([("+Inf".to_owned(), totals.timed)]) {
+            let bounds = bounds.into_iter().zip(totals.cumulative_counts);
+            for (bound, count) in bounds.chain([("+Inf".to_owned(), totals.samples)]) {
                 let _ = writeln!(
                     page,
-                    "{DURATION}_bucket{{command=\"{command}\",le=\"{bound}\"}} {count}"
+                    "{DURATION_METRIC}_bucket{{command=\"{command}\",le=\"{bound}\"}} {count}"
                 );
             }
-            let took_s = totals.took_ns as f64 / 1e9;
-            let _ = writeln!(page, "{DURATION}_sum{{command=\"{command}\"}} {took_s}");
+            let total_s = totals.total_ns as f64 / 1e9;
             let _ = writeln!(
                 page,
-                "{DURATION}_count{{command=\"{command}\"}} {}",
-                totals.timed
+                "{DURATION_METRIC}_sum{{command=\"{command}\"}} {total_s}"
+            );
+            let _ = writeln!(
+                page,
+                "{DURATION_METRIC}_count{{command=\"{command}\"}} {}",
+                totals.samples
             );
         }
         page
@@ -73,23 +76,23 @@ mod tests {
     use bytes::Bytes;
     use trilith_redis::command::table::find;
 
-    use super::super::calls::Counts;
+    use super::super::counters::Counts;
     use super::*;
 
     #[test]
     fn each_command_has_its_counters_and_its_histogram() {
-        let calls = Calls::default();
-        let words = [Bytes::from("CONFIG"), Bytes::from("GET")];
-        let which = trilith_session::CommandId::new(find(b"config").unwrap(), &words);
+        let stats = CommandStats::default();
+        let args = [Bytes::from("CONFIG"), Bytes::from("GET")];
+        let id = trilith_session::CommandId::new(find(b"config").unwrap(), &args);
         let mut counts = Counts {
             calls: 3,
             rejected: 1,
             failed: 2,
         };
-        calls.add(which, counts, Duration::from_nanos(1_500));
+        stats.add(id, counts, Duration::from_nanos(1_500));
         (counts.calls, counts.rejected) = (1, 0);
-        calls.add(which, counts, Duration::from_secs(60));
-        let page = calls.metrics();
+        stats.add(id, counts, Duration::from_secs(60));
+        let page = stats.metrics();
         for line in [
             "trilith_command_calls_total{command=\"config|get\"} 4",
             "trilith_command_rejected_total{command=\"config|get\"} 1",
@@ -106,8 +109,8 @@ mod tests {
     }
 
     #[test]
-    fn commands_that_nobody_has_sent_take_no_lines() {
-        let page = Calls::default().metrics();
+    fn unused_commands_are_not_exported() {
+        let page = CommandStats::default().metrics();
         assert!(page.lines().all(|line| line.starts_with('#')), "{page}");
     }
 }

@@ -1,4 +1,4 @@
-//! The socket of a connection, and what waits on either side of it.
+//! The socket of a connection, with its input and output buffers.
 
 use std::future::poll_fn;
 use std::io;
@@ -19,63 +19,62 @@ use crate::Stream as _;
 use crate::shared::Shared;
 use crate::wait::{timeout, unless};
 
-/// Room for a read, at least.
+/// The minimum capacity of the input buffer for a read.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Replies are sent once so many bytes of them have gathered.
-pub const SEND_BYTES: usize = 256 * 1024;
+/// Replies are flushed once the output buffer reaches this size.
+pub const FLUSH_BYTES: usize = 256 * 1024;
 
-/// An input buffer beyond this is given back when it is empty.
-const KEEP_BYTES: usize = UNCOUNTED_BYTES;
+/// A larger input buffer is freed once it is empty.
+const MAX_RETAINED_BYTES: usize = UNCOUNTED_BYTES;
 
-/// How much a client may send ahead while it does not read its replies.
-const AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The most input that is buffered from a client that is not reading its replies.
+const MAX_READ_AHEAD_BYTES: usize = 64 * 1024 * 1024;
 
 /// More than a client's kernel can hold after its connection is closed.
 const MAX_DRAIN_BYTES: usize = 16 << 20;
-/// A client that sends nothing for this long after a complete request has no input waiting for room.
-const DRAIN_IDLE: Duration = Duration::from_millis(100);
-/// A client that sends for this long is alive.
+/// A client that sends nothing for this long after a complete request has no input left in its send buffer.
+const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_millis(100);
+/// A client that keeps sending for this long is still connected.
 const MAX_DRAIN_TIME: Duration = Duration::from_secs(1);
 
-/// See the module.
-pub struct Wire<H: Host> {
+/// A client's socket with its buffers and I/O counters.
+pub struct BufferedSocket<H: Host> {
     pub stream: H::Stream,
     shared: Arc<Shared<H>>,
     entry: Arc<ClientEntry>,
-    /// What has come and was not taken yet.
+    /// Received bytes that have not been consumed yet.
     pub input: BytesMut,
-    /// Replies that are yet to be sent.
+    /// Encoded replies that have not been sent yet.
     pub out: Vec<u8>,
-    /// The client has sent its last byte.
-    pub ended: bool,
-    /// Input was taken in while replies were sent, and is not read yet.
-    pub unread: bool,
-    /// Replies go nowhere.
-    pub is_mute: bool,
-    /// Bytes since this was last looked at.
+    /// Whether the client has closed its side of the connection.
+    pub is_eof: bool,
+    /// Whether input was buffered outside the main loop, and has not been parsed yet.
+    pub has_unparsed: bool,
+    /// Whether replies are discarded (CLIENT REPLY).
+    pub is_muted: bool,
+    /// Bytes received since the counters were last flushed.
     pub bytes_in: u64,
-    /// Likewise.
+    /// Bytes sent since the counters were last flushed.
     pub bytes_out: u64,
-    /// The reads and writes that carried them.
+    /// The number of socket reads since the counters were last flushed.
     pub reads: u64,
     pub writes: u64,
-    /// The last read filled the buffer, so the next one may not have to wait.
+    /// Whether the last read filled the buffer, so that the next may complete without waiting.
     was_filled: bool,
-    /// The size of the buffer that is being sent. All of it is held until its last byte has left.
-    sending: usize,
-    /// The most that was to be sent at once since the client was last at rest.
+    /// The size of the buffer that is being sent. All of it stays in memory until its last byte is written.
+    sending_bytes: usize,
+    /// The size of the largest send since the connection was last idle.
     out_peak: usize,
 }
 
-/// What has come of an attempt to write.
-enum Step {
+/// The I/O that completed while waiting to write, with its byte count.
+enum Progress {
     Wrote(usize),
     Read(usize),
 }
 
-impl<H: Host> Wire<H> {
-    /// Around a new connection.
+impl<H: Host> BufferedSocket<H> {
     pub fn new(stream: H::Stream, shared: Arc<Shared<H>>, entry: Arc<ClientEntry>) -> Self {
         Self {
             stream,
@@ -83,36 +82,36 @@ impl<H: Host> Wire<H> {
             entry,
             input: BytesMut::new(),
             out: Vec::new(),
-            ended: false,
-            unread: false,
-            is_mute: false,
+            is_eof: false,
+            has_unparsed: false,
+            is_muted: false,
             bytes_in: 0,
             bytes_out: 0,
             reads: 0,
             writes: 0,
             was_filled: false,
-            sending: 0,
+            sending_bytes: 0,
             out_peak: 0,
         }
     }
 
-    /// Writes replies behind those that wait.
+    /// Returns an encoder that appends to the output buffer.
     pub fn encoder(&mut self, protocol: Protocol) -> Encoder<'_> {
         Encoder::new(&mut self.out, protocol)
     }
 
-    /// Waits for input. `wanted` more bytes are known to come.
-    pub async fn receive(&mut self, wanted: usize) -> io::Result<()> {
+    /// Waits for input. At least `expected_bytes` more are needed to complete the current request.
+    pub async fn receive(&mut self, expected_bytes: usize) -> io::Result<()> {
         if std::mem::take(&mut self.was_filled) {
-            // A client that never pauses must not keep the thread from the others.
+            // A client that never pauses must not starve the thread's other connections.
             H::yield_now().await;
         }
-        if self.input.is_empty() && self.input.capacity() > KEEP_BYTES {
+        if self.input.is_empty() && self.input.capacity() > MAX_RETAINED_BYTES {
             self.input = BytesMut::new();
         }
-        // Room grows with what has arrived: a length alone reserves no memory.
+        // Capacity grows with the bytes received, so that a declared length alone reserves no memory.
         self.input.reserve(
-            wanted
+            expected_bytes
                 .min(self.input.len().max(4 * READ_BYTES))
                 .max(READ_BYTES / 4),
         );
@@ -123,15 +122,15 @@ impl<H: Host> Wire<H> {
         let count = poll_fn(|context| self.stream.poll_receive(context, &mut self.input)).await?;
         self.was_filled = self.input.len() == self.input.capacity();
         self.reads += 1;
-        self.ended = count == 0;
+        self.is_eof = count == 0;
         self.bytes_in += count as u64;
         Ok(())
     }
 
-    /// Whether the socket may have been full, given the size of the requests that were just taken from the input.
+    /// Whether the socket's receive buffer may have been full, given the size of the requests that were just consumed.
     #[inline]
-    pub fn may_be_backed_up(&self, taken_bytes: usize) -> bool {
-        taken_bytes + self.input.len() >= READ_BYTES / 2
+    pub fn may_be_backed_up(&self, consumed_bytes: usize) -> bool {
+        consumed_bytes + self.input.len() >= READ_BYTES / 2
     }
 
     /// Receives until the client pauses. If it has closed the connection while the socket was full, the end of the stream
@@ -139,26 +138,26 @@ impl<H: Host> Wire<H> {
     #[cold]
     pub async fn drain(&mut self, host: &H) -> io::Result<()> {
         let runtime = host.store().db().runtime();
-        let until = runtime.monotonic() + MAX_DRAIN_TIME;
-        while !self.ended && self.input.len() < MAX_DRAIN_BYTES && runtime.monotonic() < until {
+        let deadline = runtime.monotonic() + MAX_DRAIN_TIME;
+        while !self.is_eof && self.input.len() < MAX_DRAIN_BYTES && runtime.monotonic() < deadline {
             // Within a request, a pause is probably a retransmission, which takes 200 ms or more.
             let is_within_request = self.input.last().is_some_and(|&byte| byte != b'\n');
             let idle = if is_within_request {
                 MAX_DRAIN_TIME
             } else {
-                DRAIN_IDLE
+                DRAIN_IDLE_TIMEOUT
             };
             match timeout(host, idle, self.receive(MAX_DRAIN_BYTES)).await {
                 Some(received) => received?,
                 None => break,
             }
-            self.unread = true;
+            self.has_unparsed = true;
         }
         Ok(())
     }
 
-    /// Lets go of the buffer of a client that says nothing: there may be very many.
-    pub fn rest(&mut self) {
+    /// Frees the empty buffers of an idle client, of which there may be very many.
+    pub fn release_buffers(&mut self) {
         if self.input.is_empty() {
             self.input = BytesMut::new();
         }
@@ -169,22 +168,22 @@ impl<H: Host> Wire<H> {
         self.count_buffers(0);
     }
 
-    /// Waits for input, without a buffer for it where that is possible.
-    pub async fn receive_at_rest(&mut self) -> io::Result<()> {
+    /// Waits for input, allocating a buffer only once the socket is readable.
+    pub async fn receive_idle(&mut self) -> io::Result<()> {
         poll_fn(|context| self.stream.poll_readable(context)).await?;
         self.receive(0).await
     }
 
-    /// Shows what the buffers hold, and counts large ones towards the total of all connections. `waiting` is the bytes
-    /// of replies that the client has yet to take.
-    fn count_buffers(&mut self, waiting: usize) {
-        let shown = &self.entry.buffers;
-        let (taken, room) = (self.input.len(), self.input.capacity());
-        shown.query.store(taken, Relaxed);
-        shown.query_free.store(room - taken, Relaxed);
-        (shown.replies).store(self.out.capacity() + self.sending, Relaxed);
-        shown.replies_waiting.store(waiting, Relaxed);
-        shown.replies_peak.store(self.out_peak, Relaxed);
+    /// Publishes the buffer sizes, and counts large buffers towards the total of all connections. `unsent_bytes` is the
+    /// size of the replies that the socket has not accepted yet.
+    fn count_buffers(&mut self, unsent_bytes: usize) {
+        let sizes = &self.entry.buffers;
+        let (len, capacity) = (self.input.len(), self.input.capacity());
+        sizes.query.store(len, Relaxed);
+        sizes.query_free.store(capacity - len, Relaxed);
+        (sizes.replies).store(self.out.capacity() + self.sending_bytes, Relaxed);
+        sizes.replies_waiting.store(unsent_bytes, Relaxed);
+        sizes.replies_peak.store(self.out_peak, Relaxed);
         self.shared.hub.clients.count_buffers(&self.entry);
     }
 
@@ -193,30 +192,30 @@ impl<H: Host> Wire<H> {
         self.entry.buffers.replies_queued.store(bytes, Relaxed);
     }
 
-    /// Sends the replies that have gathered.
+    /// Flushes the output buffer.
     pub async fn send(&mut self) -> io::Result<()> {
-        if self.out.is_empty() || self.is_mute {
+        if self.out.is_empty() || self.is_muted {
             return Ok(());
         }
         let mut out = std::mem::take(&mut self.out);
         let sent = self.send_bytes(&out).await;
-        if out.capacity() <= 2 * SEND_BYTES {
+        if out.capacity() <= 2 * FLUSH_BYTES {
             out.clear();
             self.out = out;
         }
         sent
     }
 
-    /// Sends bytes. While the client does not take them, what it sends is taken in: many send all of a
-    /// long pipeline before they read the first reply, and both sides would wait for ever.
+    /// Sends `bytes`, and buffers input while the socket is full. Many clients send all of a long pipeline before they read
+    /// the first reply, which would otherwise deadlock.
     pub async fn send_bytes(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        if self.is_mute {
+        if self.is_muted {
             return Ok(());
         }
         self.bytes_out += bytes.len() as u64;
         self.writes += u64::from(!bytes.is_empty());
         self.out_peak = self.out_peak.max(bytes.len());
-        self.sending = bytes.len();
+        self.sending_bytes = bytes.len();
         while !bytes.is_empty() {
             let stream = &mut self.stream;
             let written = poll_fn(|context| {
@@ -228,60 +227,60 @@ impl<H: Host> Wire<H> {
             });
             let count = match written.await {
                 Some(count) => count?,
-                None => self.press_on(Some(bytes)).await?,
+                None => self.send_when_ready(Some(bytes)).await?,
             };
             bytes = &bytes[count..];
         }
         if self.stream.is_buffered() {
-            self.press_on(None).await?;
+            self.send_when_ready(None).await?;
         }
-        if std::mem::take(&mut self.sending) > UNCOUNTED_BYTES {
+        if std::mem::take(&mut self.sending_bytes) > UNCOUNTED_BYTES {
             // The connection may not wait for input for a long time, and must not be evicted for these bytes meanwhile.
             self.count_buffers(0);
         }
         Ok(())
     }
 
-    /// Waits until the client takes something of these bytes, or all that is kept back, and takes in what it sends; how
-    /// much it has taken.
-    async fn press_on(&mut self, bytes: Option<&[u8]>) -> io::Result<usize> {
+    /// Waits until the socket accepts some of `bytes` (with `None`, until it is flushed), and buffers input meanwhile.
+    /// Returns the number of bytes written.
+    async fn send_when_ready(&mut self, bytes: Option<&[u8]>) -> io::Result<usize> {
         let entry = Arc::clone(&self.entry);
         entry.set_stalled(Some(self.shared.hub.clients.now_s()));
-        let waiting = bytes.map_or(0, <[u8]>::len);
-        self.count_buffers(waiting);
-        if waiting > 0 {
+        let unsent_bytes = bytes.map_or(0, <[u8]>::len);
+        self.count_buffers(unsent_bytes);
+        if unsent_bytes > 0 {
             self.shared.hub.clients.limit_output(&entry);
         }
         let wrote = loop {
-            let may_read = !self.ended && self.input.len() < AHEAD_BYTES_MAX;
+            let may_read = !self.is_eof && self.input.len() < MAX_READ_AHEAD_BYTES;
             if may_read {
                 self.input.reserve(READ_BYTES);
-                self.count_buffers(waiting);
+                self.count_buffers(unsent_bytes);
             }
             let (stream, input) = (&mut self.stream, &mut self.input);
-            let step = poll_fn(|context| {
+            let progress = poll_fn(|context| {
                 let written = match bytes {
                     Some(bytes) => stream.poll_send(context, bytes),
                     None => stream.poll_flush(context).map_ok(|()| 1),
                 };
                 if let Poll::Ready(wrote) = written {
-                    return Poll::Ready(wrote.map(Step::Wrote));
+                    return Poll::Ready(wrote.map(Progress::Wrote));
                 }
                 if !may_read {
                     return Poll::Pending;
                 }
-                stream.poll_receive(context, input).map_ok(Step::Read)
+                stream.poll_receive(context, input).map_ok(Progress::Read)
             });
-            let step = unless(entry.outbox.closed(), step)
+            let progress = unless(entry.outbox.closed(), progress)
                 .await
                 .ok_or(io::ErrorKind::ConnectionAborted)??;
-            match step {
-                Step::Wrote(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Step::Wrote(count) => break count,
-                Step::Read(count) => {
-                    self.ended = count == 0;
+            match progress {
+                Progress::Wrote(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Progress::Wrote(count) => break count,
+                Progress::Read(count) => {
+                    self.is_eof = count == 0;
                     self.reads += 1;
-                    self.unread = true;
+                    self.has_unparsed = true;
                     self.bytes_in += count as u64;
                 }
             }

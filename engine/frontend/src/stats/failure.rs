@@ -5,63 +5,64 @@ use trilith_cluster::ring::driver::Driver;
 use trilith_store::db::Corruption;
 use trilith_store::{Error, ErrorKind, Runtime, Storage};
 
-/// What keeps a node from taking writes.
+/// A storage failure that keeps a node from accepting writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Trouble {
-    /// It has to be started again; else it goes on by itself.
+pub struct StorageFailure {
+    /// Whether the node has stopped and must be restarted; otherwise it recovers automatically.
     pub stopped: bool,
-    /// Its disk is full.
+    /// Whether the disk is full.
     pub full: bool,
-    /// What has happened.
-    pub what: String,
+    /// The error message.
+    #[serde(rename = "what")]
+    pub message: String,
 }
 
-impl Trouble {
+impl StorageFailure {
     /// The storage error that makes a node reject writes, if any.
     pub fn of_node<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> Option<Self> {
         let failure = driver.failure();
         let stopped = failure.is_some();
         let error = failure.or_else(|| driver.transient_error());
-        error.map(|error| Trouble::of(&error, stopped))
+        error.map(|error| StorageFailure::new(&error, stopped))
     }
 
-    /// An error of a store's, of which its node has stopped or has not.
-    pub fn of(error: &Error, stopped: bool) -> Self {
+    /// Describes a store's error. `stopped` is whether the node has stopped because of it.
+    pub fn new(error: &Error, stopped: bool) -> Self {
         Self {
             stopped,
             full: error.kind() == ErrorKind::Full,
-            what: brief(error),
+            message: brief_message(error),
         }
     }
 }
 
-/// What has happened, and what to do about it.
-impl std::fmt::Display for Trouble {
+/// Formats the error and its remedy.
+impl std::fmt::Display for StorageFailure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let remedy = match (self.stopped, self.full) {
             (true, _) => "check its disk, then restart it",
             (false, true) => "free some space, and writes resume automatically",
             (false, false) => "writes resume automatically once this is fixed",
         };
-        write!(f, "{}; {remedy}", self.what)
+        write!(f, "{}; {remedy}", self.message)
     }
 }
 
-/// Whether a node's disk may keep it from applying what other nodes write.
+/// Whether a failed or stalled disk may keep the node from applying other nodes' writes.
 pub fn may_miss_changes<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> bool {
-    Trouble::of_node(driver).is_some() || driver.stall().is_some()
+    StorageFailure::of_node(driver).is_some() || driver.stall().is_some()
 }
 
-/// A storage error, for a message that gives its own advice on a full disk. Which write found the disk full is of no
-/// use to the reader.
-pub fn brief(error: &Error) -> String {
+/// Formats a storage error for a message that gives its own advice on a full disk. Which write found the disk full is
+/// omitted, as it does not help the reader.
+pub fn brief_message(error: &Error) -> String {
     match error.kind() {
         ErrorKind::Full => error.detail().replace("; free disk space or inodes", ""),
         _ => error.to_string(),
     }
 }
 
-/// The first corruption in the files that a node uses, and what to do about it.
+/// Describes the first corruption in the files that a node uses, with the remedy.
 pub fn describe_corruption(corruption: &Corruption) -> Option<String> {
     let first = corruption.files.first()?;
     Some(format!(

@@ -1,4 +1,4 @@
-//! Settings that may change while the node runs: one table drives their checks, CONFIG GET and CONFIG SET.
+//! Settings that may change while the node runs. One table drives their validation, CONFIG GET and CONFIG SET.
 
 mod defaults;
 #[doc(hidden)]
@@ -22,7 +22,7 @@ pub use percentiles::{PERCENTILES, Percentiles};
 
 use crate::archive::SavePoints;
 
-/// One of them: its place in the table.
+/// A setting that CONFIG SET can change. The discriminant is its index in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "docs/reference/settings.md describes them")]
 pub enum Setting {
@@ -57,16 +57,16 @@ pub enum Setting {
 const COUNT: Kind = Kind::Number(0, i64::MAX);
 const SIZE: Kind = Kind::Size(0, i64::MAX);
 
-const SECONDS_MAX: i64 = i32::MAX as i64;
-const WORD_BYTES_MIN: i64 = 1 << 20;
+const MAX_SECONDS: i64 = i32::MAX as i64;
+const MIN_REQUEST_LIMIT_BYTES: i64 = 1 << 20;
 
-/// When snapshots are written. Like [`OUTPUT_LIMITS`], it is not a number.
+/// The name of the RDB snapshot schedule. Like [`OUTPUT_LIMITS`], this setting is not numeric.
 pub const SAVE: &str = "save";
 
-/// The default user's password: it belongs to the cluster and not to the node.
+/// The name of the default user's password, which is a setting of the cluster and not of the node.
 pub const PASSWORD: &str = "requirepass";
 
-/// All others, by the names that Redis has for them where it has any.
+/// The numeric settings, under Redis's names where Redis has them.
 pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
     (
         Setting::AclLogMaxLen,
@@ -89,7 +89,7 @@ pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
     (
         Setting::MaxMemoryClients,
         "maxmemory-clients",
-        Kind::SizeOrShare,
+        Kind::SizeOrPercent,
     ),
     (Setting::MaxMemoryPolicy, "maxmemory-policy", Kind::Policy),
     (
@@ -97,17 +97,17 @@ pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
         "notify-keyspace-events",
         Kind::Events,
     ),
-    (Setting::ProtectedMode, "protected-mode", Kind::Switch),
+    (Setting::ProtectedMode, "protected-mode", Kind::Bool),
     (
         Setting::ProtoMaxBulkLen,
         "proto-max-bulk-len",
-        Kind::Size(WORD_BYTES_MIN, 512 << 20),
+        Kind::Size(MIN_REQUEST_LIMIT_BYTES, 512 << 20),
     ),
     (Setting::PubSubBufferLimit, "pubsub-buffer-limit", SIZE),
     (
         Setting::QueryBufferLimit,
         "client-query-buffer-limit",
-        Kind::Size(WORD_BYTES_MIN, 1 << 30),
+        Kind::Size(MIN_REQUEST_LIMIT_BYTES, 1 << 30),
     ),
     (
         Setting::ReplRdbVersion,
@@ -127,13 +127,13 @@ pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
     (
         Setting::TcpKeepalive,
         "tcp-keepalive",
-        Kind::Number(0, SECONDS_MAX),
+        Kind::Number(0, MAX_SECONDS),
     ),
-    (Setting::Timeout, "timeout", Kind::Number(0, SECONDS_MAX)),
+    (Setting::Timeout, "timeout", Kind::Number(0, MAX_SECONDS)),
     (
         Setting::WriteTimeout,
         "write-timeout",
-        Kind::Number(0, SECONDS_MAX),
+        Kind::Number(0, MAX_SECONDS),
     ),
     (
         Setting::ScriptTimeLimit,
@@ -150,7 +150,7 @@ pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
         "busy-reply-threshold",
         Kind::Number(0, u32::MAX as i64),
     ),
-    (Setting::LatencyTracking, "latency-tracking", Kind::Switch),
+    (Setting::LatencyTracking, "latency-tracking", Kind::Bool),
     (
         Setting::SlowLogEntryMaxArgc,
         "slowlog-entry-max-argc",
@@ -168,23 +168,23 @@ pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
     ),
 ];
 
-/// Their values.
+/// The current values of the settings that may change at run time.
 #[derive(Debug)]
-pub struct Live {
-    /// In the table's order.
+pub struct LiveSettings {
+    /// Indexed like [`TABLE`].
     values: [AtomicI64; TABLE.len()],
-    /// In the order of [`IGNORED`].
+    /// Indexed like [`IGNORED`].
     ignored: Box<[AtomicI64]>,
     percentiles: Mutex<Percentiles>,
     pub(crate) save: Mutex<SavePoints>,
     output_limits: Mutex<OutputLimits>,
     pub(crate) initial_memory: u64,
-    /// Held while settings are copied to the sessions, so that the last copy is the newest.
-    pub(crate) copying: Mutex<()>,
+    /// Held while settings are copied to the sessions, so that the last copy has the newest values.
+    pub(crate) update_lock: Mutex<()>,
 }
 
-impl Live {
-    /// As the node was started.
+impl LiveSettings {
+    /// Creates the settings with their startup values.
     pub fn new(
         value: impl Fn(Setting) -> i64,
         save: SavePoints,
@@ -192,21 +192,24 @@ impl Live {
     ) -> Self {
         Self {
             values: TABLE.map(|(setting, ..)| AtomicI64::new(value(setting))),
-            ignored: IGNORED.iter().map(|it| it.default.into()).collect(),
+            ignored: IGNORED
+                .iter()
+                .map(|setting| setting.default.into())
+                .collect(),
             percentiles: Mutex::default(),
             save: Mutex::new(save),
             output_limits: Mutex::new(output_limits),
             initial_memory: value(Setting::MaxMemory).unsigned_abs(),
-            copying: Mutex::default(),
+            update_lock: Mutex::default(),
         }
     }
 
-    /// The value now: a load.
+    /// Returns the current value, with one atomic load.
     pub fn get(&self, setting: Setting) -> i64 {
         self.values[setting as usize].load(Relaxed)
     }
 
-    /// The value of one that is no less than 0.
+    /// Returns the value of a non-negative setting as a `usize`.
     pub fn size(&self, setting: Setting) -> usize {
         usize::try_from(self.get(setting).max(0)).unwrap_or(usize::MAX)
     }
@@ -226,7 +229,7 @@ impl Live {
         self.get(Setting::MaxData).unsigned_abs()
     }
 
-    /// What the buffers of all clients may take in total; 0 for no limit.
+    /// The limit on the total size of all clients' buffers, in bytes; 0 for no limit.
     pub fn clients_memory(&self) -> usize {
         let bytes = match self.get(Setting::MaxMemoryClients) {
             percent @ ..0 => self.memory() / 100 * percent.unsigned_abs(),
@@ -249,7 +252,7 @@ impl Live {
         self.values[setting as usize].store(value, Relaxed);
     }
 
-    /// Replaces the value of the setting at a position of [`IGNORED`].
+    /// Replaces the value of the setting at index `position` of [`IGNORED`].
     pub fn set_ignored(&self, position: usize, value: i64) {
         self.ignored[position].store(value, Relaxed);
     }
@@ -259,23 +262,26 @@ impl Live {
         self.percentiles.lock().clone()
     }
 
-    /// Replaces those.
+    /// Replaces the percentiles that INFO latencystats reports.
     pub fn set_percentiles(&self, percentiles: Percentiles) {
         *self.percentiles.lock() = percentiles;
     }
 
-    /// Names and values as CONFIG GET shows them.
-    pub fn shown(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let (each, ignored) = (TABLE.iter(), IGNORED.iter().zip(&self.ignored));
-        each.map(|&(setting, name, kind)| (name, kind.show(self.get(setting))))
-            .chain(ignored.map(|(it, value)| (it.name, it.show(value.load(Relaxed)))))
+    /// Returns all names and values, formatted as for CONFIG GET.
+    pub fn entries(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let (numeric, ignored) = (TABLE.iter(), IGNORED.iter().zip(&self.ignored));
+        numeric
+            .map(|&(setting, name, kind)| (name, kind.format(self.get(setting))))
+            .chain(
+                ignored.map(|(setting, value)| (setting.name, setting.format(value.load(Relaxed)))),
+            )
             .chain([(PERCENTILES, self.percentiles().to_string())])
             .chain([(SAVE, self.save.lock().to_string())])
             .chain([(OUTPUT_LIMITS, self.output_limits().to_string())])
     }
 }
 
-/// Names from before Redis 7, and the settings that they stand for.
+/// Setting names from before Redis 7, each with its current name.
 pub const ALIASES: [(&str, &str); 12] = [
     ("lua-time-limit", "busy-reply-threshold"),
     ("hash-max-ziplist-entries", "hash-max-listpack-entries"),
@@ -291,13 +297,13 @@ pub const ALIASES: [(&str, &str); 12] = [
     ("slave-serve-stale-data", "replica-serve-stale-data"),
 ];
 
-/// The present name of a setting that may be named by an alias.
+/// Resolves an alias to the setting's current name. Other names are returned unchanged.
 pub fn canonical(name: &str) -> &str {
     let known = ALIASES.iter().find(|(alias, _)| *alias == name);
-    known.map_or(name, |(_, present)| present)
+    known.map_or(name, |(_, current)| current)
 }
 
-/// Whether a file has the value of a setting in quotes.
+/// Whether the setting's value is quoted in a configuration file.
 pub fn is_quoted(name: &str) -> bool {
     let row = TABLE.iter().find(|(_, known, _)| *known == name);
     let ignored = || Some(IGNORED[IgnoredSetting::position(name)?].kind);
@@ -312,32 +318,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_setting_is_at_its_place() {
-        for (place, (setting, ..)) in TABLE.iter().enumerate() {
-            assert_eq!(*setting as usize, place);
+    fn table_is_in_discriminant_order() {
+        for (index, (setting, ..)) in TABLE.iter().enumerate() {
+            assert_eq!(*setting as usize, index);
         }
     }
 
     #[test]
-    fn values_are_read_and_refused_as_redis_does() {
-        assert_eq!(Kind::Number(0, 5).read("5"), Ok(5));
+    fn values_are_parsed_and_rejected_as_in_redis() {
+        assert_eq!(Kind::Number(0, 5).parse("5"), Ok(5));
         assert_eq!(
-            Kind::Number(0, 5).read("x").unwrap_err(),
+            Kind::Number(0, 5).parse("x").unwrap_err(),
             "argument couldn't be parsed into an integer"
         );
         assert_eq!(
-            Kind::Number(0, 5).read("-1").unwrap_err(),
+            Kind::Number(0, 5).parse("-1").unwrap_err(),
             "argument must be between 0 and 5 inclusive"
         );
-        assert_eq!(SIZE.read("1mb"), Ok(1 << 20));
-        assert_eq!(Kind::SizeOrShare.read("5%"), Ok(-5));
-        assert_eq!(Kind::SizeOrShare.show(-5), "5%");
+        assert_eq!(SIZE.parse("1mb"), Ok(1 << 20));
+        assert_eq!(Kind::SizeOrPercent.parse("5%"), Ok(-5));
+        assert_eq!(Kind::SizeOrPercent.format(-5), "5%");
         assert_eq!(
-            Kind::SizeOrShare.read("200%").unwrap_err(),
+            Kind::SizeOrPercent.parse("200%").unwrap_err(),
             "percentage argument must be less or equal to 100"
         );
-        assert_eq!(Kind::Switch.read("YES"), Ok(1));
-        assert!(Kind::Switch.read("maybe").is_err());
-        assert!(Kind::Events.read("q").is_err());
+        assert_eq!(Kind::Bool.parse("YES"), Ok(1));
+        assert!(Kind::Bool.parse("maybe").is_err());
+        assert!(Kind::Events.parse("q").is_err());
     }
 }

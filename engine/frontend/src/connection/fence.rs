@@ -6,7 +6,7 @@ use super::Connection;
 use crate::Host;
 
 impl<H: Host> Connection<H> {
-    /// Whether the fence lets a command pass. Messages change no data, even where they are logged.
+    /// Whether the fence admits a command. PUBLISH changes no data, even where it is logged.
     #[inline]
     pub(super) fn passes_fence(&mut self, command: &Command) -> bool {
         self.is_writer
@@ -15,13 +15,13 @@ impl<H: Host> Connection<H> {
             || self.begin_writes()
     }
 
-    /// Makes the connection a writer until the end of its batch, unless the fence is up.
+    /// Registers the connection as a writer until the end of its batch. Returns `false` if the fence is up.
     pub(super) fn begin_writes(&mut self) -> bool {
         self.is_writer = self.is_writer || self.shared.fence.enter();
         self.is_writer
     }
 
-    /// Called when no write of the connection awaits its outcome.
+    /// Unregisters the writer, once all writes of the connection have an outcome.
     #[inline]
     pub(super) fn end_writes(&mut self) {
         if std::mem::take(&mut self.is_writer) {

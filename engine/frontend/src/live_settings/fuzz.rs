@@ -1,15 +1,15 @@
-//! What the fuzz targets need of CONFIG SET.
+//! The fuzz targets' entry point to the value parsers of CONFIG SET.
 
 use super::{IGNORED, OutputLimits, Percentiles, TABLE};
 
-/// Whether any setting accepts this value. What CONFIG GET then reports must be accepted too, and report the same.
-pub fn value(text: &str) -> bool {
+/// Returns whether any setting accepts `text`, and asserts that the value round-trips through CONFIG GET and CONFIG SET.
+pub fn check_value(text: &str) -> bool {
     let mut is_accepted = false;
     let ignored = IGNORED.iter().map(|setting| (setting.name, setting.kind));
     for (name, kind) in ignored.chain(TABLE.map(|(_, name, kind)| (name, kind))) {
-        let normalize = |text: &str| kind.read(text).map(|value| kind.show(value));
-        if let Ok(shown) = normalize(text) {
-            assert_eq!(normalize(&shown), Ok(shown), "{name}");
+        let normalize = |text: &str| kind.parse(text).map(|value| kind.format(value));
+        if let Ok(formatted) = normalize(text) {
+            assert_eq!(normalize(&formatted), Ok(formatted), "{name}");
             is_accepted = true;
         }
     }

@@ -1,0 +1,269 @@
+//! Session commands, which the connection executes without adding them to its batch.
+
+use std::io;
+
+use bytes::Bytes;
+use trilith_cluster::ring::Mode;
+use trilith_redis::command::table::{Flag, unknown_command};
+use trilith_redis::command::{Reply, STORAGE_FULL, Session, subcommand};
+use trilith_session::{HostAction, databases, waits_for_replies};
+
+use super::{Connection, ReplySlot, SlowBatch};
+use crate::Host;
+use crate::archive::{self, ArchiveCommand};
+use crate::command_stats::Stopwatch;
+use crate::consistency::{self, Quorums};
+use crate::live_settings::Setting;
+use crate::{access, config, debug, fence, info, lolwut, memory, messages, replication, scripting};
+
+impl<H: Host> Connection<H> {
+    /// Executes a command about the connection or the server.
+    pub(super) async fn run_session_command(
+        &mut self,
+        session: Session,
+        args: &mut [Bytes],
+    ) -> io::Result<()> {
+        if matches!(session, Session::Publish | Session::SPublish)
+            && self.host.is_standalone_cluster()
+        {
+            self.log_message(session, args);
+            return Ok(());
+        }
+        if waits_for_replies(session) {
+            self.finish_batch().await?;
+            self.stats
+                .flush_completed(&self.shared.command_stats, self.shared.now());
+        }
+        if session == Session::Client {
+            // CLIENT may report on this connection, so update its statistics first.
+            let args_bytes = args.iter().map(Bytes::len).sum();
+            self.client
+                .record_activity(self.last_command, self.query_bytes, args_bytes);
+        }
+        if let Some(error) = self.client.check_subscribed_mode(Some(session), &args[0]) {
+            self.reject(error);
+            return Ok(());
+        }
+        if session == Session::SwapDb
+            && let Some(command) = databases::swap_command(args, self.host.mode())
+        {
+            self.quorums.record_write();
+            self.push(command, ReplySlot::Batch(self.last_command));
+            return Ok(());
+        }
+        let limit = self.shared.slow_threshold();
+        let stopwatch = Stopwatch::start::<H>(limit, &self.shared.hub);
+        let reply = match self.client.handle(session, args) {
+            HostAction::NoReply => return Ok(()),
+            HostAction::Execute if session == Session::Eval => {
+                self.queue_script(args).await;
+                return Ok(());
+            }
+            HostAction::Execute if session == Session::Sync => {
+                return Box::pin(self.replicate(args)).await;
+            }
+            HostAction::Execute if session == Session::Wait => {
+                return Box::pin(self.run_wait(&args[1..])).await;
+            }
+            HostAction::Transaction => return self.transact(session, args).await,
+            HostAction::ChangeSubscriptions
+                if self.host.is_standalone_cluster() && !self.client.is_sentinel() =>
+            {
+                // Boxed, to keep the connection's future small.
+                Box::pin(self.change_shared_subscriptions(session, args)).await;
+                return Ok(());
+            }
+            HostAction::ChangeSubscriptions => {
+                self.client
+                    .change_subscriptions(session, args, &mut self.socket.out);
+                return Ok(());
+            }
+            HostAction::Monitor => {
+                self.client.start_monitoring();
+                Reply::OK
+            }
+            HostAction::ReplyAndClose(reply) => {
+                self.closing = true;
+                reply
+            }
+            HostAction::Reset => {
+                self.cluster_session = H::cluster_session(&self.shared, &self.client.entry.origin);
+                self.quorums = Quorums::default();
+                self.client.reset(&mut self.socket.out)
+            }
+            HostAction::Execute
+                if session == Session::Shutdown
+                    && has_at_most_one_of(args, &["nosave", "save"]) =>
+            {
+                tracing::info!("shutdown requested by a client");
+                self.shared.request_shutdown();
+                self.closing = true;
+                return Ok(());
+            }
+            action => match self.reply_to(action, session, args).await {
+                Some(reply) => reply,
+                None => return Ok(()),
+            },
+        };
+        let elapsed = stopwatch.elapsed::<H>(&self.shared.hub);
+        if limit.is_some_and(|limit| elapsed >= limit) {
+            self.slow_batches.push(SlowBatch {
+                elapsed,
+                commands: 1,
+                first_request: self.request_index,
+            });
+        }
+        self.reply(reply);
+        Ok(())
+    }
+
+    /// Completes an action that only produces a reply. Returns `None` for one that changes the connection or has no reply.
+    pub(super) async fn reply_to(
+        &mut self,
+        action: HostAction,
+        session: Session,
+        args: &[Bytes],
+    ) -> Option<Reply> {
+        if changes_map(&action, session, args)
+            && let Some(reply) = self.reject_abandoned().await
+        {
+            return Some(reply);
+        }
+        let (shared, host) = (&self.shared, &self.host);
+        let edit = match action {
+            HostAction::Reply(reply) => return Some(reply),
+            HostAction::Execute => return self.run_host_command(session, args).await,
+            HostAction::SaveUsers => {
+                return Some(access::save(shared).unwrap_or_else(|error| error));
+            }
+            HostAction::LoadUsers => access::load(shared),
+            HostAction::EditUsers(edit) => Ok(edit),
+            _ => return None,
+        };
+        let changed = match edit {
+            Ok(edit) => access::change(&mut self.client.identity, shared, host, &edit).await,
+            Err(error) => Err(error),
+        };
+        Some(changed.unwrap_or_else(|error| error))
+    }
+
+    /// Executes a command that the session delegates to its host. Large futures are boxed, to keep the connection's future
+    /// small.
+    async fn run_host_command(&mut self, session: Session, args: &[Bytes]) -> Option<Reply> {
+        if session == Session::Ring {
+            // Earlier writes have their outcomes, so a RING FENCE in their transaction must not wait for them.
+            self.end_writes();
+        }
+        if session == Session::Function && is_write(args) && !self.begin_writes() {
+            return Some(fence::FENCED);
+        }
+        let (shared, host) = (&self.shared, &self.host);
+        Some(match session {
+            Session::ReplConf => return Box::pin(self.replconf(&args[1..])).await,
+            Session::Role => replication::role(shared, host),
+            Session::Ring if args[1].eq_ignore_ascii_case(b"fence") => {
+                Box::pin(fence::execute(&args[2..], &shared.fence, &shared.hub, host)).await
+            }
+            Session::Config => {
+                Box::pin(config::execute(
+                    args,
+                    &mut self.client.identity,
+                    shared,
+                    host,
+                ))
+                .await
+            }
+            Session::Memory => memory::execute(args, self.client.database(), shared, host).await,
+            Session::Function => Box::pin(scripting::execute_function(args, shared, host))
+                .await
+                .unwrap_or_else(|error| error),
+            Session::Script => Box::pin(scripting::execute_script(args, &shared.scripts, host))
+                .await
+                .unwrap_or_else(|error| error),
+            Session::Debug => debug::execute(args, host).await,
+            Session::Info => {
+                Reply::Verbatim(Box::pin(info::render(&args[1..], shared, host)).await)
+            }
+            Session::Compact => Box::pin(host.compact())
+                .await
+                .map_or_else(Reply::from, |()| Reply::OK),
+            // An RDB snapshot would use the disk space that deletes need.
+            Session::Save | Session::BgSave if host.store().ranges().is_delete_only() => {
+                STORAGE_FULL
+            }
+            Session::Save => archive::execute(host, ArchiveCommand::Save).await,
+            Session::BgSave if has_at_most_one_of(args, &["schedule"]) => {
+                let scheduled = args.len() > 1;
+                archive::execute(host, ArchiveCommand::SaveInBackground { scheduled }).await
+            }
+            Session::BgSave | Session::Shutdown => Reply::SYNTAX,
+            Session::BgRewriteAof => archive::execute(host, ArchiveCommand::Rewrite).await,
+            Session::LastSave => archive::execute(host, ArchiveCommand::LastSave).await,
+            Session::Wait => self.wait_in_transaction(&args[1..]),
+            Session::Consistency | Session::WaitAof => {
+                Box::pin(consistency::execute(
+                    session,
+                    &args[1..],
+                    &mut self.quorums,
+                    host,
+                ))
+                .await
+            }
+            Session::Asking | Session::Cluster | Session::ReadOnly | Session::ReadWrite
+                if host.mode() == Mode::Standalone =>
+            {
+                Reply::error("ERR This instance has cluster support disabled")
+            }
+            Session::Asking
+            | Session::Cluster
+            | Session::ReadOnly
+            | Session::ReadWrite
+            | Session::Ring => {
+                Box::pin(host.execute_cluster(session, args, &mut self.cluster_session)).await
+            }
+            Session::Publish | Session::SPublish => {
+                messages::execute_publish(session, args, &shared.hub, host).await
+            }
+            Session::Latency if subcommand(args).is_ok_and(|spec| spec.name == "histogram") => {
+                shared.command_stats.histograms(&args[2..])
+            }
+            Session::Latency => {
+                let threshold_ms = shared.settings.get(Setting::LatencyMonitorThreshold);
+                shared.latency.execute(args, threshold_ms)
+            }
+            Session::SlowLog => shared.slow_log.execute(args),
+            // As in Redis: tools send it to find out whether a port is a Sentinel's.
+            Session::Sentinel => unknown_command(args),
+            Session::Lolwut => Reply::Verbatim(lolwut::drawing()),
+            _ => return None,
+        })
+    }
+}
+
+/// Whether a command has no argument, or one of `options` as its only one.
+fn has_at_most_one_of(args: &[Bytes], options: &[&str]) -> bool {
+    match args {
+        [_] => true,
+        [_, arg] => (options.iter()).any(|option| arg.eq_ignore_ascii_case(option.as_bytes())),
+        _ => false,
+    }
+}
+
+/// Whether a command's subcommand is a write.
+fn is_write(args: &[Bytes]) -> bool {
+    subcommand(args).is_ok_and(|spec| spec.flags.contains(&Flag::Write))
+}
+
+/// Whether a command changes the users or the libraries, which all nodes share through the cluster map.
+fn changes_map(action: &HostAction, session: Session, args: &[Bytes]) -> bool {
+    let equals = |arg: &Bytes, name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
+    match (action, session) {
+        (HostAction::LoadUsers | HostAction::EditUsers(_), _) => true,
+        (HostAction::Execute, Session::Function) => is_write(args),
+        (HostAction::Execute, Session::Config) => {
+            let mut names = args.iter().skip(2).step_by(2);
+            names.any(|name| equals(name, "requirepass")) && equals(&args[1], "set")
+        }
+        _ => false,
+    }
+}
