@@ -11,7 +11,7 @@ use trilith::ring::{Mode, Quorum};
 use trilith_sim::live::{Ring, Script, Verdict};
 use trilith_sim::{
     Fault, FaultKind, Progress, Report, Scenario, Setup, Simulation, TransactionCounts,
-    mutation_named, shrink,
+    parse_mutation_name, shrink,
 };
 
 /// Run a deterministic cluster simulation with fault injection and check the results for consistency.
@@ -155,7 +155,7 @@ fn parse_sync(word: &str) -> Result<Sync, String> {
 }
 
 fn parse_mutation(name: &str) -> Result<Mutation, String> {
-    mutation_named(name).ok_or_else(|| {
+    parse_mutation_name(name).ok_or_else(|| {
         let names: Vec<String> = Mutation::ALL
             .into_iter()
             .map(trilith_sim::mutation_name)
@@ -184,12 +184,12 @@ impl SimArgs {
             scenario: self.scenario,
             mode: self.mode,
             seed,
-            millis: (self.seconds * 1000.0) as u64,
+            duration_ms: (self.seconds * 1000.0) as u64,
             nodes: self.nodes,
             quorum: Quorum::new(self.n, self.w, self.r).map_err(|error| error.to_string())?,
-            arcs: self.arcs,
+            range_count: self.arcs,
             faults,
-            beyond: self.beyond,
+            beyond_guarantees: self.beyond,
             schedule,
             sync: self.sync,
             mutation: self.mutation,
@@ -277,7 +277,7 @@ fn replay(script: &str, json: bool) -> Result<bool, String> {
     } else {
         print_verdict(&script, &verdict, &ring.trace_hash(), start)?;
     }
-    Ok(verdict.green || !verdict.promises)
+    Ok(verdict.green || !verdict.has_guarantees)
 }
 
 fn print_verdict(
@@ -286,7 +286,7 @@ fn print_verdict(
     hash: &str,
     start: Instant,
 ) -> Result<(), String> {
-    let said = match (verdict.green, verdict.promises, verdict.linearizable) {
+    let said = match (verdict.green, verdict.has_guarantees, verdict.linearizable) {
         (true, _, Some(true)) => "linearizable",
         (true, ..) => "undecided (linearizability check hit its search limit)",
         (false, true, _) => "VIOLATION",
@@ -304,7 +304,7 @@ fn print_verdict(
         verdict.lost,
         verdict.stale,
         verdict.unknown,
-        verdict.refused,
+        verdict.rejected,
     )?;
     for finding in verdict.lost_writes.iter().chain(&verdict.stale_reads) {
         try_println!("  {}", finding.text)?;
@@ -312,7 +312,7 @@ fn print_verdict(
     for violation in &verdict.violations {
         try_println!("  {}", violation.replace('\n', "\n    "))?;
     }
-    if let Some(paid) = &verdict.paid {
+    if let Some(paid) = &verdict.accepted_risk {
         try_println!("  outside the guarantees: {paid}")?;
     }
     Ok(())
@@ -328,7 +328,7 @@ fn add(total: &mut Report, report: &Report) {
 }
 
 fn run_one(setup: &Setup) -> Report {
-    let bar = ProgressBar::new(setup.millis);
+    let bar = ProgressBar::new(setup.duration_ms);
     bar.set_draw_target(ProgressDrawTarget::stderr());
     if let Ok(style) = ProgressStyle::with_template("{msg:<16} {wide_bar} {percent}% {eta}") {
         bar.set_style(style);
@@ -431,7 +431,7 @@ fn print_smaller(setup: &Setup) -> Result<(), String> {
         let faults = setup.schedule.as_ref().map_or(0, Vec::len);
         bar.set_message(format!(
             "shrinking: fails with {faults} faults in {} ms",
-            setup.millis
+            setup.duration_ms
         ));
         bar.tick();
     });

@@ -68,15 +68,15 @@ pub(super) trait Controller: Sized {
             self.cluster().runtime.run_until_idle();
             #[cfg(not(target_os = "unknown"))]
             for violation in self.cluster().broken_invariants.take() {
-                self.cluster().invariants.violate(violation);
+                self.cluster().invariants.add_violation(violation);
             }
             let outputs = self.cluster().outputs.take();
             if outputs.is_empty() {
                 return;
             }
-            for (index, life, output) in outputs {
+            for (index, incarnation, output) in outputs {
                 // Ignore the output of a process that has been killed since.
-                if self.cluster().machines[index].life != life {
+                if self.cluster().machines[index].incarnation != incarnation {
                     continue;
                 }
                 if let Output::Started(result) = &output {
@@ -88,7 +88,7 @@ pub(super) trait Controller: Sized {
     }
 }
 
-/// See the module.
+/// Simulated machines and their network, with virtual time and the event queue.
 pub(super) struct Cluster<C: Controller> {
     pub(super) machines: Vec<Machine>,
     pub(super) network: Network,
@@ -97,7 +97,7 @@ pub(super) struct Cluster<C: Controller> {
     pub(super) digest: Digest,
     pub(super) invariants: Invariants,
     pub(super) proposals: Proposals,
-    /// What the replicas' own checks have found. Browsers do not get these checks.
+    /// Violations found by the replicas' internal checks, which are disabled in browsers.
     #[cfg(not(target_os = "unknown"))]
     broken_invariants: Violations,
     runtime: TestRuntime,
@@ -139,7 +139,7 @@ impl<C: Controller> Cluster<C> {
         let mut stores = Vec::new();
         for number in 1..=nodes {
             let mut machine = Machine::new(number, &self.runtime, self.options.start.clone());
-            let disk = machine.paced_disk(self.random.next());
+            let disk = machine.disk_with_latency(self.random.next());
             let open = OpenedStore::open(disk, machine.process.clone(), self.options.store.clone());
             let store = self.runtime.block_on(open)?;
             machine.id = Some(store.id());
@@ -164,10 +164,10 @@ impl<C: Controller> Cluster<C> {
     }
 
     fn wire(&self, index: usize) -> Wire {
-        Wire::new(&self.outputs, index, self.machines[index].life)
+        Wire::new(&self.outputs, index, self.machines[index].incarnation)
     }
 
-    /// A process that belongs to no machine.
+    /// Creates a process that belongs to no machine.
     pub(super) fn new_process(&self) -> TestRuntime {
         self.runtime.process()
     }
@@ -209,15 +209,15 @@ impl<C: Controller> Cluster<C> {
     pub(super) fn boot(&mut self, index: usize) {
         let contacts = self.contacts(index);
         let machine = &mut self.machines[index];
-        // The contacts of the first start may be gone by now.
+        // The nodes that were contacts at the first start may no longer exist.
         if matches!(machine.start, StartMode::Join { .. }) && !contacts.is_empty() {
             machine.start = StartMode::Join { contacts };
         }
-        machine.life += 1;
+        machine.incarnation += 1;
         machine.is_starting = true;
         machine.process = self.runtime.process();
         machine.process.skew_wall(machine.skew_ms);
-        let disk = machine.paced_disk(self.random.next());
+        let disk = machine.disk_with_latency(self.random.next());
         let process = machine.process.clone();
         let (wire, options) = (self.wire(index), self.node_options(index));
         let lineage = self.lineage(index);
@@ -232,8 +232,8 @@ impl<C: Controller> Cluster<C> {
         machine.is_starting = false;
         if let Ok(node) = result {
             self.outputs.set_up(node.id(), true);
-            // Replicas that group entries differently must end with the same bytes, which scrubs check.
-            let entries = [1, 2, 5, 256][(index + machine.life as usize) % 4];
+            // Replicas that group entries into different apply batches must end with the same bytes, which scrubs verify.
+            let entries = [1, 2, 5, 256][(index + machine.incarnation as usize) % 4];
             node.store().ranges().set_max_apply_batch_entries(entries);
             if let Some(map) = (machine.directory.map.as_ref()).filter(|_| C::KEEPS_DIRECTORIES) {
                 node.restore_map(map);
@@ -249,8 +249,12 @@ impl<C: Controller> Cluster<C> {
             self.outputs.set_up(node, false);
         }
         if C::KEEPS_DIRECTORIES {
-            // A server stores each map durably before it uses it.
-            if let Some(map) = machine.node.as_ref().and_then(|it| it.view().map.clone()) {
+            // A server persists each cluster map before using it.
+            if let Some(map) = machine
+                .node
+                .as_ref()
+                .and_then(|node| node.view().map.clone())
+            {
                 machine.directory.map = Some(map);
             }
             if mode.loses_power() {
@@ -260,7 +264,7 @@ impl<C: Controller> Cluster<C> {
         machine.crash(mode);
     }
 
-    /// Tells a machine's transport whether it has a connection to another machine.
+    /// Sets whether a machine's transport reports a connection to another machine.
     pub(super) fn set_connected(&self, index: usize, peer: usize, is_connected: bool) {
         if let Some(node) = self.machines[peer].id {
             self.outputs.set_connected(index, node, is_connected);
@@ -299,12 +303,12 @@ impl<C: Controller> Cluster<C> {
 
     /// Returns the nodes through which a new node on the given machine can join.
     pub(super) fn contacts(&self, index: usize) -> Vec<NodeId> {
-        let own = self.machines.get(index).and_then(|machine| machine.id);
+        let own_id = self.machines.get(index).and_then(|machine| machine.id);
         let running = self.nodes().map(Node::id);
-        running.filter(|&node| Some(node) != own).collect()
+        running.filter(|&node| Some(node) != own_id).collect()
     }
 
-    /// Returns the newest cluster map that a running node knows.
+    /// Returns the newest cluster map of any running node.
     pub(super) fn newest_map(&self) -> Option<ClusterMap> {
         let views = self.nodes().map(Node::view);
         let newest = views.max_by_key(|view| view.map.as_ref().map_or(0, |map| map.version))?;
@@ -341,8 +345,8 @@ impl<C: Controller> Cluster<C> {
 
     /// Advances virtual time, running the nodes' timers on the way.
     fn advance_to(&mut self, at_us: u64) {
-        let by = Duration::from_micros(at_us).saturating_sub(self.runtime.monotonic());
-        self.runtime.advance(by);
+        let delta = Duration::from_micros(at_us).saturating_sub(self.runtime.monotonic());
+        self.runtime.advance(delta);
         self.now_us = self.now_us.max(at_us);
         self.invariants.set_now(self.now_ms());
     }
@@ -356,7 +360,7 @@ impl<C: Controller> Drop for Cluster<C> {
     }
 }
 
-/// Starts a node on a disk, and adds that start to the lineage if one is kept.
+/// Starts a node on a disk, and records the start in the lineage, if there is one.
 pub(super) async fn start(
     disk: FaultyStorage,
     process: TestRuntime,

@@ -1,100 +1,109 @@
-//! The end of a run: once all faults are over, every range must soon be in place, with a leader and equal replicas.
+//! The end of a run: soon after the last fault, every range must be correctly placed, with a leader and identical replicas.
 
 use super::machine::Machine;
 use super::simulation::Simulation;
 use trilith_cluster::ring::{NodeId, RangeId};
 
-/// Time after the last fault until every range must have a leader.
-const LED_MS: u64 = 5_000;
-/// How long a range may be without one after that: a leader that hands over steps down before its successor is elected.
-const HANDOVER_MS: u64 = 150;
-/// Time until ranges must be in place, with equal replicas: the scrubber has to find differences first.
-const HEAL_MS: u64 = 15_000;
-/// That time is extended while replicas are begun at most this far apart. A leader whose writes wait for a lost replica
-/// begins one every 3.3 s, and it may lead every range while the others are on probation.
-const MOVING_MS: u64 = 5_000;
-/// Time after which the run is given up.
-const MAX_HEAL_MS: u64 = 60_000;
+/// The time after the last fault by which every range must have a leader.
+const ELECTION_DEADLINE_MS: u64 = 5_000;
+/// The time for which a range may be leaderless after that: in a handover, the leader steps down before its successor is
+/// elected.
+const MAX_HANDOVER_MS: u64 = 150;
+/// The time by which ranges must be correctly placed, with identical replicas. The scrubber has to find differences first.
+const CONVERGENCE_DEADLINE_MS: u64 = 15_000;
+/// The deadline is extended while new replicas are created at most this far apart. A leader whose writes wait for a lost
+/// replica creates one every 3.3 s, and it may lead every range while the other nodes are on probation.
+const DEADLINE_EXTENSION_MS: u64 = 5_000;
+/// The time after which the run stops waiting for convergence.
+const MAX_CONVERGENCE_MS: u64 = 60_000;
 
 impl Simulation {
-    /// Waits until every range is in place with equal replicas. Returns how long that took.
+    /// Waits until every range is correctly placed, with identical replicas. Returns the elapsed milliseconds.
     pub(super) fn await_convergence(&mut self) -> u64 {
-        let since_ms = self.cluster.now_ms();
-        let (mut led_ms, heal_ms) = (0, HEAL_MS + self.health.replacements.delay_ms());
-        let (mut begun, mut moving_until_ms) = (self.begun, 0);
+        let start_ms = self.cluster.now_ms();
+        let (mut last_all_led_ms, deadline_ms) = (
+            0,
+            CONVERGENCE_DEADLINE_MS + self.health.replacements.delay_ms(),
+        );
+        let (mut replicas_created, mut extended_deadline_ms) = (self.created_replicas, 0);
         loop {
             self.run_to(self.cluster.now_ms() + 50);
-            let took_ms = self.cluster.now_ms() - since_ms;
-            if self.are_led() {
-                led_ms = took_ms;
+            let elapsed_ms = self.cluster.now_ms() - start_ms;
+            if self.all_ranges_have_leaders() {
+                last_all_led_ms = elapsed_ms;
             }
-            if std::mem::replace(&mut begun, self.begun) != self.begun {
-                moving_until_ms = (took_ms + MOVING_MS).min(MAX_HEAL_MS);
+            if std::mem::replace(&mut replicas_created, self.created_replicas)
+                != self.created_replicas
+            {
+                extended_deadline_ms = (elapsed_ms + DEADLINE_EXTENSION_MS).min(MAX_CONVERGENCE_MS);
             }
             let convergence = self.check_convergence();
             match convergence {
-                Ok(()) if self.clients.are_idle() => return took_ms,
-                Err(why) if self.cluster.invariants.violations().is_empty() => {
-                    let is_led = took_ms < LED_MS || took_ms < led_ms + HANDOVER_MS;
-                    if !is_led || took_ms >= heal_ms.max(moving_until_ms) {
-                        let what =
-                            format!("not recovered {took_ms} ms after the last fault: {why}");
-                        self.cluster.invariants.violate(what);
+                Ok(()) if self.clients.are_idle() => return elapsed_ms,
+                Err(reason) if self.cluster.invariants.violations().is_empty() => {
+                    let is_leadership_ok = elapsed_ms < ELECTION_DEADLINE_MS
+                        || elapsed_ms < last_all_led_ms + MAX_HANDOVER_MS;
+                    if !is_leadership_ok || elapsed_ms >= deadline_ms.max(extended_deadline_ms) {
+                        let violation =
+                            format!("not recovered {elapsed_ms} ms after the last fault: {reason}");
+                        self.cluster.invariants.add_violation(violation);
                     }
                 }
                 _ => {}
             }
-            if took_ms >= MAX_HEAL_MS {
-                return took_ms;
+            if elapsed_ms >= MAX_CONVERGENCE_MS {
+                return elapsed_ms;
             }
         }
     }
 
-    fn are_led(&self) -> bool {
+    fn all_ranges_have_leaders(&self) -> bool {
         let mut ranges = self.ranges().into_iter();
         ranges.all(|range| self.cluster.leader_of(range).is_some())
     }
 
     fn check_convergence(&self) -> Result<(), String> {
-        let is_down = |machine: &&Machine| machine.node.is_none() && !machine.is_gone;
+        let is_down = |machine: &&Machine| machine.node.is_none() && !machine.is_removed;
         if let Some(machine) = self.cluster.machines.iter().find(is_down) {
             return Err(format!("machine {} is not running", machine.number));
         }
-        if let Some((node, range)) = self.differing() {
+        if let Some((node, range)) = self.undetected_divergence() {
             return Err(format!(
                 "range {range}: replica on {node} has diverged undetected"
             ));
         }
-        if !self.steward.dead.is_empty() {
+        if !self.operator.dead.is_empty() {
             return Err(format!(
                 "dead nodes have not been removed: {:?}",
-                self.steward.dead
+                self.operator.dead
             ));
         }
         if self.is_replacing() {
             return Err("a member is still being replaced".into());
         }
-        self.health.copies.are_expelled()?;
+        self.health.copies.check_clones_expelled()?;
         let mut ranges = self.ranges().into_iter();
-        ranges.try_for_each(|range| self.has_settled(range))?;
-        self.transactions.are_idle()?;
-        self.apps.are_idle()
+        ranges.try_for_each(|range| self.check_converged(range))?;
+        self.transactions.check_idle()?;
+        self.apps.check_idle()
     }
 
-    /// A replica with a wrong state that has not been found. One that equals all others, because a leader sent them its
-    /// wrong state, does not count.
-    pub(super) fn differing(&self) -> Option<(NodeId, RangeId)> {
-        let rot = &self.cluster.invariants.rot;
-        let is_sound = |machine: &Machine, range| {
-            let is_wrong = machine.id.is_some_and(|node| rot.is_unnoticed(node, range));
-            machine.has_replica(range) && !is_wrong
+    /// Finds a corrupt replica that has not been detected. It does not count if all other replicas are corrupt too, because
+    /// the leader sent them its state.
+    pub(super) fn undetected_divergence(&self) -> Option<(NodeId, RangeId)> {
+        let corruption = &self.cluster.invariants.corruption;
+        let is_intact = |machine: &Machine, range| {
+            let is_corrupt = machine
+                .id
+                .is_some_and(|node| corruption.is_undetected(node, range));
+            machine.has_replica(range) && !is_corrupt
         };
-        let mut wrong = rot.unnoticed();
-        wrong.find(|&(_, range)| {
+        let mut undetected = corruption.undetected();
+        undetected.find(|&(_, range)| {
             self.cluster
                 .machines
                 .iter()
-                .any(|machine| is_sound(machine, range))
+                .any(|machine| is_intact(machine, range))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! A running hash of everything that happens: equal runs have equal hashes.
+//! A running hash of a run's events, for checking that the simulation is deterministic.
 
 use trilith_cluster::ring::LogId;
 use trilith_cluster::ring::entry::EntryExt as _;
@@ -7,10 +7,10 @@ use trilith_cluster::ring::mux::{Packet, PeerMessage};
 use trilith_redis::command::Reply;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Bytes gathered before they are hashed.
+/// The number of bytes that are buffered before they are hashed.
 const BLOCK_BYTES: usize = 4096;
 
-/// See the module.
+/// An incremental XXH3 hash of 64-bit words.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Digest {
     state: u64,
@@ -21,7 +21,7 @@ impl Digest {
     pub(super) fn add(&mut self, word: u64) {
         self.block.extend_from_slice(&word.to_le_bytes());
         if self.block.len() >= BLOCK_BYTES {
-            self.fold();
+            self.flush();
         }
     }
 
@@ -31,7 +31,7 @@ impl Digest {
         }
     }
 
-    fn fold(&mut self) {
+    fn flush(&mut self) {
         self.state = xxh3_64_with_seed(&self.block, self.state);
         self.block.clear();
     }
@@ -48,16 +48,14 @@ impl Digest {
             packet.to.0,
             packet.messages.len() as u64,
         ]);
-        for said in &packet.messages {
-            match said {
+        for message in &packet.messages {
+            match message {
                 PeerMessage::Replica(message) => self.add_message(message),
-                PeerMessage::Request(asked)
-                | PeerMessage::RequestInTerm {
-                    forwarded: asked, ..
+                PeerMessage::Request(forwarded)
+                | PeerMessage::RequestInTerm { forwarded, .. }
+                | PeerMessage::RequestWithDeadline { forwarded, .. } => {
+                    self.add_all([1, forwarded.request, u64::from(forwarded.range)])
                 }
-                | PeerMessage::RequestWithDeadline {
-                    forwarded: asked, ..
-                } => self.add_all([1, asked.request, u64::from(asked.range)]),
                 PeerMessage::Response { request, .. } => self.add_all([2, *request]),
                 PeerMessage::Map(_) | PeerMessage::MapGossip => self.add(3),
                 // These are left out of the digest.
@@ -115,10 +113,10 @@ impl Digest {
                 ]);
             }
             Body::VoteResponse {
-                request_term: asked,
+                request_term: requested,
                 granted,
                 ..
-            } => self.add_all([*asked, u64::from(*granted)]),
+            } => self.add_all([*requested, u64::from(*granted)]),
             Body::SnapshotPart(chunk) => {
                 self.add_all([chunk.head.at.index, chunk.number, chunk.bytes.len() as u64])
             }

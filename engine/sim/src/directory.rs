@@ -10,15 +10,16 @@ use trilith_cluster::ring::lineage::{LastSeenRun, Lineage};
 use trilith_cluster::ring::meta::ClusterMap;
 use trilith_store::sorted::SortedMap;
 
+/// The last seen run and WAL position of each other member (ring rule 18).
 pub(super) type Sightings = SortedMap<NodeId, LastSeenRun>;
 
-/// See the module.
+/// The simulated files of a data directory, other than the store's.
 #[derive(Default)]
 pub(super) struct Directory {
-    /// Shared with a process that is starting, which adds itself.
+    /// Shared with a starting process, which appends its own run.
     pub(super) lineage: Arc<Mutex<Lineage>>,
     pub(super) sightings: Sightings,
-    /// Sightings are not synced, so a power failure brings back these earlier ones.
+    /// The previous sightings. The latest are not synced, so a power loss reverts to these.
     pub(super) synced_sightings: Sightings,
     pub(super) map: Option<ClusterMap>,
 }
@@ -32,7 +33,7 @@ impl Directory {
         self.sightings = self.synced_sightings.clone();
     }
 
-    /// A copy that shares nothing with this one.
+    /// Returns a deep copy.
     pub(super) fn copy(&self) -> Self {
         Self {
             lineage: Arc::new(Mutex::new(self.lineage.lock().clone())),

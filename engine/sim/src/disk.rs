@@ -1,4 +1,4 @@
-//! Simulated delays of disks, by the clock of the process that uses them.
+//! Simulated disk latency, measured on the clock of the process that uses the disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -10,28 +10,28 @@ use super::TestRuntime;
 use trilith_store::random::Random;
 use trilith_store::{Durability, FaultyStorage, Runtime};
 
-/// The shortest sync, and how much longer it may take, in microseconds.
-const SYNC_US: (u64, u64) = (300, 1_500);
-/// The same for a write without a sync.
-const WRITE_US: (u64, u64) = (20, 100);
+/// The minimum latency of a sync, and the maximum random addition.
+const SYNC_LATENCY_US: (u64, u64) = (300, 1_500);
+/// The minimum latency of an unsynced write, and the maximum random addition.
+const WRITE_LATENCY_US: (u64, u64) = (20, 100);
 
-/// A disk with the delays of a process; `slowness` multiplies them.
-pub(super) fn paced(
+/// Adds random latency to a disk, on the clock of `process`. `latency_factor` multiplies the latency.
+pub(super) fn with_latency(
     disk: &FaultyStorage,
     process: &TestRuntime,
-    slowness: &Arc<AtomicU64>,
+    latency_factor: &Arc<AtomicU64>,
     seed: u64,
 ) -> FaultyStorage {
-    let (process, dice) = (process.clone(), Mutex::new(Random::new(seed)));
-    let slowness = Arc::clone(slowness);
-    disk.set_pace(move |to| {
-        let (least_us, spread_us) = match to {
-            Durability::Synced => SYNC_US,
-            Durability::Written => WRITE_US,
+    let (process, rng) = (process.clone(), Mutex::new(Random::new(seed)));
+    let latency_factor = Arc::clone(latency_factor);
+    disk.set_pace(move |durability| {
+        let (min_us, jitter_us) = match durability {
+            Durability::Synced => SYNC_LATENCY_US,
+            Durability::Written => WRITE_LATENCY_US,
         };
-        let takes_us = (least_us + dice.lock().below(spread_us)) * slowness.load(Relaxed);
+        let latency_us = (min_us + rng.lock().below(jitter_us)) * latency_factor.load(Relaxed);
         let process = process.clone();
-        async move { process.sleep(Duration::from_micros(takes_us)).await }
+        async move { process.sleep(Duration::from_micros(latency_us)).await }
     });
     disk.clone()
 }

@@ -8,43 +8,57 @@ use trilith_redis::command::{Command, Encoder, Protocol, Reply, ReplyStream};
 use trilith_redis::resp::read_reply;
 
 /// Runs a pipeline. The replies are those that a RESP2 client would receive.
-pub(super) async fn execute(node: &Node, pipeline: Vec<Command>, how: Consistency) -> Vec<Reply> {
-    execute_observed(node, pipeline, how, |_| ()).await
+pub(super) async fn execute(
+    node: &Node,
+    pipeline: Vec<Command>,
+    consistency: Consistency,
+) -> Vec<Reply> {
+    execute_observed(node, pipeline, consistency, |_| ()).await
 }
 
-/// Like [`execute`], but shows `observe` each reply of `execute_some` before it is encoded.
+/// Like [`execute`], but passes each reply of `execute_some` to `observe` before it is encoded.
 pub(super) async fn execute_observed(
     node: &Node,
     pipeline: Vec<Command>,
-    how: Consistency,
+    consistency: Consistency,
     observe: impl FnMut(&Reply),
 ) -> Vec<Reply> {
-    execute_for((&(), node.new_batch()), node, pipeline, how, observe).await
+    execute_for_client(
+        (&(), node.new_batch()),
+        node,
+        pipeline,
+        consistency,
+        observe,
+    )
+    .await
 }
 
-/// Like [`execute_observed`], for a client that may hang up, and the batch that its connection began with.
-pub(super) async fn execute_for(
+/// Like [`execute_observed`], but takes a client that may disconnect, and its connection's initial batch.
+pub(super) async fn execute_for_client(
     (client, mut batch): (&dyn Client, CommandBatch),
     node: &Node,
     pipeline: Vec<Command>,
-    how: Consistency,
+    consistency: Consistency,
     mut observe: impl FnMut(&Reply),
 ) -> Vec<Reply> {
     let mut replies = Vec::new();
     for command in pipeline {
-        match batch.is_empty().then(|| execute_now(node, &command, how)) {
+        match batch
+            .is_empty()
+            .then(|| execute_now(node, &command, consistency))
+        {
             Some(Some(reply)) => replies.push(reply),
             _ => batch.push(command),
         }
     }
-    let how = Consistency {
+    let consistency = Consistency {
         accepts_streaming: true,
-        ..how
+        ..consistency
     };
     while !batch.is_empty() {
-        for reply in node.execute_some(&mut batch, how, client).await {
+        for reply in node.execute_some(&mut batch, consistency, client).await {
             observe(&reply);
-            replies.push(receive(reply).await);
+            replies.push(round_trip(reply).await);
         }
     }
     replies
@@ -54,42 +68,50 @@ pub(super) async fn execute_for(
 pub(super) async fn execute_one(
     node: &Node,
     command: Command,
-    how: Consistency,
+    consistency: Consistency,
     cancel: impl Future<Output = Reply>,
 ) -> Reply {
     if command.may_block() {
-        return node.execute_blocking(command, how, cancel).await;
+        return node.execute_blocking(command, consistency, cancel).await;
     }
-    execute(node, vec![command], how).await.remove(0)
+    execute(node, vec![command], consistency).await.remove(0)
 }
 
-/// Like [`execute_one`] for the demo, whose module has no space for a RESP encoder and parser. It therefore skips
-/// `execute_now`, and does so natively too, so that a script gives the same run everywhere.
-pub(super) async fn execute_unencoded(node: &Node, command: Command, how: Consistency) -> Reply {
+/// Like [`execute_one`], for the demo, whose WebAssembly module omits the RESP encoder and parser to save space. It skips
+/// `execute_now`, natively too, so that a script produces the same run everywhere.
+pub(super) async fn execute_unencoded(
+    node: &Node,
+    command: Command,
+    consistency: Consistency,
+) -> Reply {
     if command.may_block() {
         let never = std::future::pending();
-        return node.execute_blocking(command, how, never).await;
+        return node.execute_blocking(command, consistency, never).await;
     }
     let mut batch = CommandBatch::default();
     batch.push(command);
-    let mut replies = node.execute_some(&mut batch, how, &()).await;
+    let mut replies = node.execute_some(&mut batch, consistency, &()).await;
     replies.pop().unwrap_or(Reply::Null)
 }
 
-fn execute_now(node: &Node, command: &Command, how: Consistency) -> Option<Reply> {
-    // A connection always adds these to its batch.
+fn execute_now(node: &Node, command: &Command, consistency: Consistency) -> Option<Reply> {
+    // A connection always adds writes, transactions and scripts to its batch.
     if command.is_write() || matches!(command, Command::Exec(_)) || command.first_script().is_some()
     {
         return None;
     }
     let mut bytes = Vec::new();
-    let is_done = node.execute_now(command, how, &mut Encoder::new(&mut bytes, Protocol::Resp2));
+    let is_done = node.execute_now(
+        command,
+        consistency,
+        &mut Encoder::new(&mut bytes, Protocol::Resp2),
+    );
     is_done.then(|| decode(&bytes))
 }
 
-/// Encodes a reply, which fetches the pages of a long one, and decodes it again. If a page is lost, the server closes the
+/// Encodes a reply and decodes it again. Encoding a long reply fetches its pages; if a page is lost, the server closes the
 /// connection.
-async fn receive(reply: Reply) -> Reply {
+async fn round_trip(reply: Reply) -> Reply {
     let (mut stream, mut bytes) = (ReplyStream::new(reply), Vec::new());
     while !stream.is_done() {
         let mut encoder = Encoder::new(&mut bytes, Protocol::Resp2);
@@ -104,6 +126,6 @@ async fn receive(reply: Reply) -> Reply {
 pub(super) fn decode(bytes: &[u8]) -> Reply {
     match read_reply(bytes) {
         Ok(Some((reply, len))) if len == bytes.len() => reply,
-        other => panic!("the node has not encoded exactly one reply: {other:?}"),
+        other => panic!("expected exactly one encoded reply: {other:?}"),
     }
 }

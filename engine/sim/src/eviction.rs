@@ -1,4 +1,4 @@
-//! Runs with a limit on the data. Only keys with a TTL may be evicted, so every other check still holds.
+//! Simulation runs with a data size limit. Only keys with a TTL may be evicted, so all other checks still apply.
 
 use trilith_cluster::ring::driver::{DataLimit, EvictionPolicy};
 
@@ -6,7 +6,7 @@ use super::machine::poll_now;
 use super::setup::Setup;
 use super::simulation::Simulation;
 
-pub(super) fn limit_of(setup: &Setup) -> DataLimit {
+pub(super) fn data_limit(setup: &Setup) -> DataLimit {
     let policies = [
         EvictionPolicy::VolatileLru,
         EvictionPolicy::VolatileRandom,
@@ -19,24 +19,26 @@ pub(super) fn limit_of(setup: &Setup) -> DataLimit {
 }
 
 impl Simulation {
-    /// Compares the sizes that the nodes have kept through all faults with a new measurement.
+    /// Compares the data sizes that the nodes have tracked through all faults with a fresh measurement.
     pub(super) fn check_data_sizes(&mut self) {
-        let mut wrong = Vec::new();
+        let mut violations = Vec::new();
         for node in self.cluster.nodes().filter(|node| !node.is_measuring()) {
             let sizes = node.store().commands().data_size();
             for range in 0..self.setup.ranges() as u16 {
-                if let Some(kept) = sizes.range_size(range)
+                if let Some(tracked) = sizes.range_size(range)
                     && let Some(Ok(())) = poll_now(node.store().measure(range))
-                    && let Some(found) = sizes.range_size(range).filter(|&found| found != kept)
+                    && let Some(measured) = sizes
+                        .range_size(range)
+                        .filter(|&measured| measured != tracked)
                 {
-                    wrong.push(format!(
-                        "range {range} has {found} bytes, but a node has counted {kept}"
+                    violations.push(format!(
+                        "range {range} has {measured} bytes, but a node has counted {tracked}"
                     ));
                 }
             }
         }
-        wrong
+        violations
             .into_iter()
-            .for_each(|what| self.cluster.invariants.violate(what));
+            .for_each(|violation| self.cluster.invariants.add_violation(violation));
     }
 }

@@ -1,4 +1,4 @@
-//! Faults as data: a schedule can be printed, read back, and reduced to what matters.
+//! Fault schedules as data, which can be printed, parsed, and shrunk to a minimal failing case.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,55 +12,55 @@ named_enum! {
     pub enum FaultKind {
         /// Packets are lost on some links.
         Loss => "loss",
-        /// Packets take long on some links.
+        /// Packets are delayed on some links.
         Delay => "delay",
-        /// Packets arrive twice.
+        /// Packets are delivered twice.
         Duplicate => "duplicate",
-        /// Packets overtake each other.
+        /// Packets are delivered out of order.
         Reorder => "reorder",
-        /// Some links hold packets back, and deliver them afterwards.
+        /// Some links buffer packets, and deliver them when the fault ends.
         Clog => "clog",
-        /// Some links lose everything, in one direction.
+        /// Some links drop all packets in one direction.
         OneWay => "one-way",
-        /// The nodes fall into two halves that cannot reach each other.
+        /// The nodes are split into two groups that cannot reach each other.
         Partition => "partition",
-        /// A process stops running for a while.
+        /// A process is suspended temporarily.
         Pause => "pause",
-        /// A process is killed; what it had written stays.
+        /// A process is killed. Its completed writes survive.
         Crash => "crash",
-        /// A machine loses power, and with it what was not synced.
+        /// A machine loses power, and with it all unsynced data.
         Power => "power",
         /// A bit of a stored object flips.
         BitRot => "bit-rot",
-        /// A value in one replica changes, and every checksum with it.
+        /// A value in one replica is corrupted in a way that checksums do not detect.
         StateRot => "state-rot",
         /// A write or sync fails.
         Eio => "eio",
         /// A disk is full.
         Enospc => "enospc",
-        /// A disk takes long to write.
+        /// A disk has high write latency.
         SlowDisk => "slow-disk",
         /// A wall clock jumps.
         ClockJump => "clock-jump",
         /// A wall clock runs fast or slow.
         ClockSkew => "clock-skew",
-        /// The wall clocks of a minority, of a majority or of all machines are stepped by minutes to years.
+        /// The wall clocks of a minority, a majority or all of the machines are stepped by minutes to years.
         ClockStep => "clock-step",
-        /// A machine loses its disk, and comes back as a new node.
+        /// A machine loses its disk, and restarts as a new node.
         DiskSwap => "disk-swap",
         /// Members, leaders or quorums change.
         Members => "members",
-        /// A machine is overloaded: flushes, and perhaps compactions, get no processor time while the node serves.
+        /// A machine is overloaded: flushes, and possibly compactions, get no CPU time while the node keeps serving.
         Starve => "starve",
         /// A disk's syncs, writes, reads or all of its operations hang.
         Stall => "stall",
-        /// A process stops running, often for longer than a write may take.
+        /// A process is suspended, often for longer than a write's deadline.
         Freeze => "freeze",
-        /// The link between two machines loses or holds back everything for seconds, in one direction or both.
+        /// The link between two machines drops or buffers all packets for seconds, in one or both directions.
         Link => "link",
-        /// A machine comes back with an empty disk, and its new node replaces the old one without an operator.
+        /// A machine restarts with an empty disk, and its new node replaces the old one automatically.
         Wipe => "wipe",
-        /// A machine is down for longer than `replace-after`, and then returns with its old disk.
+        /// A machine is down for longer than `replace-after`, and then restarts with its old disk.
         ReplaceAfter => "replace-after",
         /// A machine's disk is copied, and later replaced by that copy.
         Rollback => "rollback",
@@ -70,7 +70,6 @@ named_enum! {
 }
 
 impl FaultKind {
-    /// Its shortest duration in milliseconds.
     fn min_duration_ms(self) -> u64 {
         match self {
             Self::Freeze | Self::ReplaceAfter => 3_000,
@@ -78,8 +77,8 @@ impl FaultKind {
         }
     }
 
-    /// By how many milliseconds it may last longer.
-    fn spread_ms(self) -> u64 {
+    /// The maximum random addition to the minimum duration.
+    fn duration_jitter_ms(self) -> u64 {
         match self {
             Self::Loss | Self::Delay | Self::Duplicate | Self::Reorder => 2_000,
             Self::Clog | Self::OneWay | Self::Partition => 1_200,
@@ -88,15 +87,15 @@ impl FaultKind {
             Self::Enospc | Self::SlowDisk => 1_200,
             Self::ClockJump | Self::ClockSkew | Self::ClockStep => 3_000,
             Self::BitRot | Self::StateRot | Self::Members => 100,
-            // Longer than requests to destroy replicas gather.
+            // Longer than requests to destroy replicas are batched for.
             Self::Starve => 5_000,
             Self::Stall | Self::ReplaceAfter | Self::Rollback | Self::Clone => 7_000,
-            // Longer than a patient client waits.
+            // Longer than the clients' long timeout.
             Self::Freeze | Self::Link => 10_000,
         }
     }
 
-    /// Whether it removes a node for good, or changes which nodes hold a range.
+    /// Whether the fault removes a node permanently, or changes which nodes hold a range.
     pub(super) fn changes_members(self) -> bool {
         matches!(
             self,
@@ -104,13 +103,13 @@ impl FaultKind {
         )
     }
 
-    /// How often it comes, compared with others: severe faults come less often.
+    /// The fault's relative frequency. Severe faults are rarer.
     fn weight(self) -> u64 {
         match self {
             Self::Power | Self::Crash | Self::Members => 4,
             Self::BitRot | Self::StateRot | Self::Eio | Self::Enospc => 1,
             Self::Freeze | Self::Wipe | Self::ReplaceAfter => 1,
-            // These have a schedule of their own.
+            // Clock steps are scheduled separately.
             Self::ClockStep => 0,
             _ => 2,
         }
@@ -132,74 +131,74 @@ impl FromStr for FaultKind {
     }
 }
 
-/// A fault at its time. Its target and its strength come from its own seed, so that taking other faults
-/// out of a schedule does not change it.
+/// A scheduled fault. Its target and severity derive from its own seed, so removing other faults from a schedule does not
+/// change it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// When, in simulated milliseconds.
+    /// The start time, in simulated milliseconds.
     pub at_ms: u64,
-    /// Its duration.
-    pub for_ms: u64,
-    /// Its kind.
+    /// The duration, in simulated milliseconds.
+    pub duration_ms: u64,
+    /// The kind of fault to inject.
     pub kind: FaultKind,
-    /// Decides its target and strength.
+    /// The seed that determines the target and severity.
     pub seed: u64,
 }
 
-/// The earliest time of a fault, so that there is data by then.
-const QUIET_MS: u64 = 600;
-/// The mean time from one fault to the next.
-const BETWEEN_MS: u64 = 600;
-/// The least time from the end of one step of clocks to the next, in which leaders forget what clocks showed before.
-const BETWEEN_STEPS_MS: u64 = 1_500;
+/// The earliest start of a fault, so that some data exists by then.
+const WARMUP_MS: u64 = 600;
+/// The mean interval between faults.
+const MEAN_INTERVAL_MS: u64 = 600;
+/// The minimum time from the end of one clock step to the next, so that leaders discard the earlier clock readings.
+const MIN_CLOCK_STEP_GAP_MS: u64 = 1_500;
 
 impl Fault {
-    /// A schedule of faults of these kinds.
-    pub fn schedule(seed: u64, kinds: &[FaultKind], millis: u64) -> Vec<Self> {
+    /// Generates a random schedule of faults of the given kinds, all starting before `end_ms`.
+    pub fn schedule(seed: u64, kinds: &[FaultKind], end_ms: u64) -> Vec<Self> {
         let mut random = Random::new(seed ^ 0xfa17);
         let total: u64 = kinds.iter().map(|kind| kind.weight()).sum();
         let mut faults = Vec::new();
-        let mut at_ms = QUIET_MS;
-        while total > 0 && at_ms < millis {
-            let mut draw = random.below(total);
+        let mut at_ms = WARMUP_MS;
+        while total > 0 && at_ms < end_ms {
+            let mut sample = random.below(total);
             let chosen = kinds.iter().find(|kind| {
-                let is_it = draw < kind.weight();
-                draw = draw.saturating_sub(kind.weight());
-                is_it
+                let is_chosen = sample < kind.weight();
+                sample = sample.saturating_sub(kind.weight());
+                is_chosen
             });
             if let Some(&kind) = chosen {
-                let fault = Self::draw(kind, at_ms, &mut random);
+                let fault = Self::generate(kind, at_ms, &mut random);
                 faults.push(fault);
-                // Progress is checked only while a sick machine is the only fault.
+                // Progress is checked only while a stalled or frozen machine is the only fault.
                 if matches!(kind, FaultKind::Stall | FaultKind::Freeze) && random.coin_flip() {
-                    at_ms += fault.for_ms;
+                    at_ms += fault.duration_ms;
                 }
             }
-            at_ms += 1 + random.below(2 * BETWEEN_MS);
+            at_ms += 1 + random.below(2 * MEAN_INTERVAL_MS);
         }
         if kinds.contains(&FaultKind::ClockStep) {
-            Self::add_clock_steps(&mut faults, seed, millis);
+            Self::add_clock_steps(&mut faults, seed, end_ms);
         }
         faults
     }
 
-    fn draw(kind: FaultKind, at_ms: u64, random: &mut Random) -> Self {
+    fn generate(kind: FaultKind, at_ms: u64, random: &mut Random) -> Self {
         Self {
             at_ms,
-            for_ms: kind.min_duration_ms() + random.below(kind.spread_ms()),
+            duration_ms: kind.min_duration_ms() + random.below(kind.duration_jitter_ms()),
             kind,
             seed: random.next() >> 32,
         }
     }
 
-    /// Adds steps of clocks, one after the other.
-    fn add_clock_steps(faults: &mut Vec<Self>, seed: u64, millis: u64) {
+    /// Adds clock steps that do not overlap each other.
+    fn add_clock_steps(faults: &mut Vec<Self>, seed: u64, end_ms: u64) {
         let (mut random, kind) = (Random::new(seed ^ 0xc10c), FaultKind::ClockStep);
-        let mut at_ms = QUIET_MS + random.below(2 * BETWEEN_STEPS_MS);
-        while at_ms < millis {
-            let step = Self::draw(kind, at_ms, &mut random);
+        let mut at_ms = WARMUP_MS + random.below(2 * MIN_CLOCK_STEP_GAP_MS);
+        while at_ms < end_ms {
+            let step = Self::generate(kind, at_ms, &mut random);
             faults.insert(faults.partition_point(|fault| fault.at_ms <= at_ms), step);
-            at_ms += step.for_ms + BETWEEN_STEPS_MS + random.below(BETWEEN_STEPS_MS);
+            at_ms += step.duration_ms + MIN_CLOCK_STEP_GAP_MS + random.below(MIN_CLOCK_STEP_GAP_MS);
         }
     }
 }
@@ -211,7 +210,7 @@ impl fmt::Display for Fault {
             "{}@{}+{}:{:x}",
             self.kind.name(),
             self.at_ms,
-            self.for_ms,
+            self.duration_ms,
             self.seed
         )
     }
@@ -228,10 +227,10 @@ impl FromStr for Fault {
         };
         let (kind, rest) = text.split_once('@').ok_or_else(malformed)?;
         let (at, rest) = rest.split_once('+').ok_or_else(malformed)?;
-        let (time, seed) = rest.split_once(':').ok_or_else(malformed)?;
+        let (duration, seed) = rest.split_once(':').ok_or_else(malformed)?;
         Ok(Self {
             at_ms: at.parse().map_err(|_| malformed())?,
-            for_ms: time.parse().map_err(|_| malformed())?,
+            duration_ms: duration.parse().map_err(|_| malformed())?,
             kind: kind.parse()?,
             seed: u64::from_str_radix(seed, 16).map_err(|_| malformed())?,
         })
@@ -243,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_reads_back_as_it_was_printed() {
+    fn a_schedule_round_trips_through_text() {
         let faults = Fault::schedule(7, &FaultKind::ALL, 60_000);
         assert!(faults.len() > 50);
         for fault in faults {
@@ -254,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn without_kinds_nothing_goes_wrong() {
+    fn no_fault_kinds_give_an_empty_schedule() {
         assert!(Fault::schedule(7, &[], 60_000).is_empty());
     }
 }

@@ -1,141 +1,139 @@
-//! A cluster that grows and shrinks while clients use it: nodes join, one is drained and removed, all are restarted,
-//! one dies and is replaced. The nodes themselves move the ranges, as the meta range's map says; this module only proposes changes,
-//! starts machines and observes.
+//! The growth scenario, in which the membership changes under load: nodes join, one is drained and removed, all are
+//! restarted, and one dies and is replaced. The nodes move the ranges themselves, following the cluster map. This module
+//! only proposes changes, starts machines and measures.
 
 use std::collections::VecDeque;
 
 use serde::Serialize;
 
-use super::rolling::Rolling;
+use super::rolling_restart::RollingRestart;
 use super::simulation::Simulation;
 use trilith_cluster::ring::meta::{ClusterMap, Proposal};
 use trilith_cluster::ring::placement::{Table, moves};
 use trilith_cluster::ring::{NodeId, Quorum};
 use trilith_store::storage::faulty::CrashMode;
 
-/// The cluster first grows to this many nodes: the next one that joins is a fifth.
-const NODES_BEFORE: usize = 4;
+/// The cluster first grows to this many nodes, and then a fifth joins.
+const BASE_NODES: usize = 4;
 
-/// A phase that takes longer has failed.
+/// A phase fails if it takes longer than this.
 const MAX_PHASE_MS: u64 = 90_000;
 
-/// Time between a node's removal and the end of its process.
-const FAREWELL_MS: u64 = 2_000;
+/// The time between a node's removal and the end of its process.
+const SHUTDOWN_DELAY_MS: u64 = 2_000;
 
-/// Failed requests that a phase lists.
+/// The maximum number of failed requests that a phase lists.
 const MAX_FAILURES: usize = 16;
 
-/// Clients use the cluster for this long before anything is changed.
-const SETTLE_MS: u64 = 2_000;
+/// The time for which clients run before the first change.
+const WARMUP_MS: u64 = 2_000;
 
-/// The cost of one change of the cluster.
+/// The measured cost of one change to the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Phase {
-    /// The change.
+    /// A description of the change.
     pub name: String,
-    /// Replicas before the change.
+    /// The number of replicas before the change.
     pub copies: u64,
-    /// Replicas that the range table has on another node since.
+    /// The number of replicas that the range table has reassigned to another node.
     pub moved: u64,
     /// `moved` / `copies`.
     pub share: f64,
-    /// The share that placing by a hash modulo the number of nodes would have moved.
+    /// The share that hash-modulo-N placement would have moved.
     pub naive_share: f64,
-    /// Replicas that nodes have in fact begun.
+    /// The number of replicas that nodes actually created.
     pub begun: u64,
-    /// Virtual seconds until every range was in place.
+    /// The virtual seconds until every range was correctly placed.
     pub seconds: f64,
-    /// Bytes of snapshots that were sent.
+    /// The snapshot bytes that were sent.
     pub bytes: u64,
-    /// Requests of clients that were given up, or have an unknown outcome.
+    /// The number of client requests that timed out or have an unknown outcome.
     pub failed: u64,
-    /// Answers that sent a client to another node.
+    /// The number of attempts that led to a redirect or a retry.
     pub redirected: u64,
     /// Descriptions of the first failed requests.
     pub failures: Vec<String>,
 }
 
-/// A change of the cluster.
+/// A change to the cluster in the growth scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    /// No change, for a while.
-    Settle,
+pub(super) enum Change {
+    /// No change, while clients write some data.
+    Warmup,
     /// A new node joins.
     Join,
     /// The second node is drained and removed.
     Drain,
-    /// Each node is stopped and started.
+    /// A rolling restart of all nodes.
     Restart,
-    /// The third node dies, and a new one takes its place.
+    /// The third node dies, and a new node replaces it.
     Replace,
 }
 
-/// A step that has begun.
-struct Current {
-    step: Step,
-    since_ms: u64,
+/// A change in progress, with the cluster's state at its start.
+struct ActiveChange {
+    change: Change,
+    start_ms: u64,
     table: Table,
-    nodes: usize,
-    counts: [u64; 5],
-    /// The machine that joins.
-    joins: Option<usize>,
-    /// The node that leaves.
-    goes: Option<NodeId>,
-    goes_at_ms: Option<u64>,
-    rolling: Rolling,
+    node_count: usize,
+    start_counters: [u64; 5],
+    /// The index of the machine that joins.
+    joining: Option<usize>,
+    leaving: Option<NodeId>,
+    shutdown_at_ms: Option<u64>,
+    rolling: RollingRestart,
 }
 
-/// See the module.
+/// The state of the growth scenario: pending changes, the active change, and the finished phases.
 pub(super) struct Growth {
-    steps: VecDeque<Step>,
-    current: Option<Current>,
+    changes: VecDeque<Change>,
+    current: Option<ActiveChange>,
     pub(super) phases: Vec<Phase>,
 }
 
 impl Growth {
-    /// The steps for a cluster of this size.
+    /// Plans the changes for a cluster of the given size.
     pub(super) fn new(quorum: Quorum, nodes: usize, has_faults: bool) -> Self {
-        let joins = NODES_BEFORE.saturating_sub(nodes);
-        let mut steps = VecDeque::from([Step::Settle]);
-        steps.extend(std::iter::repeat_n(Step::Join, joins + 1));
-        steps.push_back(Step::Drain);
+        let joins = BASE_NODES.saturating_sub(nodes);
+        let mut changes = VecDeque::from([Change::Warmup]);
+        changes.extend(std::iter::repeat_n(Change::Join, joins + 1));
+        changes.push_back(Change::Drain);
         if !has_faults && quorum.acknowledge().max(quorum.elect()) < quorum.replicas() {
-            steps.push_back(Step::Restart);
+            changes.push_back(Change::Restart);
         }
         // If all replicas must vote in an election, a range does not survive the loss of its leader's disk.
         if quorum.elect() < quorum.replicas() {
-            steps.push_back(Step::Replace);
+            changes.push_back(Change::Replace);
         }
         Self {
-            steps,
+            changes,
             current: None,
             phases: Vec::new(),
         }
     }
 
-    /// The present step.
     #[cfg(test)]
-    pub(super) fn step(&self) -> Option<Step> {
-        self.current.as_ref().map(|current| current.step)
+    pub(super) fn current_change(&self) -> Option<Change> {
+        self.current.as_ref().map(|current| current.change)
     }
 }
 
 impl Simulation {
-    /// Whether any step is left.
+    /// Whether any change is pending or in progress.
     pub(super) fn is_growing(&self) -> bool {
         let growth = self.growth.as_ref();
-        growth.is_some_and(|growth| growth.current.is_some() || !growth.steps.is_empty())
+        growth.is_some_and(|growth| growth.current.is_some() || !growth.changes.is_empty())
     }
 
-    /// Whether every range is where the newest map wants it, and nowhere else.
-    pub(super) fn is_in_place(&self) -> Result<(), String> {
+    /// Checks that every range is on exactly the nodes that the newest cluster map assigns it to.
+    pub(super) fn check_all_placed(&self) -> Result<(), String> {
         self.ranges()
             .into_iter()
-            .try_for_each(|range| self.is_placed(range))
+            .try_for_each(|range| self.check_placement(range))
     }
 
-    /// Checks whether the present step is done, and begins the next.
-    pub(super) fn grow(&mut self) {
+    /// Polls the active change, or starts the next one.
+    pub(super) fn advance_growth(&mut self) {
         let Some(map) = self.cluster.newest_map() else {
             return;
         };
@@ -143,24 +141,25 @@ impl Simulation {
             return;
         };
         match growth.current.take() {
-            // A node may die only while its ranges miss no other replica.
-            None if growth.steps.front() == Some(&Step::Replace) && !self.is_whole() => {}
+            // A node may die only while its ranges have all their other replicas.
+            None if growth.changes.front() == Some(&Change::Replace)
+                && !self.is_fully_redundant() => {}
             None => {
-                let step = growth.steps.pop_front();
-                growth.current = step.map(|step| self.begin_step(step, &map));
+                let change = growth.changes.pop_front();
+                growth.current = change.map(|change| self.begin_change(change, &map));
             }
             Some(mut current) => {
-                if self.is_done(&mut current, &map) {
-                    let phase = self.phase(&current, &map);
+                if self.poll_change(&mut current, &map) {
+                    let phase = self.measure_phase(&current, &map);
                     phase
                         .iter()
-                        .for_each(|phase| self.check_planned(current.step, phase));
+                        .for_each(|phase| self.check_planned(current.change, phase));
                     growth.phases.extend(phase);
-                } else if self.cluster.now_ms() > current.since_ms + MAX_PHASE_MS {
-                    let why = self.is_in_place();
-                    let what = format!("step {:?} timed out: {why:?}", current.step);
-                    self.cluster.invariants.violate(what);
-                    growth.steps.clear();
+                } else if self.cluster.now_ms() > current.start_ms + MAX_PHASE_MS {
+                    let placement = self.check_all_placed();
+                    let violation = format!("step {:?} timed out: {placement:?}", current.change);
+                    self.cluster.invariants.add_violation(violation);
+                    growth.changes.clear();
                 } else {
                     growth.current = Some(current);
                 }
@@ -169,24 +168,24 @@ impl Simulation {
         self.growth = Some(growth);
     }
 
-    /// A planned change fails no request, unless a process has crashed.
-    fn check_planned(&mut self, step: Step, phase: &Phase) {
+    /// Checks that a planned change caused no failed requests, unless a process has crashed.
+    fn check_planned(&mut self, change: Change, phase: &Phase) {
         let has_crashed = self
             .cluster
             .machines
             .iter()
-            .any(|machine| machine.life > 1 && !machine.is_gone);
-        let is_planned = step == Step::Restart || (step != Step::Replace && !has_crashed);
+            .any(|machine| machine.incarnation > 1 && !machine.is_removed);
+        let is_planned = change == Change::Restart || (change != Change::Replace && !has_crashed);
         if is_planned && self.faults.is_empty() && phase.failed > 0 {
-            let what = format!("{}: {} requests have failed", phase.name, phase.failed);
-            self.cluster.invariants.violate(what);
+            let violation = format!("{}: {} requests have failed", phase.name, phase.failed);
+            self.cluster.invariants.add_violation(violation);
         }
     }
 
-    fn counts(&self) -> [u64; 5] {
+    fn growth_counters(&self) -> [u64; 5] {
         let clients = &self.clients;
         [
-            self.begun,
+            self.created_replicas,
             self.moved_bytes,
             clients.failures.len() as u64,
             clients.redirected,
@@ -194,126 +193,132 @@ impl Simulation {
         ]
     }
 
-    fn begin_step(&mut self, step: Step, map: &ClusterMap) -> Current {
-        let (since_ms, counts) = (self.cluster.now_ms(), self.counts());
-        let second = |nth: usize| map.members.keys().copied().nth(nth);
-        let (joins, goes) = match step {
-            Step::Settle | Step::Restart => (false, None),
-            Step::Join => (true, None),
-            Step::Drain => (false, second(1)),
-            Step::Replace => (true, second(2)),
+    fn begin_change(&mut self, change: Change, map: &ClusterMap) -> ActiveChange {
+        let (start_ms, start_counters) = (self.cluster.now_ms(), self.growth_counters());
+        let nth_member = |nth: usize| map.members.keys().copied().nth(nth);
+        let (adds_node, leaving) = match change {
+            Change::Warmup | Change::Restart => (false, None),
+            Change::Join => (true, None),
+            Change::Drain => (false, nth_member(1)),
+            Change::Replace => (true, nth_member(2)),
         };
-        if step == Step::Replace
-            && let Some(index) = goes.and_then(|node| self.cluster.index_of(node))
+        if change == Change::Replace
+            && let Some(index) = leaving.and_then(|node| self.cluster.index_of(node))
         {
-            self.steward.dead.extend(goes);
+            self.operator.dead.extend(leaving);
             self.retire(index);
             // A disk fault that is still pending on another machine would be one failure too many.
             (0..self.cluster.machines.len()).for_each(|index| self.repair_disk(index));
         }
-        Current {
-            step,
-            since_ms,
+        ActiveChange {
+            change,
+            start_ms,
             table: map.table.clone(),
-            nodes: map.members.len(),
-            counts,
-            joins: joins.then(|| self.cluster.add_machine()),
-            goes,
-            goes_at_ms: None,
-            rolling: Rolling::new(self.cluster.indexes(|machine| machine.node.is_some())),
+            node_count: map.members.len(),
+            start_counters,
+            joining: adds_node.then(|| self.cluster.add_machine()),
+            leaving,
+            shutdown_at_ms: None,
+            rolling: RollingRestart::new(self.cluster.indexes(|machine| machine.node.is_some())),
         }
     }
 
-    /// Ends a machine for good.
+    /// Shuts a machine down permanently.
     fn retire(&mut self, index: usize) {
-        self.end(index, CrashMode::PowerLoss);
+        self.kill_process(index, CrashMode::PowerLoss);
         let machine = &mut self.cluster.machines[index];
-        (machine.is_gone, machine.id) = (true, None);
+        (machine.is_removed, machine.id) = (true, None);
     }
 
-    /// Proposes the next change that the present step needs for a node that is drained.
+    /// Proposes the next cluster map change that draining and removing `node` needs.
     fn drain(&mut self, node: NodeId, map: &ClusterMap) {
-        let holds_something = |index: usize| {
+        let may_hold_ranges = |index: usize| {
             let node = self.cluster.machines[index].node.as_ref();
             node.is_none_or(|node| !node.ranges().is_empty())
         };
         let proposal = match map.is_draining(node) {
             false => Proposal::Drain(node),
-            true if self.is_in_place().is_err() => return,
-            true if self.cluster.index_of(node).is_some_and(holds_something) => return,
+            true if self.check_all_placed().is_err() => return,
+            true if self.cluster.index_of(node).is_some_and(may_hold_ranges) => return,
             true => Proposal::Remove(node),
         };
         self.cluster.proposals.add_if_absent(proposal);
     }
 
-    fn is_done(&mut self, current: &mut Current, map: &ClusterMap) -> bool {
+    /// Advances the active change, and returns whether it is complete.
+    fn poll_change(&mut self, current: &mut ActiveChange, map: &ClusterMap) -> bool {
         let now_ms = self.cluster.now_ms();
-        if current.step == Step::Drain
-            && let Some(node) = current.goes.filter(|node| map.members.contains_key(node))
+        if current.change == Change::Drain
+            && let Some(node) = current
+                .leaving
+                .filter(|node| map.members.contains_key(node))
         {
             self.drain(node, map);
         }
-        if current.step == Step::Restart && !self.roll(&mut current.rolling) {
+        if current.change == Change::Restart && !self.advance_restart(&mut current.rolling) {
             return false;
         }
         let is_member =
             |node: Option<NodeId>| node.is_some_and(|node| map.members.contains_key(&node));
         let has_joined = current
-            .joins
+            .joining
             .is_none_or(|index| is_member(self.cluster.machines[index].id));
-        let has_gone = current
-            .goes
+        let has_left = current
+            .leaving
             .is_none_or(|node| !map.members.contains_key(&node));
-        if !has_joined || !has_gone || self.is_in_place().is_err() {
+        if !has_joined || !has_left || self.check_all_placed().is_err() {
             return false;
         }
-        match current.step {
-            Step::Settle => now_ms >= SETTLE_MS,
-            Step::Join | Step::Restart | Step::Replace => true,
-            Step::Drain => {
-                let Some(index) = current.goes.and_then(|node| self.cluster.index_of(node)) else {
+        match current.change {
+            Change::Warmup => now_ms >= WARMUP_MS,
+            Change::Join | Change::Restart | Change::Replace => true,
+            Change::Drain => {
+                let Some(index) = current.leaving.and_then(|node| self.cluster.index_of(node))
+                else {
                     return true;
                 };
                 self.cluster.machines[index].is_draining = true;
-                let goes_at_ms = *current.goes_at_ms.get_or_insert(now_ms + FAREWELL_MS);
-                let goes = now_ms >= goes_at_ms;
-                if goes {
+                let shutdown_at_ms = *current
+                    .shutdown_at_ms
+                    .get_or_insert(now_ms + SHUTDOWN_DELAY_MS);
+                let is_due = now_ms >= shutdown_at_ms;
+                if is_due {
                     self.retire(index);
                 }
-                goes
+                is_due
             }
         }
     }
 
-    fn phase(&self, current: &Current, map: &ClusterMap) -> Option<Phase> {
-        let (before, after) = (current.nodes, map.members.len());
-        let name = match current.step {
-            Step::Settle => return None,
-            Step::Join => format!("join: {before} to {after} nodes"),
-            Step::Drain => format!("drain: {before} to {after} nodes"),
-            Step::Restart => "restart every node".to_owned(),
-            Step::Replace => "replace a dead node".to_owned(),
+    fn measure_phase(&self, current: &ActiveChange, map: &ClusterMap) -> Option<Phase> {
+        let (before, after) = (current.node_count, map.members.len());
+        let name = match current.change {
+            Change::Warmup => return None,
+            Change::Join => format!("join: {before} to {after} nodes"),
+            Change::Drain => format!("drain: {before} to {after} nodes"),
+            Change::Restart => "restart every node".to_owned(),
+            Change::Replace => "replace a dead node".to_owned(),
         };
-        let copies = current.table.rows().map(<[NodeId]>::len).sum::<usize>();
+        let replicas = current.table.rows().map(<[NodeId]>::len).sum::<usize>();
         let moved = moves(&current.table, &map.table).added.len();
-        let [begun, bytes, failed, redirected, failed_transactions] =
-            std::array::from_fn(|at| self.counts()[at] - current.counts[at]);
+        let [created, bytes, failed, redirected, failed_transactions] =
+            std::array::from_fn(|at| self.growth_counters()[at] - current.start_counters[at]);
         let ended_ms = current
-            .goes_at_ms
-            .map_or(self.cluster.now_ms(), |at_ms| at_ms - FAREWELL_MS);
+            .shutdown_at_ms
+            .map_or(self.cluster.now_ms(), |at_ms| at_ms - SHUTDOWN_DELAY_MS);
         Some(Phase {
             name,
-            copies: copies as u64,
+            copies: replicas as u64,
             moved: moved as u64,
-            share: moved as f64 / copies.max(1) as f64,
+            share: moved as f64 / replicas.max(1) as f64,
             naive_share: naive_share(
                 current.table.range_count(),
                 current.table.copies(),
                 before,
                 after,
             ),
-            begun,
-            seconds: (ended_ms - current.since_ms) as f64 / 1000.0,
+            begun: created,
+            seconds: (ended_ms - current.start_ms) as f64 / 1000.0,
             bytes,
             failed: failed + failed_transactions,
             redirected,
@@ -321,7 +326,7 @@ impl Simulation {
                 .clients
                 .failures
                 .iter()
-                .skip(current.counts[2] as usize)
+                .skip(current.start_counters[2] as usize)
                 .take(MAX_FAILURES)
                 .cloned()
                 .collect(),
@@ -329,18 +334,18 @@ impl Simulation {
     }
 }
 
-/// The share of replicas that move if each range's replicas are on consecutive nodes, from its hash modulo their number
-/// on.
-fn naive_share(arcs: u16, copies: usize, before: usize, after: usize) -> f64 {
+/// The share of replicas that would move if each range's replicas were on consecutive nodes, starting at its hash modulo
+/// the number of nodes.
+fn naive_share(ranges: u16, replicas: usize, before: usize, after: usize) -> f64 {
     let holders = |range: u16, nodes: usize| {
         let hash = usize::from(range) * 7919;
-        (0..copies.min(nodes)).map(move |copy| (hash + copy) % nodes)
+        (0..replicas.min(nodes)).map(move |replica| (hash + replica) % nodes)
     };
     let moved = |range: u16| {
         holders(range, after)
             .filter(|node| !holders(range, before).any(|old| old == *node))
             .count()
     };
-    let total = usize::from(arcs) * copies;
-    (0..arcs).map(moved).sum::<usize>() as f64 / total.max(1) as f64
+    let total = usize::from(ranges) * replicas;
+    (0..ranges).map(moved).sum::<usize>() as f64 / total.max(1) as f64
 }

@@ -1,12 +1,13 @@
-//! What must hold at every moment, whatever clients see: one leader a term, logs that agree, and equal applied state.
+//! Checks the replication protocol's safety invariants, independently of clients: one leader per term, matching logs, and
+//! identical applied state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::corruption::CorruptionTracker;
 use super::digest::hash_reply;
-use super::rot::Rot;
 use trilith_cluster::ring::effect::{HardState, Outcome, Record};
 use trilith_cluster::ring::entry::{Content, Entry, EntryExt as _};
 use trilith_cluster::ring::mux::{Packet, PeerMessage};
@@ -16,68 +17,70 @@ use trilith_cluster::ring::{Index, LogId, NodeId, RangeId, RequestId, Term};
 use trilith_redis::command::{Reply, is_clock_step_back};
 use trilith_store::sorted::SortedMap;
 
-/// Entries that are kept of each range.
+/// The maximum number of entries that are tracked per range.
 const MAX_ENTRIES: usize = 20_000;
-/// Violations that are kept: more say nothing new.
+/// The maximum number of violations that are recorded. Further ones add no information.
 const MAX_VIOLATIONS: usize = 20;
 
-/// See the module.
+/// The invariant checker, which observes all replicas and collects the run's violations.
 #[derive(Default)]
 pub(super) struct Invariants {
-    promises: bool,
+    /// Whether the run guarantees that acknowledged writes survive.
+    has_guarantees: bool,
     now_ms: u64,
     violations: Vec<String>,
-    ranges: SortedMap<RangeId, Facts>,
-    /// The range of each forwarded write, by forwarding node and request.
+    ranges: SortedMap<RangeId, RangeHistory>,
+    /// The range of each forwarded write, by forwarding node and request ID.
     forwarded: SortedMap<(NodeId, RequestId), RangeId>,
-    /// Elections decided by votes of replicas that may have forgotten entries.
-    pub(super) by_flagged: u64,
+    /// The number of elections decided by votes of flagged replicas, which may have lost entries.
+    pub(super) flagged_elections: u64,
     pub(super) elections: u64,
     pub(super) snapshots: u64,
-    /// Ranges that an operator recovered from one replica.
+    /// The number of ranges that an operator recovered from a single replica.
     pub(super) recovered: u64,
-    /// Replicas that the scrubber has found to differ.
+    /// The number of divergent replicas that the scrubber detected.
     pub(super) mismatches: u64,
-    /// Replicas whose state was changed by a fault.
-    pub(super) rot: Rot,
+    /// The replicas whose state a fault has corrupted.
+    pub(super) corruption: CorruptionTracker,
 }
 
-/// What is known of a range.
+/// The observed history of a range.
 #[derive(Default)]
-struct Facts {
+struct RangeHistory {
     leaders: SortedMap<Term, NodeId>,
-    /// Entries that some log has held: the term of the one before, and a hash.
+    /// For each entry that was ever appended to a log, the previous entry's term and the entry's hash.
     entries: BTreeMap<LogKey, (Term, u64)>,
-    /// Entries that were applied: the hash of everything up to there, and of the reply. The first is zero while unknown:
-    /// a sole voter replays its log unobserved.
+    /// For each applied entry, the chained hash of all entries up to it, and the hash of its reply. The chained hash is
+    /// zero while unknown, because a sole voter replays its log unobserved.
     applied: BTreeMap<LogKey, (u64, u64)>,
     committed: LogId,
-    copies: SortedMap<NodeId, Copy>,
+    replicas: SortedMap<NodeId, ReplicaState>,
 }
 
-/// Ordered by index first.
+/// A log ID that sorts by index first.
 type LogKey = (Index, Term);
 
-/// What is known of a replica.
+/// The observed state of a replica.
 #[derive(Default)]
-struct Copy {
+struct ReplicaState {
     /// The last entry that was appended, if it is known.
     last: Option<LogId>,
-    /// The time in that entry.
+    /// The timestamp of the last appended entry.
     last_time_ms: u64,
     commit: Index,
-    state: HardState,
-    /// Hard states that are not durable yet, by their append.
+    hard_state: HardState,
+    /// The hard states that are not yet durable, each with its append's number.
     pending: Vec<(u64, HardState)>,
     durable: HardState,
     /// Entries that are being applied.
     applying: VecDeque<Arc<Entry>>,
-    /// The last entry applied, and a hash of everything up to it.
+    /// The last applied entry.
     applied: LogId,
+    /// The chained hash of all entries up to `applied`; zero if unknown.
     chain: u64,
 }
 
-fn key(id: LogId) -> LogKey {
+fn log_key(id: LogId) -> LogKey {
     (id.index, id.term)
 }
 
@@ -91,17 +94,17 @@ fn hash_of(entry: &Entry) -> u64 {
 }
 
 impl Invariants {
-    pub(super) fn new(promises: bool) -> Self {
+    pub(super) fn new(has_guarantees: bool) -> Self {
         Self {
-            promises,
+            has_guarantees,
             ..Self::default()
         }
     }
 
-    pub(super) fn violate(&mut self, what: String) {
+    pub(super) fn add_violation(&mut self, violation: String) {
         if self.violations.len() < MAX_VIOLATIONS {
             self.violations
-                .push(format!("at {} ms: {what}", self.now_ms));
+                .push(format!("at {} ms: {violation}", self.now_ms));
         }
     }
 
@@ -113,30 +116,32 @@ impl Invariants {
         self.now_ms = now_ms;
     }
 
-    /// Records an event. `term_at` gives the term of an entry that the replica still has.
-    pub(super) fn saw(
+    /// Checks and records a replica's event. `term_at` returns the term of an entry that the replica still has.
+    pub(super) fn on_event(
         &mut self,
         node: NodeId,
         range: RangeId,
         event: &Event,
         term_at: impl FnOnce(Index) -> Option<Term>,
     ) {
-        let is_explained = self.rot.saw(node, range, event);
+        let is_explained = self.corruption.on_event(node, range, event);
         match *event {
             Event::Recovered { .. } => self.recovered += 1,
             Event::Mismatch { node, at } => {
                 self.mismatches += 1;
                 if !is_explained {
-                    self.violate(format!("range {range}: replica on {node} diverged at {at}"));
+                    self.add_violation(format!(
+                        "range {range}: replica on {node} diverged at {at}"
+                    ));
                 }
             }
             Event::Undecided { at } if !is_explained => {
-                self.violate(format!("range {range}: the replicas diverged at {at}"));
+                self.add_violation(format!("range {range}: the replicas diverged at {at}"));
             }
             _ => {}
         }
-        let promises = self.promises;
-        let facts = self.ranges.entry(range).or_default();
+        let has_guarantees = self.has_guarantees;
+        let history = self.ranges.entry(range).or_default();
         match *event {
             Event::Elected {
                 term,
@@ -144,245 +149,258 @@ impl Invariants {
                 by_flagged,
             } => {
                 self.elections += 1;
-                self.by_flagged += u64::from(by_flagged);
-                let first = *facts.leaders.entry(term).or_insert(node);
-                let committed = facts.committed;
+                self.flagged_elections += u64::from(by_flagged);
+                let first = *history.leaders.entry(term).or_insert(node);
+                let committed = history.committed;
                 if first != node {
-                    self.violate(format!(
+                    self.add_violation(format!(
                         "range {range} has two leaders in term {term}: {first} and {node}"
                     ));
                 }
-                let knows = committed.index <= last.index
+                let has_committed = committed.index <= last.index
                     && term_at(committed.index).is_none_or(|term| term == committed.term);
-                if promises && !knows && committed.term < term {
-                    self.violate(format!(
+                if has_guarantees && !has_committed && committed.term < term {
+                    self.add_violation(format!(
                         "range {range}: {node} was elected in term {term} with last entry {last}, but lacks \
                          committed entry {committed}"
                     ));
                 }
             }
             Event::Committed { upto } => {
-                let copy = facts.copies.entry(node).or_default();
-                let before = std::mem::replace(&mut copy.commit, upto.index);
-                if upto > facts.committed {
-                    facts.committed = upto;
+                let replica = history.replicas.entry(node).or_default();
+                let before = std::mem::replace(&mut replica.commit, upto.index);
+                if upto > history.committed {
+                    history.committed = upto;
                 }
-                if promises && before > upto.index {
-                    self.violate(format!(
+                if has_guarantees && before > upto.index {
+                    self.add_violation(format!(
                         "range {range}: commit index of {node} decreased from {before} to {upto}"
                     ));
                 }
             }
-            // A replica cannot check this itself: it does not know whether the run's faults may lose commits.
+            // A replica cannot check this itself, because only the simulator knows whether the run's faults may lose
+            // commits.
             #[cfg(not(target_os = "unknown"))]
             Event::Truncated { from } => {
-                let commit = facts.copies.get(&node).map_or(0, |copy| copy.commit);
-                if promises && from <= commit {
-                    self.violate(format!(
+                let commit = history
+                    .replicas
+                    .get(&node)
+                    .map_or(0, |replica| replica.commit);
+                if has_guarantees && from <= commit {
+                    self.add_violation(format!(
                         "range {range}: {node} truncated its log from {from}, but had committed up to {commit}"
                     ));
                 }
             }
             Event::SnapshotInstalled { at } => {
                 self.snapshots += 1;
-                let chain = chain_at(&facts.applied, at);
-                let copy = facts.copies.entry(node).or_default();
-                copy.commit = at.index;
-                copy.last = Some(at);
-                copy.last_time_ms = 0;
-                (copy.applied, copy.chain) = (at, chain);
+                let chain = chain_at(&history.applied, at);
+                let replica = history.replicas.entry(node).or_default();
+                replica.commit = at.index;
+                replica.last = Some(at);
+                replica.last_time_ms = 0;
+                (replica.applied, replica.chain) = (at, chain);
             }
             _ => {}
         }
     }
 
     /// Records entries that a replica is about to apply.
-    pub(super) fn applies(&mut self, node: NodeId, range: RangeId, entries: Vec<Arc<Entry>>) {
-        let facts = self.ranges.entry(range).or_default();
-        let copy = facts.copies.entry(node).or_default();
-        copy.applying.extend(entries);
+    pub(super) fn on_apply_start(
+        &mut self,
+        node: NodeId,
+        range: RangeId,
+        entries: Vec<Arc<Entry>>,
+    ) {
+        let history = self.ranges.entry(range).or_default();
+        let replica = history.replicas.entry(node).or_default();
+        replica.applying.extend(entries);
     }
 
-    /// Records what was handed to a log.
-    pub(super) fn appended(
+    /// Checks and records what a replica has appended to its log.
+    pub(super) fn on_append(
         &mut self,
         node: NodeId,
         range: RangeId,
         append: u64,
         records: &[Record],
     ) {
-        let facts = self.ranges.entry(range).or_default();
-        let copy = facts.copies.entry(node).or_default();
-        let mut wrong = Vec::new();
+        let history = self.ranges.entry(range).or_default();
+        let replica = history.replicas.entry(node).or_default();
+        let mut violations = Vec::new();
         for record in records {
             match record {
                 Record::Entry(entry) => {
-                    let before = copy.last.filter(|last| last.index + 1 == entry.index);
-                    copy.last = Some(entry.id());
-                    let before_ms = std::mem::replace(&mut copy.last_time_ms, entry.time_ms);
-                    let Some(before) = before else {
+                    let previous = replica.last.filter(|last| last.index + 1 == entry.index);
+                    replica.last = Some(entry.id());
+                    let previous_ms = std::mem::replace(&mut replica.last_time_ms, entry.time_ms);
+                    let Some(previous) = previous else {
                         continue;
                     };
-                    if entry.time_ms < before_ms && !is_clock_step_back(entry.payload()) {
-                        wrong.push(format!(
+                    if entry.time_ms < previous_ms && !is_clock_step_back(entry.payload()) {
+                        violations.push(format!(
                             "range {range}: timestamp decreases in the log of {node} at entry {}",
                             entry.id()
                         ));
                     }
-                    let seen = (before.term, hash_of(entry));
-                    let known = *facts.entries.entry(key(entry.id())).or_insert(seen);
-                    if known != seen {
-                        wrong.push(format!(
+                    let actual = (previous.term, hash_of(entry));
+                    let expected = *history.entries.entry(log_key(entry.id())).or_insert(actual);
+                    if expected != actual {
+                        violations.push(format!(
                             "range {range}: entry {} on {node} differs from other replicas",
                             entry.id()
                         ));
                     }
                 }
-                Record::Truncate(from) => copy.last = copy.last.filter(|last| last.index < *from),
+                Record::Truncate(from) => {
+                    replica.last = replica.last.filter(|last| last.index < *from)
+                }
                 Record::HardState(state) => {
-                    let old = std::mem::replace(&mut copy.state, *state);
-                    copy.pending.push((append, *state));
-                    if goes_back(old, *state) {
-                        wrong.push(format!(
+                    let old = std::mem::replace(&mut replica.hard_state, *state);
+                    replica.pending.push((append, *state));
+                    if is_regression(old, *state) {
+                        violations.push(format!(
                             "range {range}: hard state of {node} regressed from {old:?} to {state:?}"
                         ));
                     }
                 }
             }
         }
-        while facts.entries.len() > MAX_ENTRIES {
-            facts.entries.pop_first();
+        while history.entries.len() > MAX_ENTRIES {
+            history.entries.pop_first();
         }
-        wrong.into_iter().for_each(|what| self.violate(what));
+        violations
+            .into_iter()
+            .for_each(|violation| self.add_violation(violation));
     }
 
-    /// Records that appends are durable.
-    pub(super) fn settled(&mut self, node: NodeId, range: RangeId, append: u64) {
-        let facts = self.ranges.entry(range).or_default();
-        let copy = facts.copies.entry(node).or_default();
-        while copy.pending.first().is_some_and(|&(at, _)| at <= append) {
-            copy.durable = copy.pending.remove(0).1;
+    /// Records that the appends up to `append` are durable.
+    pub(super) fn on_durable(&mut self, node: NodeId, range: RangeId, append: u64) {
+        let history = self.ranges.entry(range).or_default();
+        let replica = history.replicas.entry(node).or_default();
+        while replica.pending.first().is_some_and(|&(at, _)| at <= append) {
+            replica.durable = replica.pending.remove(0).1;
         }
     }
 
-    /// Records a replica as its store has found it.
-    pub(super) fn restored(&mut self, recovered: &RecoveredReplica) {
+    /// Checks and records the state that a replica recovered from its store.
+    pub(super) fn on_recovery(&mut self, recovered: &RecoveredReplica) {
         let (node, range) = (recovered.me.node, recovered.range);
-        let facts = self.ranges.entry(range).or_default();
-        let chain = chain_at(&facts.applied, recovered.applied);
-        let copy = facts.copies.entry(node).or_default();
-        let (durable, found) = (copy.durable, recovered.state);
-        *copy = Copy {
+        let history = self.ranges.entry(range).or_default();
+        let chain = chain_at(&history.applied, recovered.applied);
+        let replica = history.replicas.entry(node).or_default();
+        let (durable, recovered_state) = (replica.durable, recovered.state);
+        *replica = ReplicaState {
             last: recovered
                 .entries
                 .last()
                 .map(|entry| entry.id())
                 .or(Some(recovered.base)),
-            state: found,
-            durable: found,
+            hard_state: recovered_state,
+            durable: recovered_state,
             applied: recovered.applied,
             chain,
-            ..Copy::default()
+            ..ReplicaState::default()
         };
-        if !found.flagged && goes_back(durable, found) {
-            self.violate(format!(
-                "range {range}: {node} persisted {durable:?} but recovered {found:?}"
+        if !recovered_state.flagged && is_regression(durable, recovered_state) {
+            self.add_violation(format!(
+                "range {range}: {node} persisted {durable:?} but recovered {recovered_state:?}"
             ));
         }
     }
 
-    /// Forgets a replica that is gone, or begins anew.
-    pub(super) fn forget(&mut self, node: NodeId, range: RangeId) {
-        self.rot.undo(node, range);
-        let facts = self.ranges.entry(range).or_default();
-        facts.copies.remove(&node);
-        facts.copies.entry(node).or_default().last = Some(LogId::default());
+    /// Resets the tracked state of a replica that was removed or is being recreated.
+    pub(super) fn reset_replica(&mut self, node: NodeId, range: RangeId) {
+        self.corruption.on_replica_destroyed(node, range);
+        let history = self.ranges.entry(range).or_default();
+        history.replicas.remove(&node);
+        history.replicas.entry(node).or_default().last = Some(LogId::default());
     }
 
-    /// Forgets what a node has made durable, as its disk was replaced by an older copy.
-    pub(super) fn roll_back(&mut self, node: NodeId) {
-        for facts in self.ranges.values_mut() {
-            facts.copies.remove(&node);
+    /// Discards a node's tracked replicas, because its disk was replaced by an older copy.
+    pub(super) fn on_rollback(&mut self, node: NodeId) {
+        for history in self.ranges.values_mut() {
+            history.replicas.remove(&node);
         }
     }
 
-    /// Records that a replica has applied entries.
-    pub(super) fn applied(
+    /// Checks and records the entries that a replica has applied.
+    pub(super) fn on_applied(
         &mut self,
         node: NodeId,
         range: RangeId,
         upto: LogId,
         replies: &[(Index, Reply)],
     ) {
-        let promises = self.promises;
-        let facts = self.ranges.entry(range).or_default();
-        let copy = facts.copies.entry(node).or_default();
+        let has_guarantees = self.has_guarantees;
+        let history = self.ranges.entry(range).or_default();
+        let replica = history.replicas.entry(node).or_default();
         let mut replies = replies.iter().peekable();
-        let mut wrong = Vec::new();
-        while let Some(entry) = copy
+        let mut violations = Vec::new();
+        while let Some(entry) = replica
             .applying
             .pop_front_if(|entry| entry.index <= upto.index)
         {
             let id = entry.id();
-            if copy.applied.index + 1 != id.index {
-                // Entries that the driver applies on the local path are not seen here.
-                copy.chain = 0;
+            if replica.applied.index + 1 != id.index {
+                // Entries that the driver applies on the solo path are not observed here.
+                replica.chain = 0;
             }
-            let seed = copy.chain ^ id.term.rotate_left(32) ^ id.index;
-            let chain = match copy.chain != 0 || id.index == 1 {
+            let seed = replica.chain ^ id.term.rotate_left(32) ^ id.index;
+            let chain = match replica.chain != 0 || id.index == 1 {
                 true => xxh3_64_with_seed(&hash_of(&entry).to_le_bytes(), seed) | 1,
                 false => 0,
             };
             let reply = replies.next_if(|(index, _)| *index == id.index);
             // Zero stands for no reply.
             let reply = reply.map_or(0, |(_, reply)| hash_reply(reply) | 1);
-            let known = facts.applied.entry(key(id)).or_insert((chain, reply));
-            if known.0 == 0 {
-                known.0 = chain;
+            let expected = history.applied.entry(log_key(id)).or_insert((chain, reply));
+            if expected.0 == 0 {
+                expected.0 = chain;
             }
-            (copy.applied, copy.chain) = (id, if chain == 0 { known.0 } else { chain });
-            if *known != (copy.chain, reply) {
-                wrong.push(format!(
+            (replica.applied, replica.chain) = (id, if chain == 0 { expected.0 } else { chain });
+            if *expected != (replica.chain, reply) {
+                violations.push(format!(
                     "range {range}: state or reply of {node} differs from other replicas after applying {id}"
                 ));
             }
-            let others = facts
+            let entries_at_index = history
                 .applied
                 .range((id.index, 0)..=(id.index, Term::MAX))
                 .count();
-            if promises && others > 1 {
-                wrong.push(format!(
+            if has_guarantees && entries_at_index > 1 {
+                violations.push(format!(
                     "range {range}: {node} applied {id}, but other replicas applied a different entry at that index"
                 ));
             }
         }
-        while facts.applied.len() > MAX_ENTRIES {
-            facts.applied.pop_first();
+        while history.applied.len() > MAX_ENTRIES {
+            history.applied.pop_first();
         }
-        wrong.into_iter().for_each(|what| self.violate(what));
+        violations
+            .into_iter()
+            .for_each(|violation| self.add_violation(violation));
     }
 
     /// Checks that a forwarded write has been applied before the leader acknowledges it.
-    pub(super) fn sent(&mut self, packet: &Packet) {
+    pub(super) fn on_packet(&mut self, packet: &Packet) {
         for message in &packet.messages {
             match message {
-                PeerMessage::Request(asked)
-                | PeerMessage::RequestInTerm {
-                    forwarded: asked, ..
-                }
-                | PeerMessage::RequestWithDeadline {
-                    forwarded: asked, ..
-                } => {
-                    let sender = (packet.from, asked.request);
-                    self.forwarded.insert(sender, asked.range);
+                PeerMessage::Request(forwarded)
+                | PeerMessage::RequestInTerm { forwarded, .. }
+                | PeerMessage::RequestWithDeadline { forwarded, .. } => {
+                    let sender = (packet.from, forwarded.request);
+                    self.forwarded.insert(sender, forwarded.range);
                 }
                 PeerMessage::Response { request, outcome } => {
                     let range = self.forwarded.remove(&(packet.to, *request));
                     match (range, outcome) {
-                        (Some(range), Outcome::Done { at, .. }) => self.acknowledged(range, *at),
+                        (Some(range), Outcome::Done { at, .. }) => {
+                            self.check_acknowledged(range, *at)
+                        }
                         (Some(range), Outcome::Batch { replies, first, .. }) => {
                             let index = first.index + replies.len() as u64 - 1;
-                            self.acknowledged(range, LogId { index, ..*first });
+                            self.check_acknowledged(range, LogId { index, ..*first });
                         }
                         _ => {}
                     }
@@ -392,27 +410,27 @@ impl Invariants {
         }
     }
 
-    fn acknowledged(&mut self, range: RangeId, at: LogId) {
-        let facts = self.ranges.entry(range).or_default();
-        let is_applied = facts.applied.contains_key(&key(at));
-        let is_old = facts
+    fn check_acknowledged(&mut self, range: RangeId, at: LogId) {
+        let history = self.ranges.entry(range).or_default();
+        let is_applied = history.applied.contains_key(&log_key(at));
+        let is_trimmed = history
             .applied
             .first_key_value()
-            .is_some_and(|(first, _)| *first > key(at));
-        if !is_applied && !is_old {
-            self.violate(format!(
+            .is_some_and(|(first, _)| *first > log_key(at));
+        if !is_applied && !is_trimmed {
+            self.add_violation(format!(
                 "range {range}: entry {at} was acknowledged but never applied"
             ));
         }
     }
 }
 
-/// The hash of everything applied up to an entry; zero if it is not known.
+/// Returns the chained hash of all entries up to `at`, or zero if it is unknown.
 fn chain_at(applied: &BTreeMap<LogKey, (u64, u64)>, at: LogId) -> u64 {
-    applied.get(&key(at)).map_or(0, |&(chain, _)| chain)
+    applied.get(&log_key(at)).map_or(0, |&(chain, _)| chain)
 }
 
-fn goes_back(old: HardState, new: HardState) -> bool {
+fn is_regression(old: HardState, new: HardState) -> bool {
     let changes_vote = old.term == new.term && old.vote.is_some() && old.vote != new.vote;
     new.term < old.term || changes_vote
 }

@@ -1,12 +1,12 @@
-//! Hosts in virtual time: the same engine, with one seed that decides everything.
+//! Deterministic simulation: runs the real engine in virtual time, with all randomness derived from one seed.
 //!
-//! Nothing here reads a clock, takes random numbers from the operating system or starts a thread, so it runs in a page
-//! as it runs natively, and a seed repeats a run.
+//! This crate reads no system clock or entropy and starts no threads, so it runs identically in a browser and natively, and
+//! a seed reproduces a run.
 //!
-//! A [`Simulation`] is a cluster of nodes, driven as a server drives its own ([`Driver`](trilith_cluster::ring::driver::Driver)),
-//! each on a [`FaultyStorage`](trilith_store::FaultyStorage), with a network, clients and a schedule of faults. Its host steps
-//! it, and it judges what clients saw and what replicas hold. A [`live::Ring`] is such a cluster that is controlled
-//! from outside.
+//! A [`Simulation`] is a cluster with a network, clients and a fault schedule. Each node runs the server's
+//! [`Driver`](trilith_cluster::ring::driver::Driver) on a [`FaultyStorage`](trilith_store::FaultyStorage). The caller
+//! advances the simulation, which checks the client histories and the replicas' state. A [`live::Ring`] is a simulated
+//! cluster that is controlled interactively.
 //!
 //! ```no_run
 //! use trilith_sim::{FaultKind, Setup, Simulation};
@@ -19,7 +19,7 @@
     target_arch = "wasm32",
     allow(
         clippy::arc_with_non_send_sync,
-        reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
+        reason = "wasm32 is single-threaded, so shared values need not be Send (MaybeSend)"
     )
 )]
 // Proving that a client's task is `Send` descends through the futures of a whole node.
@@ -31,6 +31,7 @@ mod clients;
 mod clock_steps;
 mod cluster;
 mod convergence;
+mod corruption;
 mod digest;
 mod directory;
 mod disk;
@@ -39,40 +40,39 @@ mod eviction;
 mod faults;
 mod growth;
 mod health;
-mod inflict;
+mod inject;
 mod invariants;
-mod judge;
 mod keys;
 pub mod live;
 mod machine;
 mod named_enum;
 mod network;
+mod operator;
 mod proposals;
 mod replicas;
 mod report;
 mod requests;
-mod rolling;
-mod rot;
+mod rolling_restart;
 mod scripts;
 mod setup;
 mod shrink;
 mod simulation;
-mod steward;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod verify;
 mod wire;
 mod workload;
 
 pub use faults::{Fault, FaultKind};
 pub use growth::Phase;
 pub use report::{Report, TransactionCounts};
-pub use setup::{Scenario, Setup, mutation_name, mutation_named, sync_named};
+pub use setup::{Scenario, Setup, mutation_name, parse_mutation_name, parse_sync_policy};
 pub use shrink::shrink;
 pub use simulation::{Progress, Simulation};
 pub use trilith_store::sim::TestRuntime;
 
-// The tests reuse the node that was compiled for the library, which halves their build time.
+// The tests reuse the node code that was compiled for the library, which halves their build time.
 #[cfg(test)]
 use trilith_sim as _;
 

@@ -1,4 +1,4 @@
-//! A machine of a simulated cluster: a disk in memory and, while it runs, the same node as in a server.
+//! A machine of a simulated cluster: an in-memory disk and, while it runs, the same node as in a server.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::TestRuntime;
 use super::directory::Directory;
-use super::disk::paced;
+use super::disk::with_latency;
 use super::named_enum::named_enum;
 use super::wire::Node;
 use trilith_cluster::ring::driver::StartMode;
@@ -18,39 +18,37 @@ use trilith_redis::command::{Command, Reply};
 use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{FaultyStorage, MaybeSend, Runtime, Work};
 
-/// Polls of a future that pends only to yield.
+/// The poll limit of [`poll_now`], whose future is pending only when it yields.
 const MAX_POLLS: usize = 1_000;
 
-/// See the module.
+/// A simulated host, whose disk and clock offset outlive its processes.
 pub(super) struct Machine {
-    /// From 1 on.
+    /// Starts at 1.
     pub(super) number: u32,
-    /// Its node, running or not; none until a fresh disk has been opened.
+    /// The id of the node, whether or not it is running. `None` until a new disk has been opened.
     pub(super) id: Option<NodeId>,
     pub(super) disk: FaultyStorage,
     pub(super) directory: Directory,
-    /// A factor on the delays of its disk.
-    pub(super) slowness: Arc<AtomicU64>,
+    /// A multiplier for the disk's latencies.
+    pub(super) latency_factor: Arc<AtomicU64>,
     pub(super) process: TestRuntime,
-    /// Counts its processes.
-    pub(super) life: u64,
+    /// Incremented at each start and crash, to distinguish the machine's processes.
+    pub(super) incarnation: u64,
     pub(super) node: Option<Node>,
-    /// A process is being started.
     pub(super) is_starting: bool,
     pub(super) is_paused: bool,
     pub(super) is_draining: bool,
-    /// It has left for good.
-    pub(super) is_gone: bool,
+    /// Whether the machine has left the cluster permanently.
+    pub(super) is_removed: bool,
     pub(super) skew_ms: i64,
-    /// Packets for a paused process.
+    /// Packets queued while the process is paused.
     pub(super) backlog: Vec<Packet>,
-    /// How its node starts on a disk that belongs to no cluster.
+    /// The start mode for a disk that belongs to no cluster.
     pub(super) start: StartMode,
-    /// Whether such a node replaces the member that had its address.
+    /// Whether a node on an empty disk replaces the member that had its address.
     pub(super) replaces: bool,
 }
 
-/// An empty disk.
 fn blank_disk() -> FaultyStorage {
     let disk = FaultyStorage::new();
     disk.keep_no_log();
@@ -58,21 +56,21 @@ fn blank_disk() -> FaultyStorage {
 }
 
 impl Machine {
-    /// A machine that has not been started.
+    /// Creates a machine without starting it.
     pub(super) fn new(number: u32, runtime: &TestRuntime, start: StartMode) -> Self {
         Self {
             number,
             id: None,
             disk: blank_disk(),
             directory: Directory::default(),
-            slowness: Arc::new(AtomicU64::new(1)),
+            latency_factor: Arc::new(AtomicU64::new(1)),
             process: runtime.process(),
-            life: 0,
+            incarnation: 0,
             node: None,
             is_starting: false,
             is_paused: false,
             is_draining: false,
-            is_gone: false,
+            is_removed: false,
             skew_ms: 0,
             backlog: Vec::new(),
             start,
@@ -85,8 +83,8 @@ impl Machine {
     }
 
     /// Returns the disk with latencies drawn from `seed`, on the clock of the current process.
-    pub(super) fn paced_disk(&self, seed: u64) -> FaultyStorage {
-        paced(&self.disk, &self.process, &self.slowness, seed)
+    pub(super) fn disk_with_latency(&self, seed: u64) -> FaultyStorage {
+        with_latency(&self.disk, &self.process, &self.latency_factor, seed)
     }
 
     /// Runs a task in the machine's process. Does nothing if no node is running.
@@ -126,7 +124,7 @@ impl Machine {
         poll_now(self.node.as_ref()?.store().read(command, 0))?.ok()
     }
 
-    /// Passes packets to its node, in order; a paused one gets them when it resumes.
+    /// Delivers packets to the node, in order. A paused node receives them when it resumes.
     pub(super) fn receive(&mut self, packets: Vec<Packet>) {
         if self.is_paused {
             return self.backlog.extend(packets);
@@ -140,7 +138,7 @@ impl Machine {
         self.process.pause();
     }
 
-    /// Runs them again.
+    /// Resumes the process's tasks, and delivers the queued packets.
     pub(super) fn resume(&mut self) {
         self.is_paused = false;
         self.process.resume();
@@ -148,7 +146,7 @@ impl Machine {
         self.receive(backlog);
     }
 
-    /// Runs its background work again.
+    /// Resumes flushes and compactions after they were starved.
     pub(super) fn unstarve(&self) {
         self.process.unstarve(Work::Flush);
         self.process.unstarve(Work::Compaction);
@@ -160,9 +158,9 @@ impl Machine {
         self.process.skew_wall(by_ms);
     }
 
-    /// Ends the process, and leaves on the disk what survives such an end.
+    /// Kills the process. The disk keeps only the data that survives a crash of the given mode.
     pub(super) fn crash(&mut self, mode: CrashMode) {
-        self.life += 1;
+        self.incarnation += 1;
         self.disk.crash();
         self.process.resume();
         self.end_tasks();
@@ -173,7 +171,7 @@ impl Machine {
         self.backlog.clear();
     }
 
-    /// Drops the node's tasks and the node, which hold each other.
+    /// Drops the node and its tasks, which reference each other.
     pub(super) fn end_tasks(&mut self) {
         self.process.kill();
         self.node = None;
@@ -181,20 +179,20 @@ impl Machine {
         self.process.kill();
     }
 
-    /// Replaces its disk by an empty one, on which a new node joins the cluster of `contacts`. Returns the old node's
-    /// id.
+    /// Replaces the disk with an empty one, on which a new node will join through `contacts`. Returns the old node's id.
     pub(super) fn wipe(&mut self, contacts: Vec<NodeId>) -> Option<NodeId> {
         self.disk = blank_disk();
-        self.slowness.store(1, Relaxed);
+        self.latency_factor.store(1, Relaxed);
         self.start = StartMode::Join { contacts };
         self.is_draining = false;
         self.id.take()
     }
 
-    /// Its present state.
     pub(super) fn state(&self) -> State {
         match self {
-            Self { is_gone: true, .. } => State::Gone,
+            Self {
+                is_removed: true, ..
+            } => State::Removed,
             Self {
                 is_starting: true, ..
             } => State::Starting,
@@ -220,16 +218,15 @@ named_enum! {
         Paused = 2 => "paused",
         Starting = 3 => "starting",
         Draining = 4 => "draining",
-        Gone = 5 => "gone",
+        Removed = 5 => "gone",
     }
 }
 
-/// The output of a future that waits for no other task, polled without the cluster's scheduler so that observing
-/// changes nothing.
-pub(super) fn poll_now<F: Future>(work: F) -> Option<F::Output> {
-    let mut work = pin!(work);
+/// Runs a future that depends on no other task, bypassing the cluster's scheduler so that the run is unaffected.
+pub(super) fn poll_now<F: Future>(future: F) -> Option<F::Output> {
+    let mut future = pin!(future);
     let mut context = Context::from_waker(Waker::noop());
-    (0..MAX_POLLS).find_map(|_| match work.as_mut().poll(&mut context) {
+    (0..MAX_POLLS).find_map(|_| match future.as_mut().poll(&mut context) {
         Poll::Ready(output) => Some(output),
         Poll::Pending => None,
     })

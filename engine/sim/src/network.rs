@@ -7,15 +7,15 @@ use trilith_store::random::Random;
 /// A fault of some links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LinkFault {
-    /// Lost packets of a thousand.
+    /// The loss rate, in thousandths.
     Loss(u64),
     /// The longest extra delay in microseconds.
     Delay(u64),
-    /// Packets of a thousand that arrive twice.
+    /// The duplication rate, in thousandths.
     Duplicate(u64),
-    /// Packets overtake each other.
+    /// Packets may arrive out of order.
     Reorder,
-    /// Packets wait until it is over.
+    /// Packets are held until the fault ends.
     Clog,
     /// Every packet is lost.
     Cut,
@@ -42,7 +42,7 @@ pub(super) struct Arrival {
     pub(super) packet: Packet,
 }
 
-/// See the module.
+/// The simulated links between machines, and their active faults.
 pub(super) struct Network {
     random: Random,
     rules: Vec<Rule>,
@@ -79,9 +79,9 @@ impl Network {
     }
 
     /// Like [`begin`](Self::begin), but the fault applies in both directions.
-    pub(super) fn begin_between(&mut self, fault: LinkFault, one: u64, other: u64) -> u64 {
-        self.begin(fault, one, other);
-        self.add_rule(fault, other, one)
+    pub(super) fn begin_between(&mut self, fault: LinkFault, a: u64, b: u64) -> u64 {
+        self.begin(fault, a, b);
+        self.add_rule(fault, b, a)
     }
 
     fn add_rule(&mut self, fault: LinkFault, from: u64, to: u64) -> u64 {
@@ -122,10 +122,10 @@ impl Network {
     }
 
     /// Whether packets get through between two machines, in both directions.
-    pub(super) fn is_open(&self, one: usize, other: usize) -> bool {
+    pub(super) fn is_open(&self, a: usize, b: usize) -> bool {
         !self.rules.iter().any(|rule| {
             matches!(rule.fault, LinkFault::Cut | LinkFault::Clog)
-                && (rule.covers(one, other) || rule.covers(other, one))
+                && (rule.covers(a, b) || rule.covers(b, a))
         })
     }
 
@@ -184,23 +184,23 @@ mod tests {
         }
     }
 
-    fn sent(network: &mut Network, times: u32) -> Vec<u64> {
+    fn arrival_times(network: &mut Network, times: u32) -> Vec<u64> {
         let arrivals = (0..times).flat_map(|_| network.send(0, 0, 1, packet()));
         arrivals.map(|arrival| arrival.at_us).collect()
     }
 
     #[test]
-    fn a_calm_link_delivers_everything_in_order() {
-        let arrivals = sent(&mut Network::new(Random::new(1)), 50);
+    fn a_link_without_faults_delivers_everything_in_order() {
+        let arrivals = arrival_times(&mut Network::new(Random::new(1)), 50);
         assert_eq!(arrivals.len(), 50);
         assert!(arrivals.is_sorted());
     }
 
     #[test]
-    fn a_cut_link_loses_in_one_direction_only() {
+    fn a_cut_drops_packets_in_one_direction_only() {
         let mut network = Network::new(Random::new(1));
         network.begin(LinkFault::Cut, 1, 2);
-        assert!(sent(&mut network, 9).is_empty());
+        assert!(arrival_times(&mut network, 9).is_empty());
         assert_eq!(network.send(0, 1, 0, packet()).len(), 1);
     }
 
@@ -217,24 +217,24 @@ mod tests {
     }
 
     #[test]
-    fn a_clogged_link_delivers_afterwards() {
+    fn a_clogged_link_delivers_when_the_fault_ends() {
         let mut network = Network::new(Random::new(1));
         let fault = network.begin(LinkFault::Clog, 1, 2);
-        assert!(sent(&mut network, 3).is_empty());
+        assert!(arrival_times(&mut network, 3).is_empty());
         let late = network.end(fault, 7_000);
         assert!(late.len() == 3 && late.iter().all(|arrival| arrival.at_us > 7_000));
     }
 
     #[test]
-    fn packets_are_lost_doubled_and_reordered() {
+    fn packets_are_lost_duplicated_and_reordered() {
         let mut network = Network::new(Random::new(1));
         let fault = network.begin(LinkFault::Loss(500), 1, 2);
-        let kept = sent(&mut network, 1000).len();
-        assert!((400..600).contains(&kept), "{kept}");
+        let delivered = arrival_times(&mut network, 1000).len();
+        assert!((400..600).contains(&delivered), "{delivered}");
         network.end(fault, 0);
         network.begin(LinkFault::Duplicate(500), 1, 2);
         network.begin(LinkFault::Reorder, 1, 2);
-        let arrivals = sent(&mut network, 1000);
+        let arrivals = arrival_times(&mut network, 1000);
         assert!(arrivals.len() > 1400 && !arrivals.is_sorted());
     }
 }

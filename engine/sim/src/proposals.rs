@@ -8,16 +8,16 @@ use trilith_store::{ErrorKind, Result};
 /// The time after which a proposal without a definite result is retried.
 const RETRY_US: u64 = 3_000_000;
 
-struct Pending {
+struct PendingProposal {
     id: u64,
     proposal: Proposal,
     retry_at_us: u64,
 }
 
-/// See the module.
+/// The proposed changes to the cluster map that have no definite result yet.
 #[derive(Default)]
 pub(super) struct Proposals {
-    pending: Vec<Pending>,
+    pending: Vec<PendingProposal>,
     last_id: u64,
 }
 
@@ -31,7 +31,7 @@ impl Proposals {
                 (old, new) => old != new,
             });
         self.last_id += 1;
-        self.pending.push(Pending {
+        self.pending.push(PendingProposal {
             id: self.last_id,
             proposal,
             retry_at_us: 0,

@@ -7,17 +7,17 @@ use trilith_cluster::ring::membership::{Configuration, Member};
 use trilith_cluster::ring::replica::Replica;
 use trilith_cluster::ring::{LogId, RangeId, Term};
 
-/// A replica, as it is at this moment.
+/// A snapshot of a replica's state.
 #[derive(Clone, Debug)]
 pub(super) struct ReplicaStatus {
-    /// The index of its machine.
+    /// The index of the replica's machine.
     pub(super) machine: usize,
     pub(super) me: Member,
     pub(super) is_leader: bool,
     pub(super) term: Term,
     pub(super) last: LogId,
     pub(super) applied: LogId,
-    /// It is a follower, and all that it has yet to apply is one empty entry, as a scrub appends.
+    /// Whether this is a follower whose only unapplied entry is an empty one, such as a scrub appends.
     pub(super) lags_by_scrub: bool,
     pub(super) state: HardState,
     pub(super) has_ended: bool,
@@ -42,14 +42,14 @@ impl ReplicaStatus {
         }
     }
 
-    /// Whether the range cannot decide anything without this replica, which need not be its leader at the moment.
+    /// Whether the range needs this replica for every decision. The replica need not be the current leader.
     pub(super) fn is_sole_voter(&self) -> bool {
         let mut sides = (self.configuration.outgoing.iter()).chain([&self.configuration.voters]);
         sides.any(|side| side.members == [self.me])
     }
 
-    /// Whether this replica lacks something that a promise depends on.
-    pub(super) fn forgets(&self) -> bool {
+    /// Whether the replica may lack data that the quorum's guarantees depend on.
+    pub(super) fn may_lack_data(&self) -> bool {
         self.state.flagged || self.state.void || self.has_ended
     }
 }

@@ -4,28 +4,28 @@ use serde::Serialize;
 
 use trilith_store::sorted::SortedMap;
 
-/// See the module.
+/// The statistics and violations of a [`Simulation`](super::Simulation).
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
     /// N, W and R.
     pub quorum: String,
-    /// Virtual time that has passed, healing included.
+    /// The elapsed virtual time, including the final recovery.
     pub simulated_seconds: f64,
-    /// Processor time that it took, if the caller has measured it.
+    /// The CPU time of the run, if the caller has measured it.
     pub core_seconds: f64,
-    /// Requests of clients.
+    /// The total number of client requests.
     pub operations: u64,
     /// Acknowledged requests.
     pub acknowledged: u64,
     /// Elements that blocking consumers have received from queues.
     pub popped: u64,
-    /// How often a script has taken a lock.
+    /// Lock acquisitions by scripts.
     pub locked: u64,
     /// Evictions that the running processes have applied, on all replicas.
     pub evicted: u64,
-    /// The same for removals of expired hash fields.
+    /// Removals of expired hash fields that the running processes have applied, on all replicas.
     pub expired_fields: u64,
     /// The results of the clients that run multi-key transactions.
     pub transactions: TransactionCounts,
@@ -33,34 +33,36 @@ pub struct Report {
     pub unknown: u64,
     /// Members that the cluster has replaced without an operator.
     pub replaced: u64,
-    /// Acknowledged writes that are gone.
+    /// Acknowledged writes that were lost.
     pub lost: u64,
-    /// Of these, writes that no lost-writes file lists.
-    pub unnamed: u64,
+    /// Lost writes that no lost-writes file records.
+    #[serde(rename = "unnamed")]
+    pub unrecorded: u64,
     /// Stale reads.
     pub stale: u64,
-    /// Whether the history is linearizable; none if the search took too long.
+    /// Whether the history is linearizable; `None` if the search exceeded its budget.
     pub linearizable: Option<bool>,
     /// Milliseconds from the end of all faults until every range had a leader and equal replicas.
     pub healed_ms: u64,
     /// Leaders elected.
     pub elections: u64,
-    /// Elections that needed votes of replicas which may have forgotten entries.
-    pub by_flagged: u64,
+    /// Elections that needed the votes of replicas that may have lost entries.
+    #[serde(rename = "by_flagged")]
+    pub amnesiac_elections: u64,
     /// Snapshots installed.
     pub snapshots: u64,
     /// Ranges that an operator had to recover from one replica.
     pub recovered: u64,
     /// Replicas that were found to differ from the others.
     pub mismatches: u64,
-    /// Violations, in words.
+    /// Descriptions of the violations.
     pub violations: Vec<String>,
     /// How often each kind of fault was injected.
     pub faults: SortedMap<&'static str, u64>,
-    /// The cost of joining, draining and replacing nodes, in the scenario about that.
+    /// The cost of joining, draining and replacing nodes, in the growth scenario.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub phases: Vec<super::growth::Phase>,
-    /// Equal for equal runs.
+    /// A hash of the trace, which is equal for equal runs.
     pub trace_hash: String,
 }
 

@@ -1,4 +1,4 @@
-//! The client side of a request, for every kind of simulated client: sending it, tracking it until it is answered or its
+//! The client side of a request, for every kind of simulated client: sending it, tracking it until its reply arrives or its
 //! connection breaks, and translating the reply for the checkers.
 //!
 //! This module never retries. Retries and the choice of a node are left to the caller.
@@ -24,7 +24,7 @@ pub(super) struct Request<T> {
     pub(super) context: T,
 }
 
-/// The requests that wait for a reply.
+/// The outstanding requests.
 pub(super) struct Requests<T> {
     pub(super) open: SortedMap<u64, Request<T>>,
     last_id: u64,
@@ -47,7 +47,7 @@ impl<T> Requests<T> {
         }
     }
 
-    /// Executes a request on its node, which must be running. The reply is reported as [`Output::Answered`].
+    /// Executes a request on its node, which must be running. The reply is reported as [`Output::Replied`].
     pub(super) fn send<F>(
         &mut self,
         cluster: &Cluster<impl Controller>,
@@ -59,7 +59,7 @@ impl<T> Requests<T> {
         let id = request.id;
         cluster.call(request.machine, |node| {
             let reply = execute(node);
-            async move { Output::Answered(id, reply.await) }
+            async move { Output::Replied(id, reply.await) }
         });
         self.open.insert(id, request);
     }
@@ -79,8 +79,8 @@ pub(super) fn range_of(command: &Command, mode: Mode) -> Option<RangeId> {
     Some(mode.range_of(command.keys().next()?))
 }
 
-/// Returns a successful reply, or else whether the request may have taken effect. `None` stands for a request that was
-/// sent and never answered.
+/// Returns a successful reply, or else whether the request may have taken effect. `None` stands for a request that was sent
+/// but got no reply.
 pub(super) fn classify(is_write: bool, reply: Option<&Reply>) -> Result<&Reply, Outcome> {
     match reply {
         Some(reply) if !reply.is_error() => Ok(reply),
@@ -89,12 +89,12 @@ pub(super) fn classify(is_write: bool, reply: Option<&Reply>) -> Result<&Reply, 
     }
 }
 
-/// Whether a reply says that the outcome of a write is unknown.
+/// Whether a reply reports that the outcome of a write is unknown.
 pub(super) fn is_unknown(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(text) if text.starts_with("UNKNOWN"))
 }
 
-/// Translates replies into the terms of the checkers. Each method returns `None` for a reply that does not fit.
+/// Translates replies into the checkers' types. Each method returns `None` for an unexpected reply.
 pub(super) trait Decoder {
     /// Decodes the stored value of a key.
     fn decode_value(&mut self, key: Key, bytes: &Bytes) -> Option<Value>;

@@ -1,7 +1,7 @@
 //! The scripts of simulated clients. They are Rust functions, because the Lua sandbox reads system clocks.
 //!
-//! A script is determined by its words, so that any node can rebuild it with [`from_words`]. The words have the form of
-//! `EVAL`: `EVAL program numkeys key.. course argument..`.
+//! A script is determined by its arguments, so that any node can rebuild it with [`from_args`]. They have the form of
+//! `EVAL`: `EVAL program numkeys key.. behaviour argument..`.
 
 use std::fmt;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::TestRuntime;
-use super::apps::take_turn;
+use super::apps::toggle_lock;
 use super::machine::poll_now;
 use super::named_enum::named_enum;
 use super::workload::parse_line;
@@ -28,25 +28,25 @@ named_enum! {
     pub(super) enum Program {
         /// Runs each argument as a command, and returns an array of the replies.
         Commands => "commands",
-        /// Acquires or releases a lock: see [`take_turn`].
-        Turn => "turn",
+        /// Acquires or releases a lock: see [`toggle_lock`].
+        Lock => "turn",
     }
 }
 
 named_enum! {
-    /// What happens to a script halfway.
+    /// Whether a script is interrupted halfway, and why.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub(super) enum Course {
+    pub(super) enum ScriptBehaviour {
         Quick => "quick",
-        /// It exceeds the time limit of a batch, and starts again on its own.
+        /// The script exceeds the time limit of a batch, and is rerun by itself.
         Slow => "slow",
         Killed => "killed",
     }
 }
 
-impl Course {
-    /// Called by a script halfway.
-    pub(super) fn proceed(self, may_take_long: bool) -> Result<(), Interrupt> {
+impl ScriptBehaviour {
+    /// Returns the interrupt, if any. A script calls this halfway through.
+    pub(super) fn maybe_interrupt(self, may_take_long: bool) -> Result<(), Interrupt> {
         match self {
             Self::Slow if !may_take_long => Err(Interrupt::Slow),
             Self::Killed => Err(Interrupt::Terminated(KILLED)),
@@ -55,52 +55,56 @@ impl Course {
     }
 }
 
-/// The request that runs a script.
-pub(super) fn to_words(
+/// Builds the request that runs a script.
+pub(super) fn to_args(
     program: Program,
     keys: &[String],
-    course: Course,
-    arguments: &[String],
+    behaviour: ScriptBehaviour,
+    script_args: &[String],
 ) -> Vec<Bytes> {
     let head = ["EVAL".into(), program.name().into(), keys.len().to_string()];
-    let words = [&head, keys, &[course.name().into()], arguments].concat();
-    words.into_iter().map(Bytes::from).collect()
+    let args = [&head, keys, &[behaviour.name().into()], script_args].concat();
+    args.into_iter().map(Bytes::from).collect()
 }
 
-/// The script for a request, on the node that runs in `process`. `None` unless the words come from [`to_words`].
-pub(super) fn from_words(words: &[Bytes], process: &TestRuntime) -> Option<Arc<dyn Script>> {
-    let text = |word: &Bytes| String::from_utf8(word.to_vec()).ok();
-    let [_, program, key_count, rest @ ..] = words else {
+/// Builds a request's script for the node that runs in `process`. Returns `None` unless `args` came from [`to_args`].
+pub(super) fn from_args(args: &[Bytes], process: &TestRuntime) -> Option<Arc<dyn Script>> {
+    let text = |arg: &Bytes| String::from_utf8(arg.to_vec()).ok();
+    let [_, program, key_count, rest @ ..] = args else {
         return None;
     };
     let (keys, rest) = rest.split_at_checked(text(key_count)?.parse().ok()?)?;
-    let (course, arguments) = rest.split_first()?;
+    let (behaviour, script_args) = rest.split_first()?;
     Some(Arc::new(Invocation {
-        words: words.to_vec(),
-        program: Program::ALL.into_iter().find(|one| one.name() == program)?,
+        args: args.to_vec(),
+        program: Program::ALL
+            .into_iter()
+            .find(|variant| variant.name() == program)?,
         keys: keys.to_vec(),
-        course: Course::ALL.into_iter().find(|one| one.name() == course)?,
-        arguments: arguments.iter().map(text).collect::<Option<_>>()?,
+        behaviour: ScriptBehaviour::ALL
+            .into_iter()
+            .find(|variant| variant.name() == behaviour)?,
+        script_args: script_args.iter().map(text).collect::<Option<_>>()?,
         process: process.clone(),
     }))
 }
 
 struct Invocation {
-    words: Vec<Bytes>,
+    args: Vec<Bytes>,
     program: Program,
     keys: Vec<Bytes>,
-    course: Course,
-    arguments: Vec<String>,
+    behaviour: ScriptBehaviour,
+    script_args: Vec<String>,
     process: TestRuntime,
 }
 
 impl Invocation {
     fn run_commands(&self, calls: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt> {
         let mut replies = Vec::new();
-        for line in &self.arguments {
+        for line in &self.script_args {
             replies.push(calls.call(&parse_line(line))?);
-            if replies.len() == self.arguments.len().div_ceil(2) {
-                self.course.proceed(calls.has_own_thread())?;
+            if replies.len() == self.script_args.len().div_ceil(2) {
+                self.behaviour.maybe_interrupt(calls.has_own_thread())?;
             }
         }
         Ok(Reply::Array(replies))
@@ -109,7 +113,7 @@ impl Invocation {
 
 impl fmt::Debug for Invocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.words.fmt(f)
+        self.args.fmt(f)
     }
 }
 
@@ -119,13 +123,13 @@ impl Script for Invocation {
     }
 
     fn args(&self) -> Vec<Bytes> {
-        self.words.clone()
+        self.args.clone()
     }
 
     fn run(&self, calls: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt> {
         match self.program {
             Program::Commands => self.run_commands(calls),
-            Program::Turn => take_turn(&self.arguments, self.course, calls),
+            Program::Lock => toggle_lock(&self.script_args, self.behaviour, calls),
         }
     }
 
@@ -139,7 +143,7 @@ impl Script for Invocation {
 
     fn export(&self, _with_code: bool) -> Bytes {
         let mut exported = Vec::new();
-        (self.words.iter()).for_each(|word| put_bytes(&mut exported, word));
+        (self.args.iter()).for_each(|arg| put_bytes(&mut exported, arg));
         exported.into()
     }
 }
@@ -149,9 +153,9 @@ pub(super) struct ScriptHost(pub(super) TestRuntime);
 
 impl Service for ScriptHost {
     fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
-        let mut from = Decoder::new(&exported);
-        let words = std::iter::from_fn(|| from.bytes()).map(|word| exported.slice_ref(word));
-        let imported = match from_words(&words.collect::<Vec<_>>(), &self.0) {
+        let mut decoder = Decoder::new(&exported);
+        let args = std::iter::from_fn(|| decoder.bytes()).map(|arg| exported.slice_ref(arg));
+        let imported = match from_args(&args.collect::<Vec<_>>(), &self.0) {
             Some(script) => ImportResult::Script(script),
             None => ImportResult::Rejected(Reply::error("ERR unknown script")),
         };

@@ -1,4 +1,4 @@
-//! The options of a run: together with the code, they determine it.
+//! The options of a run, which determine it completely for a given build.
 
 use super::cluster::is_strong;
 use super::faults::{Fault, FaultKind};
@@ -10,55 +10,55 @@ use trilith_store::db::Sync;
 /// The scenario of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scenario {
-    /// The cluster changes only by faults.
+    /// The cluster changes only through faults.
     #[default]
     Storm,
-    /// Nodes join, are drained and are replaced, as the meta range's map says.
+    /// Nodes join, are drained and are replaced through changes to the cluster map.
     Grow,
 }
 
 /// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// The scenario.
+    /// Whether the membership changes as planned, or only through faults.
     pub scenario: Scenario,
     /// The cluster's mode.
     pub mode: Mode,
     /// The seed of all random choices.
     pub seed: u64,
-    /// Simulated milliseconds with clients and faults; healing comes on top.
-    pub millis: u64,
-    /// Machines.
+    /// The simulated time with clients and faults, excluding the final recovery.
+    pub duration_ms: u64,
+    /// The initial number of machines.
     pub nodes: usize,
     /// N, W and R.
     pub quorum: Quorum,
-    /// Ranges, in cluster mode.
-    pub arcs: u32,
-    /// Kinds of faults.
+    /// The number of ranges, in cluster mode.
+    pub range_count: u32,
+    /// The kinds of faults to inject.
     pub faults: Vec<FaultKind>,
-    /// Faults that the quorums do not cover are injected, too. Nothing is promised then; the checkers have to find what
-    /// is lost.
-    pub beyond: bool,
+    /// Whether to also inject faults that the quorums do not tolerate. There are then no guarantees, and the checkers only
+    /// count the losses.
+    pub beyond_guarantees: bool,
     /// The exact schedule of faults, instead of one from the seed and `faults`.
     pub schedule: Option<Vec<Fault>>,
-    /// When an entry counts as durable.
+    /// The WAL sync policy.
     pub sync: Sync,
-    /// A rule to break. It requires the feature `mutations`.
+    /// A deliberate protocol bug to inject. Requires the feature `mutations`.
     pub mutation: Option<Mutation>,
-    /// Clients, each with one request open at a time.
+    /// The number of clients, each with one outstanding request at a time.
     pub clients: u32,
     /// A client's mean pause between two requests, in milliseconds.
     pub think_ms: u64,
-    /// Lists that are used as queues, each with a producer and blocking consumers besides the other clients.
-    /// With an odd seed they are stored as large collections.
+    /// The number of lists used as queues, each with its own producer and blocking consumers. With an odd seed they are
+    /// stored as large collections.
     pub queues: u8,
-    /// Locks that scripts take and release, each with clients of its own.
+    /// The number of locks that scripts acquire and release, each with its own clients.
     pub locks: u8,
     /// Groups of keys on which clients run multi-key transactions, each with lists and bank accounts.
     pub transactions: u8,
-    /// Stores record which keys are in use, and load them after a restart.
+    /// Whether stores record their hot keys, and reload them after a restart.
     pub warm: bool,
-    /// Most of the values that expire are fields of a hash instead of keys.
+    /// Whether most expiring values are hash fields instead of keys.
     pub field_ttls: bool,
     /// Nodes evict keys with a TTL while they hold more bytes than this; 0 for no limit.
     pub max_data: u64,
@@ -70,12 +70,12 @@ impl Default for Setup {
             scenario: Scenario::Storm,
             mode: Mode::Cluster,
             seed: 1,
-            millis: 20_000,
+            duration_ms: 20_000,
             nodes: 5,
             quorum: Quorum::new(3, 2, 2).unwrap_or(Quorum::SINGLE),
-            arcs: 8,
+            range_count: 8,
             faults: Vec::new(),
-            beyond: false,
+            beyond_guarantees: false,
             schedule: None,
             sync: Sync::Always,
             mutation: None,
@@ -92,7 +92,7 @@ impl Default for Setup {
 }
 
 impl Setup {
-    /// Checks that this build can run the setup. A run that ignored its mutation would pass for a failure of the checkers.
+    /// Checks that this build can run the setup. Silently ignoring a mutation would look like a failure of the checkers.
     ///
     /// # Errors
     /// A message, if the setup has a mutation and the build lacks the feature `mutations`.
@@ -107,64 +107,65 @@ impl Setup {
         }
     }
 
-    /// Whether the quorums' promises hold under the faults to come: no acknowledged write is lost, and reads are
+    /// Whether the quorums' guarantees hold under the planned faults: no acknowledged write is lost, and reads are
     /// linearizable.
-    pub fn promises(&self) -> bool {
-        !self.beyond && is_strong(self.quorum)
+    pub fn has_guarantees(&self) -> bool {
+        !self.beyond_guarantees && is_strong(self.quorum)
     }
 
     /// The number of ranges that clients use.
     pub(super) fn ranges(&self) -> u32 {
-        self.arcs.clamp(1, self.mode.range_count().into())
+        self.range_count.clamp(1, self.mode.range_count().into())
     }
 
-    /// The schedule of faults: as given, or from the seed without faults that the quorums do not cover.
-    pub fn faults_to_come(&self) -> Vec<Fault> {
+    /// Returns the explicit fault schedule, or else generates one from the seed, omitting faults that the quorums do not
+    /// tolerate.
+    pub fn fault_schedule(&self) -> Vec<Fault> {
         match &self.schedule {
             Some(schedule) => schedule.clone(),
             None => {
-                let covered: Vec<FaultKind> = self
+                let tolerated: Vec<FaultKind> = self
                     .faults
                     .iter()
                     .copied()
-                    .filter(|&kind| self.covers(kind))
+                    .filter(|&kind| self.tolerates(kind))
                     .collect();
-                Fault::schedule(self.seed, &covered, self.millis)
+                Fault::schedule(self.seed, &tolerated, self.duration_ms)
             }
         }
     }
 
-    /// Whether the quorums' promise holds under such faults. A known cost is no breach: a range whose writes are
-    /// acknowledged by one replica loses them with that replica's disk.
-    pub fn covers(&self, kind: FaultKind) -> bool {
-        let alone = self.quorum.acknowledge() < 2 && !self.beyond;
+    /// Whether the quorums' guarantees hold under a kind of fault. A known limitation is not a violation: writes
+    /// acknowledged by a single replica are lost with that replica's disk.
+    pub fn tolerates(&self, kind: FaultKind) -> bool {
+        let is_single_ack = self.quorum.acknowledge() < 2 && !self.beyond_guarantees;
         if self.scenario == Scenario::Grow && kind.changes_members() {
             return false;
         }
         match kind {
-            FaultKind::DiskSwap | FaultKind::BitRot | FaultKind::StateRot => !alone,
-            FaultKind::Wipe | FaultKind::ReplaceAfter => !alone,
-            // A node that joins meanwhile is no witness, and one that dies is a second loss.
-            FaultKind::Rollback => !alone && self.scenario == Scenario::Storm,
+            FaultKind::DiskSwap | FaultKind::BitRot | FaultKind::StateRot => !is_single_ack,
+            FaultKind::Wipe | FaultKind::ReplaceAfter => !is_single_ack,
+            // A node that joins in the meantime cannot witness the rollback, and one that dies is a second loss.
+            FaultKind::Rollback => !is_single_ack && self.scenario == Scenario::Storm,
             FaultKind::Power | FaultKind::Eio | FaultKind::Enospc => {
-                !alone || self.sync == Sync::Always
+                !is_single_ack || self.sync == Sync::Always
             }
             _ => true,
         }
     }
 
-    /// The command line that replays it.
+    /// Returns the command line that replays this run.
     pub fn command_line(&self) -> String {
         let sync = sync_name(self.sync);
         let mut line = format!(
             "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --ranges {} --clients {} --think-ms {} --queues {} --locks {} --transactions {} --sync {sync}",
             self.seed,
-            self.millis as f64 / 1000.0,
+            self.duration_ms as f64 / 1000.0,
             self.nodes,
             self.quorum.replicas(),
             self.quorum.acknowledge(),
             self.quorum.read(),
-            self.arcs,
+            self.range_count,
             self.clients,
             self.think_ms,
             self.queues,
@@ -186,7 +187,7 @@ impl Setup {
         if self.max_data != 0 {
             line.push_str(&format!(" --max-data {}", self.max_data));
         }
-        if self.beyond {
+        if self.beyond_guarantees {
             line.push_str(" --beyond");
         }
         if let Some(mutation) = self.mutation {
@@ -218,7 +219,7 @@ pub(super) fn sync_name(sync: Sync) -> &'static str {
 }
 
 /// Parses a sync policy: `always`, `everysec` or `no`.
-pub fn sync_named(name: &str) -> Option<Sync> {
+pub fn parse_sync_policy(name: &str) -> Option<Sync> {
     let all = [Sync::Always, Sync::EverySecond, Sync::No];
     all.into_iter().find(|&sync| sync_name(sync) == name)
 }
@@ -235,8 +236,8 @@ pub fn mutation_name(mutation: Mutation) -> String {
     name
 }
 
-/// The mutation of that name.
-pub fn mutation_named(name: &str) -> Option<Mutation> {
+/// Parses a mutation's name.
+pub fn parse_mutation_name(name: &str) -> Option<Mutation> {
     Mutation::ALL
         .into_iter()
         .find(|&mutation| mutation_name(mutation) == name)

@@ -5,10 +5,9 @@ use super::report::Report;
 use super::setup::Setup;
 use super::simulation::Simulation;
 
-/// The maximum number of runs.
 const MAX_RUNS: u32 = 200;
 /// A run is not shortened below this.
-const MIN_MILLIS: u64 = 500;
+const MIN_DURATION_MS: u64 = 500;
 
 struct Shrinker<F> {
     /// The smallest setup that is known to fail, and its report.
@@ -19,14 +18,14 @@ struct Shrinker<F> {
 }
 
 impl<F: FnMut(&Setup)> Shrinker<F> {
-    /// Runs with another schedule and duration. If that fails, keeps them and returns true.
-    fn attempt(&mut self, faults: Vec<Fault>, millis: u64) -> bool {
+    /// Runs with the given schedule and duration. If the run fails, makes it the new best and returns true.
+    fn attempt(&mut self, faults: Vec<Fault>, duration_ms: u64) -> bool {
         self.runs += 1;
         if self.runs > MAX_RUNS {
             return false;
         }
         let mut setup = self.best.clone();
-        (setup.schedule, setup.millis) = (Some(faults), millis);
+        (setup.schedule, setup.duration_ms) = (Some(faults), duration_ms);
         let report = Simulation::new(setup.clone()).run(|_| {});
         if report.is_clean() {
             return false;
@@ -38,26 +37,26 @@ impl<F: FnMut(&Setup)> Shrinker<F> {
 
     /// Tries to end the run earlier. Returns whether that succeeded.
     fn shorten(&mut self) -> bool {
-        let candidates = [self.best.millis / 2, self.best.millis * 4 / 5];
-        candidates.into_iter().any(|millis| {
-            let mut faults = self.best.faults_to_come();
-            faults.retain(|fault| fault.at_ms < millis);
-            millis >= MIN_MILLIS && self.attempt(faults, millis)
+        let candidates = [self.best.duration_ms / 2, self.best.duration_ms * 4 / 5];
+        candidates.into_iter().any(|duration_ms| {
+            let mut faults = self.best.fault_schedule();
+            faults.retain(|fault| fault.at_ms < duration_ms);
+            duration_ms >= MIN_DURATION_MS && self.attempt(faults, duration_ms)
         })
     }
 
     /// Tries to remove ever smaller chunks of the schedule. Returns whether any was removed.
     fn remove_faults(&mut self) -> bool {
-        let count = |setup: &Setup| setup.faults_to_come().len();
+        let count = |setup: &Setup| setup.fault_schedule().len();
         let before = count(&self.best);
         let mut chunk = before;
         loop {
             chunk = chunk.div_ceil(2).max(1);
             let mut start = 0;
             while start < count(&self.best) {
-                let mut faults = self.best.faults_to_come();
+                let mut faults = self.best.fault_schedule();
                 faults.drain(start..faults.len().min(start + chunk));
-                if !self.attempt(faults, self.best.millis) {
+                if !self.attempt(faults, self.best.duration_ms) {
                     start += chunk;
                 }
             }
@@ -77,7 +76,7 @@ pub fn shrink(setup: &Setup, progress: impl FnMut(&Setup)) -> Option<(Setup, Rep
         runs: 0,
         progress,
     };
-    let mut is_smaller = shrinker.attempt(setup.faults_to_come(), setup.millis);
+    let mut is_smaller = shrinker.attempt(setup.fault_schedule(), setup.duration_ms);
     while is_smaller {
         is_smaller = shrinker.shorten();
         is_smaller |= shrinker.remove_faults();

@@ -9,12 +9,12 @@ use super::cluster::{Cluster, Controller};
 use super::faults::Fault;
 use super::growth::Growth;
 use super::health::{DIAL_INTERVAL_US, Health};
-use super::inflict::Undo;
+use super::inject::Undo;
 use super::invariants::Invariants;
 use super::network::Arrival;
+use super::operator::Operator;
 use super::report::Report;
 use super::setup::{Scenario, Setup};
-use super::steward::Steward;
 use super::transactions::Transactions;
 use super::wire::Output;
 use trilith_cluster::ring::driver::{DriverOptions, HealthOptions, StartMode};
@@ -24,17 +24,17 @@ use trilith_redis::command::{Command, Reply};
 use trilith_store::db;
 use trilith_store::sorted::SortedMap;
 
-/// How often stores record which keys are in use: often, as a run is short.
+/// The interval at which stores record their hot keys. It is short because runs are short.
 const WARM_RESTART_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The progress of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    /// Virtual milliseconds.
+    /// The current virtual time.
     pub now_ms: u64,
-    /// The length of the run, healing excluded.
-    pub millis: u64,
-    /// Requests of clients so far.
+    /// The length of the run, excluding the final recovery.
+    pub duration_ms: u64,
+    /// Client requests so far.
     pub operations: u64,
     /// Violations so far.
     pub violations: usize,
@@ -44,42 +44,42 @@ pub struct Progress {
 pub(super) enum Event {
     /// A packet arrives at a machine.
     Packet(usize, Packet),
-    /// Processes that are not connected try to connect.
+    /// Disconnected processes try to reconnect.
     Dial,
     /// A process starts, unless the machine has crashed again since this was scheduled.
-    Boot { index: usize, life: u64 },
+    Boot { index: usize, incarnation: u64 },
     /// An event for a client, valid only while the client has this serial number.
     Client(usize, u64, ClientEvent),
-    /// The clients of applications take their next steps.
+    /// The queue and lock clients perform their next actions.
     Apps,
-    /// Connections for transactions arrive for a group of keys.
+    /// A burst of transaction clients connects, for the given group of keys.
     Transactions(usize),
     /// A fault begins.
     FaultStart(usize),
     /// A fault ends.
     FaultEnd(usize),
     /// The operator checks the cluster.
-    Steward,
+    OperatorCheck,
 }
 
-/// See the module.
+/// A cluster with clients and a fault schedule, which one seed determines.
 pub struct Simulation {
     pub(super) setup: Setup,
     pub(super) cluster: Cluster<Self>,
     /// The fault schedule of this run.
     pub(super) faults: Vec<Fault>,
     /// The number of replicas created on nodes that joined a range, and the snapshot bytes read for them.
-    pub(super) begun: u64,
+    pub(super) created_replicas: u64,
     pub(super) moved_bytes: u64,
     pub(super) clients: Clients,
     pub(super) apps: Apps,
     pub(super) transactions: Transactions,
-    pub(super) steward: Steward,
+    pub(super) operator: Operator,
     pub(super) health: Health,
-    /// What to undo when a fault is over.
+    /// The action that reverts each active fault.
     pub(super) undo: SortedMap<usize, Undo>,
-    pub(super) inflicted: SortedMap<&'static str, u64>,
-    /// By how many milliseconds a second a machine's clock drifts.
+    pub(super) injected: SortedMap<&'static str, u64>,
+    /// The clock drift of each machine, in milliseconds per second.
     pub(super) drifts_ms: SortedMap<usize, i64>,
     last_drift_ms: u64,
     pub(super) clock_steps: ClockSteps,
@@ -87,7 +87,7 @@ pub struct Simulation {
     pub(super) growth: Option<Growth>,
 }
 
-/// The options of every node's driver.
+/// Returns the options of every node's driver.
 pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
     let contacts = Vec::new();
     DriverOptions {
@@ -100,9 +100,9 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
             warm_restart_every: setup.warm.then_some(WARM_RESTART_INTERVAL),
             ..db::Options::default()
         },
-        data_limit: super::eviction::limit_of(setup),
+        data_limit: super::eviction::data_limit(setup),
         ring: replica::Options {
-            // Small, so that replicas that lag need the log on disk, or snapshots.
+            // Small, so that lagging replicas need the on-disk log or snapshots.
             keep_bytes: 1 << 10,
             unapplied_bytes: 8 << 10,
             scrub_bytes: 64 << 10,
@@ -119,7 +119,7 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
         },
         scrub_interval: Duration::from_millis(500),
         wal_retention: [1 << 30, 0, 0, 64 << 10][(setup.seed % 4) as usize],
-        // Small, so that there are several.
+        // Small, so that a snapshot has several parts.
         snapshot_part_bytes: 512,
         mode: setup.mode,
         ..DriverOptions::new("", StartMode::Join { contacts })
@@ -127,7 +127,7 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
 }
 
 impl Simulation {
-    /// A cluster that is about to start.
+    /// Creates a simulation at its starting point.
     ///
     /// # Panics
     /// If the setup fails its [check](Setup::check).
@@ -145,7 +145,7 @@ impl Simulation {
             Scenario::Grow => 1,
         };
         setup.nodes = setup.nodes.clamp(min_nodes, 32);
-        let invariants = Invariants::new(setup.promises());
+        let invariants = Invariants::new(setup.has_guarantees());
         let mut cluster = Cluster::new(setup.seed, options, invariants);
         // Removing this fork would change the run of every seed.
         cluster.random = cluster.random.fork();
@@ -160,11 +160,11 @@ impl Simulation {
         let clients = Clients::new(&setup, &mut cluster);
         let apps = Apps::new(&setup, clients.workload.keys(), &mut cluster);
         let transactions = Transactions::new(&setup, clients.workload.keys(), &mut cluster);
-        let faults = setup.faults_to_come();
+        let faults = setup.fault_schedule();
         for (position, fault) in faults.iter().enumerate() {
             cluster.schedule_at(fault.at_ms * 1000, Event::FaultStart(position));
         }
-        cluster.schedule_at(1_000_000, Event::Steward);
+        cluster.schedule_at(1_000_000, Event::OperatorCheck);
         cluster.schedule_after(DIAL_INTERVAL_US, Event::Dial);
         let grows = setup.scenario == Scenario::Grow;
         let mut simulation = Self {
@@ -172,15 +172,15 @@ impl Simulation {
             setup,
             cluster,
             faults,
-            begun: 0,
+            created_replicas: 0,
             moved_bytes: 0,
             clients,
             apps,
             transactions,
-            steward: Steward::default(),
+            operator: Operator::default(),
             health: Health::default(),
             undo: SortedMap::new(),
-            inflicted: SortedMap::new(),
+            injected: SortedMap::new(),
             drifts_ms: SortedMap::new(),
             last_drift_ms: 0,
             clock_steps: ClockSteps::default(),
@@ -192,7 +192,7 @@ impl Simulation {
     /// Runs all events up to a time.
     pub fn run_to(&mut self, until_ms: u64) {
         self.run_until(until_ms * 1000);
-        self.drift();
+        self.apply_drift();
     }
 
     fn send(&mut self, from: usize, packet: Packet) {
@@ -202,7 +202,7 @@ impl Simulation {
         };
         let cluster = &mut self.cluster;
         cluster.digest.add_packet(cluster.now_us, &packet);
-        cluster.invariants.sent(&packet);
+        cluster.invariants.on_packet(&packet);
         let arrivals = cluster.network.send(cluster.now_us, from, to, packet);
         self.deliver(arrivals);
     }
@@ -219,35 +219,39 @@ impl Simulation {
         cluster.digest.add_all([cluster.now_us, index as u64, id.0]);
         let machine = &cluster.machines[index];
         let has_key = |key| machine.read(&Command::Get(key)) != Some(Reply::Null);
-        cluster.invariants.rot.is_replayed(id, has_key);
+        cluster.invariants.corruption.on_replay(id, has_key);
         self.dial();
     }
 
-    /// Moves the clocks that run fast or slow.
-    fn drift(&mut self) {
+    /// Applies the clock drift since the last call.
+    fn apply_drift(&mut self) {
         let now_ms = self.cluster.now_ms();
-        let passed_ms = (now_ms - self.last_drift_ms) as i64;
+        let elapsed_ms = (now_ms - self.last_drift_ms) as i64;
         self.last_drift_ms = now_ms;
         for (&index, drift_ms) in &self.drifts_ms {
-            self.cluster.machines[index].skew(drift_ms * passed_ms / 1000);
+            self.cluster.machines[index].skew(drift_ms * elapsed_ms / 1000);
         }
     }
 
-    /// The progress so far.
+    /// Returns the progress so far.
     pub fn progress(&self) -> Progress {
         Progress {
             now_ms: self.cluster.now_ms(),
-            millis: self.setup.millis,
+            duration_ms: self.setup.duration_ms,
             operations: self.clients.operations,
             violations: self.cluster.invariants.violations().len(),
         }
     }
 
-    /// Runs to the end: clients and faults for the given time, then healing, then the verdict.
+    /// Runs clients and faults for the configured duration, heals the cluster, and performs the final checks.
     pub fn run(mut self, mut progress: impl FnMut(&Progress)) -> Report {
-        let millis = self.setup.millis;
-        while self.cluster.now_ms() < millis || self.is_growing() {
-            let end_ms = if self.is_growing() { u64::MAX } else { millis };
+        let duration_ms = self.setup.duration_ms;
+        while self.cluster.now_ms() < duration_ms || self.is_growing() {
+            let end_ms = if self.is_growing() {
+                u64::MAX
+            } else {
+                duration_ms
+            };
             let next_ms = (self.cluster.now_ms() + 100).min(end_ms);
             self.run_to(next_ms);
             progress(&self.progress());
@@ -255,20 +259,20 @@ impl Simulation {
                 break;
             }
         }
-        self.conclude()
+        self.finish()
     }
 
-    /// Heals the cluster, and judges the run.
-    pub(super) fn conclude(mut self) -> Report {
+    /// Heals the cluster, and performs the final checks.
+    pub(super) fn finish(mut self) -> Report {
         let healed_ms = self.quiesce();
-        self.judge(healed_ms)
+        self.final_checks(healed_ms)
     }
 
     /// Stops the clients and the faults. Returns how long the replicas then took to converge.
     pub(super) fn quiesce(&mut self) -> u64 {
-        self.clients.end();
-        self.apps.end();
-        self.transactions.end();
+        self.clients.stop();
+        self.apps.stop();
+        self.transactions.stop();
         self.heal();
         self.await_convergence()
     }
@@ -292,7 +296,7 @@ impl Controller for Simulation {
             Event::Packet(index, packet) => {
                 // The sender's disk may be lost by now.
                 let from = cluster.index_of(packet.from);
-                if from.is_none_or(|from| self.listens_to(index, from)) {
+                if from.is_none_or(|from| self.accepts_packets_from(index, from)) {
                     self.cluster.machines[index].receive(vec![packet]);
                 }
             }
@@ -300,18 +304,20 @@ impl Controller for Simulation {
                 cluster.schedule_after(DIAL_INTERVAL_US, Event::Dial);
                 self.dial();
             }
-            Event::Boot { index, life } if cluster.machines[index].life == life => {
+            Event::Boot { index, incarnation }
+                if cluster.machines[index].incarnation == incarnation =>
+            {
                 cluster.boot(index)
             }
             Event::Boot { .. } => {}
             Event::Client(client, serial, event) => {
                 self.clients.handle(client, serial, event, cluster)
             }
-            Event::Apps => self.apps.step(cluster),
-            Event::Transactions(group) => self.transactions.step(group, cluster),
+            Event::Apps => self.apps.tick(cluster),
+            Event::Transactions(group) => self.transactions.open_burst(group, cluster),
             Event::FaultStart(fault) => self.start_fault(fault),
             Event::FaultEnd(fault) => self.end_fault(fault),
-            Event::Steward => self.check_cluster(),
+            Event::OperatorCheck => self.check_cluster(),
         }
     }
 
@@ -324,26 +330,26 @@ impl Controller for Simulation {
             Output::Event(range, event) => {
                 let running = machine.node.as_ref();
                 let term_at = |at| running?.inspect(range, |replica| replica.term_at(at))?;
-                invariants.saw(node, range, &event, term_at);
-                self.health.copies.saw(&event);
+                invariants.on_event(node, range, &event, term_at);
+                self.health.copies.on_event(&event);
             }
-            Output::Restored(recovered) => invariants.restored(&recovered),
-            Output::Begun(range) => {
-                invariants.forget(node, range);
-                self.begun += u64::from(range != META);
+            Output::Restored(recovered) => invariants.on_recovery(&recovered),
+            Output::Created(range) => {
+                invariants.reset_replica(node, range);
+                self.created_replicas += u64::from(range != META);
             }
-            Output::Logs(range, append, records) => {
-                invariants.appended(node, range, append, &records);
+            Output::Append(range, append, records) => {
+                invariants.on_append(node, range, append, &records);
             }
-            Output::Settled(range, append) => invariants.settled(node, range, append),
-            Output::Applies(range, entries) => invariants.applies(node, range, entries),
+            Output::Persisted(range, append) => invariants.on_durable(node, range, append),
+            Output::Apply(range, entries) => invariants.on_apply_start(node, range, entries),
             Output::Applied(range, upto, replies) => {
-                invariants.applied(node, range, upto, &replies);
+                invariants.on_applied(node, range, upto, &replies);
             }
-            Output::Copied(bytes) => self.moved_bytes += bytes as u64,
+            Output::SnapshotRead(bytes) => self.moved_bytes += bytes as u64,
             Output::Started(Ok(_)) => self.record_start(index, node),
             Output::Started(Err(error)) => self.handle_failure(index, "starting", &error),
-            Output::Answered(id, reply) => self.clients.receive(id, reply, cluster),
+            Output::Replied(id, reply) => self.clients.receive(id, reply, cluster),
             Output::Proposed(id, result) => {
                 cluster.proposals.complete(id, result);
             }

@@ -18,42 +18,43 @@ use trilith_redis::command::Reply;
 use trilith_store::sorted::SortedSet;
 use trilith_store::{ErrorKind, FaultyStorage, Result};
 
-/// The same node as in a server, on a simulated disk and network.
+/// The server's node type, on a simulated disk and network.
 pub(super) type Node = Driver<FaultyStorage, TestRuntime>;
 
 /// One output of a process.
 pub(super) enum Output {
     Packet(Packet),
     Event(RangeId, Event),
-    /// The exchange between a replica and its driver, if that is observed. First: the store found it, or it begins.
+    /// The store had the replica when it was opened. This and the variants up to `SnapshotRead` describe the exchange
+    /// between a replica and its driver, if that is observed.
     Restored(Box<RecoveredReplica>),
-    Begun(RangeId),
-    /// It appends records to the log, and they are durable.
-    Logs(RangeId, u64, Vec<Record>),
-    Settled(RangeId, u64),
-    /// It applies entries, and has applied them.
-    Applies(RangeId, Vec<Arc<Entry>>),
+    Created(RangeId),
+    /// The replica appends records to its log; `Persisted` follows when they are durable.
+    Append(RangeId, u64, Vec<Record>),
+    Persisted(RangeId, u64),
+    /// The replica starts to apply entries; `Applied` follows when it has.
+    Apply(RangeId, Vec<Arc<Entry>>),
     Applied(RangeId, LogId, Vec<(Index, Reply)>),
-    /// This many bytes of its state were read for another replica.
-    Copied(usize),
+    /// The number of bytes that were read for a snapshot.
+    SnapshotRead(usize),
     /// The process has started, or failed to.
     Started(Result<Node>),
-    /// A client's request has an answer.
-    Answered(u64, Reply),
+    /// The reply to a client's request.
+    Replied(u64, Reply),
     /// The outcome of a proposal.
     Proposed(u64, std::result::Result<(), ErrorKind>),
 }
 
-/// Shared by all processes of a cluster.
+/// The output queue and connection state that all processes of a cluster share.
 pub(super) struct Outputs {
-    /// The exchange between replicas and their drivers is observed, too.
+    /// Whether the exchange between replicas and their drivers is also reported.
     observes_replicas: bool,
-    /// Machine, process and output.
+    /// The machine index and incarnation of the sender, and its output.
     queue: Mutex<Vec<(usize, u64, Output)>>,
-    /// Nodes that can be connected to.
+    /// Nodes that accept connections.
     up: Mutex<SortedSet<NodeId>>,
-    /// Machines, each with a node to which it has no connection although that may be up.
-    unconnected: Mutex<Vec<(usize, NodeId)>>,
+    /// Pairs of a machine and a node to which it has no connection, although the node may be up.
+    disconnected: Mutex<Vec<(usize, NodeId)>>,
 }
 
 impl Outputs {
@@ -62,7 +63,7 @@ impl Outputs {
             observes_replicas,
             queue: Mutex::default(),
             up: Mutex::default(),
-            unconnected: Mutex::default(),
+            disconnected: Mutex::default(),
         }
     }
 
@@ -78,38 +79,38 @@ impl Outputs {
     }
 
     pub(super) fn set_connected(&self, index: usize, node: NodeId, is_connected: bool) {
-        let mut unconnected = self.unconnected.lock();
-        unconnected.retain(|&pair| pair != (index, node));
-        unconnected.extend((!is_connected).then_some((index, node)));
+        let mut disconnected = self.disconnected.lock();
+        disconnected.retain(|&pair| pair != (index, node));
+        disconnected.extend((!is_connected).then_some((index, node)));
     }
 }
 
-/// One process of a machine, as the sender of its output.
+/// The transport and observer of one process, which queue its output.
 #[derive(Clone)]
 pub(super) struct Wire {
     outputs: Arc<Outputs>,
     index: usize,
-    life: u64,
+    incarnation: u64,
 }
 
 impl Wire {
-    pub(super) fn new(outputs: &Arc<Outputs>, index: usize, life: u64) -> Self {
+    pub(super) fn new(outputs: &Arc<Outputs>, index: usize, incarnation: u64) -> Self {
         Self {
             outputs: Arc::clone(outputs),
             index,
-            life,
+            incarnation,
         }
     }
 
     pub(super) fn emit(&self, output: Output) {
-        let mut all = self.outputs.queue.lock();
-        all.push((self.index, self.life, output));
+        let mut queue = self.outputs.queue.lock();
+        queue.push((self.index, self.incarnation, output));
     }
 }
 
 impl fmt::Debug for Wire {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "life {} of machine {}", self.life, self.index + 1)
+        write!(f, "life {} of machine {}", self.incarnation, self.index + 1)
     }
 }
 
@@ -120,16 +121,16 @@ impl Transport for Wire {
 
     fn on_map_change(&self, _map: &ClusterMap) {}
 
-    /// A process that has ended refuses connections; one that is out of reach does not answer.
+    /// A process that has ended refuses connections, whereas one that is merely unreachable does not respond.
     fn is_disconnected(&self, node: NodeId) -> bool {
         !self.outputs.up.lock().contains(&node)
-            || (self.outputs.unconnected.lock()).contains(&(self.index, node))
+            || (self.outputs.disconnected.lock()).contains(&(self.index, node))
     }
 }
 
 impl Observer for Wire {
     fn on_event(&self, range: RangeId, event: Event) {
-        // If exchanges are observed, the event was reported there, in its order.
+        // If exchanges are observed, the event has already been reported in order with them.
         if !self.outputs.observes_replicas {
             self.emit(Output::Event(range, event));
         }
@@ -141,16 +142,16 @@ impl Observer for Wire {
         }
         self.emit(match exchange {
             Exchange::Restored(recovered) => Output::Restored(Box::new(recovered.clone())),
-            Exchange::Created(_) => Output::Begun(range),
+            Exchange::Created(_) => Output::Created(range),
             Exchange::Effect(Effect::Append {
                 append, records, ..
-            }) => Output::Logs(range, *append, records.clone()),
-            Exchange::Effect(Effect::Apply(entries)) => Output::Applies(range, entries.clone()),
-            Exchange::Input(Input::Persisted { append }) => Output::Settled(range, *append),
+            }) => Output::Append(range, *append, records.clone()),
+            Exchange::Effect(Effect::Apply(entries)) => Output::Apply(range, entries.clone()),
+            Exchange::Input(Input::Persisted { append }) => Output::Persisted(range, *append),
             Exchange::Input(Input::Applied { upto, replies }) => {
                 Output::Applied(range, *upto, replies.clone())
             }
-            Exchange::Input(Input::SnapshotRead { bytes, .. }) => Output::Copied(bytes.len()),
+            Exchange::Input(Input::SnapshotRead { bytes, .. }) => Output::SnapshotRead(bytes.len()),
             // The exchanges report these in full.
             Exchange::Effect(Effect::Trace(
                 Event::Sent { .. }

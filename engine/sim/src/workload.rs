@@ -1,10 +1,10 @@
-//! What clients ask for: generated from their own random numbers, as a command for the ring and as an
-//! operation for the checkers.
+//! Generates the clients' requests from their own random numbers, each as a command for the cluster and as an operation for
+//! the checkers.
 
 use bytes::Bytes;
 
 use super::checkers::{Key, Op, Reply as Seen, Value};
-use super::keys::{KINDS, Keys, Kind, Named};
+use super::keys::{KINDS, Keys, Kind, NamedKey};
 use super::requests::{Decoder, ELEMENT_BYTES};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
@@ -12,43 +12,48 @@ use trilith_redis::command::{Command, Deadline, Expiry, Parsed, Reply, parse};
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
 
-/// A request to a node.
+/// The content of a request to a node.
 #[derive(Clone, Debug)]
-pub(super) enum Ask {
+pub(super) enum RequestBody {
     Command(Command),
-    /// Every key of the range, with its value.
+    /// Reads every key of the range, with its value.
     Scan,
 }
 
 /// A client's next request.
 #[derive(Clone, Debug)]
-pub(super) struct Intent {
+pub(super) struct PlannedRequest {
     pub(super) range: RangeId,
     pub(super) slot: u16,
     pub(super) op: Op,
-    pub(super) ask: Ask,
+    pub(super) body: RequestBody,
     pub(super) is_write: bool,
-    pub(super) how: Consistency,
+    pub(super) consistency: Consistency,
 }
 
 /// Generates requests.
 pub(super) struct Workload {
     keys: Keys,
-    /// The next value: each is written only once.
-    next_value: u64,
+    /// The last value generated. Each value is written only once.
+    last_value: u64,
     replicas: u8,
-    /// Reads may be weak or stronger than configured.
-    vary: bool,
+    /// Whether some requests use a weaker or stronger consistency than the configured one.
+    varies_consistency: bool,
     field_ttls: bool,
 }
 
 impl Workload {
-    pub(super) fn new(keys: Keys, replicas: u8, vary: bool, field_ttls: bool) -> Self {
+    pub(super) fn new(
+        keys: Keys,
+        replicas: u8,
+        varies_consistency: bool,
+        field_ttls: bool,
+    ) -> Self {
         Self {
             keys,
-            next_value: 1,
+            last_value: 1,
             replicas,
-            vary,
+            varies_consistency,
             field_ttls,
         }
     }
@@ -57,69 +62,76 @@ impl Workload {
         &self.keys
     }
 
-    fn value(&mut self) -> u64 {
-        self.next_value += 1;
-        self.next_value
+    fn unique_value(&mut self) -> u64 {
+        self.last_value += 1;
+        self.last_value
     }
 
-    pub(super) fn draw(&mut self, random: &mut Random) -> Intent {
+    pub(super) fn random_request(&mut self, random: &mut Random) -> PlannedRequest {
         let slot = random.index(self.keys.slots.len());
-        let place = random.index(KINDS.len());
-        let key = self.keys.take(slot, place);
-        let (op, command) = match KINDS[place] {
-            Kind::Register => self.draw_register(slot, key, random),
+        let position = random.index(KINDS.len());
+        let key = self.keys.use_key(slot, position);
+        let (op, command) = match KINDS[position] {
+            Kind::Register => self.random_register_op(slot, key, random),
             Kind::Counter if random.below(10) < 6 => (Op::Incr(key.key), key.command("INCR", [])),
-            Kind::List if random.below(10) < 6 => self.draw_append(&key),
-            Kind::Fleeting if self.is_field(key.key) => self.draw_field(slot, key.key, random),
-            Kind::Fleeting => self.draw_fleeting(key, random),
+            Kind::List if random.below(10) < 6 => self.next_append(&key),
+            Kind::Expiring if self.is_field(key.key) => self.random_field_op(slot, key.key, random),
+            Kind::Expiring => self.random_expiring_op(key, random),
             _ => (Op::Get(key.key), Command::Get(key.name)),
         };
         let is_read = !command.is_write();
-        // Some reads of several registers read everything.
-        let (op, ask) = match op {
-            Op::Multi(_) if is_read && self.next_value.is_multiple_of(4) => (Op::Scan, Ask::Scan),
-            op => (op, Ask::Command(command)),
+        // Some multi-key reads become scans.
+        let (op, body) = match op {
+            Op::Multi(_) if is_read && self.last_value.is_multiple_of(4) => {
+                (Op::Scan, RequestBody::Scan)
+            }
+            op => (op, RequestBody::Command(command)),
         };
-        let how = match is_read {
-            true => self.draw_level(random),
-            false if self.vary && random.below(20) == 0 => Consistency {
+        let consistency = match is_read {
+            true => self.random_read_level(random),
+            false if self.varies_consistency && random.below(20) == 0 => Consistency {
                 w: self.replicas,
                 ..Consistency::default()
             },
             false => Consistency::default(),
         };
         let slot = &self.keys.slots[slot];
-        Intent {
+        PlannedRequest {
             range: slot.range,
             slot: slot.slot,
             op,
-            ask,
+            body,
             is_write: !is_read,
-            how,
+            consistency,
         }
     }
 
-    /// Another write to the key of a write, if a read can tell in which order the two took effect.
-    pub(super) fn draw_sequel(&mut self, first: &Intent, random: &mut Random) -> Option<Intent> {
+    /// Generates a second write to the key that `first` writes, if a read can determine the order in which the two took
+    /// effect.
+    pub(super) fn follow_up_write(
+        &mut self,
+        first: &PlannedRequest,
+        random: &mut Random,
+    ) -> Option<PlannedRequest> {
         let last = match &first.op {
             Op::Multi(ops) => ops.last()?,
             op => op,
         };
         let (op, command) = match *last {
-            Op::Append(key, _) => self.draw_append(&self.keys.name(key)),
+            Op::Append(key, _) => self.next_append(&self.keys.name(key)),
             Op::Set(key, _) | Op::Cas { key, .. } => {
-                let value = self.value();
+                let value = self.unique_value();
                 let command = self.keys.name(key).command("SET", [padded(value, random)]);
                 (Op::Set(key, value), command)
             }
             _ => return None,
         };
-        let ask = Ask::Command(command);
-        Some(Intent { op, ask, ..*first })
+        let body = RequestBody::Command(command);
+        Some(PlannedRequest { op, body, ..*first })
     }
 
-    fn draw_append(&mut self, list: &Named) -> (Op, Command) {
-        let element = self.value();
+    fn next_append(&mut self, list: &NamedKey) -> (Op, Command) {
+        let element = self.unique_value();
         let text = format!("{element:0ELEMENT_BYTES$}").into();
         (
             Op::Append(list.key, element),
@@ -127,11 +139,11 @@ impl Workload {
         )
     }
 
-    fn draw_level(&self, random: &mut Random) -> Consistency {
+    fn random_read_level(&self, random: &mut Random) -> Consistency {
         let (r, weak) = match random.below(20) {
-            0 if self.vary => (self.replicas, false),
-            1 if self.vary => (2.min(self.replicas), false),
-            2 if self.vary => (0, true),
+            0 if self.varies_consistency => (self.replicas, false),
+            1 if self.varies_consistency => (2.min(self.replicas), false),
+            2 if self.varies_consistency => (0, true),
             _ => (0, false),
         };
         Consistency {
@@ -141,12 +153,17 @@ impl Workload {
         }
     }
 
-    fn draw_register(&mut self, slot: usize, named: Named, random: &mut Random) -> (Op, Command) {
-        let (key, value) = (named.key, self.value());
+    fn random_register_op(
+        &mut self,
+        slot: usize,
+        target: NamedKey,
+        random: &mut Random,
+    ) -> (Op, Command) {
+        let (key, value) = (target.key, self.unique_value());
         let text = padded(value, random);
         match random.below(20) {
-            0..=6 => (Op::Set(key, value), named.command("SET", [text])),
-            7..=12 => (Op::Get(key), Command::Get(named.name)),
+            0..=6 => (Op::Set(key, value), target.command("SET", [text])),
+            7..=12 => (Op::Get(key), Command::Get(target.name)),
             13 => {
                 let expected = None;
                 (
@@ -155,62 +172,64 @@ impl Workload {
                         expected,
                         value,
                     },
-                    named.command("SETNX", [text]),
+                    target.command("SETNX", [text]),
                 )
             }
             14 => {
                 let op = Op::Multi(vec![Op::Get(key), Op::Set(key, value)]);
-                (op, named.command("GETSET", [text]))
+                (op, target.command("GETSET", [text]))
             }
-            15 => (Op::Delete(key), named.command("DEL", [])),
-            16..=17 => self.draw_many(slot, true, random),
-            _ => self.draw_many(slot, false, random),
+            15 => (Op::Delete(key), target.command("DEL", [])),
+            16..=17 => self.multi_key_op(slot, true, random),
+            _ => self.multi_key_op(slot, false, random),
         }
     }
 
-    /// A read or write of several registers of a slot at once.
-    fn draw_many(&mut self, slot: usize, write: bool, random: &mut Random) -> (Op, Command) {
-        let registers = (0..KINDS.len()).filter(|&place| KINDS[place] == Kind::Register);
-        let keys: Vec<Named> = registers.map(|place| self.keys.take(slot, place)).collect();
+    /// Generates a read or write of several registers of a slot at once.
+    fn multi_key_op(&mut self, slot: usize, write: bool, random: &mut Random) -> (Op, Command) {
+        let registers = (0..KINDS.len()).filter(|&position| KINDS[position] == Kind::Register);
+        let keys: Vec<NamedKey> = registers
+            .map(|position| self.keys.use_key(slot, position))
+            .collect();
         if !write {
             let ops = keys.iter().map(|key| Op::Get(key.key)).collect();
             let names = keys.into_iter().map(|key| key.name).collect();
             return (Op::Multi(ops), Command::MGet(names));
         }
-        let (mut ops, mut words) = (Vec::new(), Vec::new());
+        let (mut ops, mut args) = (Vec::new(), Vec::new());
         for key in keys {
-            let value = self.value();
+            let value = self.unique_value();
             ops.push(Op::Set(key.key, value));
-            words.extend([key.name, padded(value, random)]);
+            args.extend([key.name, padded(value, random)]);
         }
-        (Op::Multi(ops), Command::MSet(words))
+        (Op::Multi(ops), Command::MSet(args))
     }
 
-    fn draw_fleeting(&mut self, named: Named, random: &mut Random) -> (Op, Command) {
-        let key = named.key;
+    fn random_expiring_op(&mut self, target: NamedKey, random: &mut Random) -> (Op, Command) {
+        let key = target.key;
         match random.below(10) {
             0..=2 => {
-                let (value, ttl_ms) = (self.value(), 20 + random.below(1_500));
+                let (value, ttl_ms) = (self.unique_value(), 20 + random.below(1_500));
                 let expiry = Expiry::Set(Deadline::In(ttl_ms as i64));
-                let command = Command::set(named.name, padded(value, random), expiry);
+                let command = Command::set(target.name, padded(value, random), expiry);
                 (Op::SetWithTtl { key, value, ttl_ms }, command)
             }
-            3..=5 => (Op::Ttl(key), named.command("PTTL", [])),
-            _ => (Op::Get(key), Command::Get(named.name)),
+            3..=5 => (Op::Ttl(key), target.command("PTTL", [])),
+            _ => (Op::Get(key), Command::Get(target.name)),
         }
     }
 
-    /// Whether a key that expires is stored as a field of its slot's hash.
+    /// Whether an expiring key is stored as a field of its slot's hash.
     pub(super) fn is_field(&self, key: Key) -> bool {
         self.field_ttls && key % 5 >= 2
     }
 
-    fn draw_field(&mut self, slot: usize, key: Key, random: &mut Random) -> (Op, Command) {
+    fn random_field_op(&mut self, slot: usize, key: Key, random: &mut Random) -> (Op, Command) {
         let hash = format!("{{{}}}fields", self.keys.slots[slot].tag);
         let (op, line) = match random.below(10) {
             0..=2 => {
-                let (value, ttl_ms) = (self.value(), 20 + random.below(1_500));
-                // The second field is never renewed, so that the hash has many deadlines.
+                let (value, ttl_ms) = (self.unique_value(), 20 + random.below(1_500));
+                // The second field is never overwritten, so that the hash has many deadlines.
                 (
                     Op::SetWithTtl { key, value, ttl_ms },
                     format!("HSETEX {hash} PX {ttl_ms} FIELDS 2 {key} {value} other-{value} 0"),
@@ -222,12 +241,12 @@ impl Workload {
         (op, parse_line(&line))
     }
 
-    /// Decodes the reply to any operation of this workload. Returns `None` if it does not fit the operation.
+    /// Decodes the reply to any operation of this workload. Returns `None` if it is invalid for the operation.
     pub(super) fn decode_reply(&mut self, op: &Op, reply: &Reply) -> Option<Seen> {
         Some(match (op, reply) {
             (Op::SetWithTtl { .. }, Reply::Int(1)) => Seen::Done,
             (Op::Ttl(_), Reply::Array(fields)) => self.decode(op, fields.first()?)?,
-            (Op::Scan, Reply::Array(words)) => Seen::Scan(self.values_of(words)?),
+            (Op::Scan, Reply::Array(items)) => Seen::Scan(self.values_of(items)?),
             (Op::Multi(ops), Reply::Simple(_)) => {
                 Seen::Many(ops.iter().map(|_| Seen::Done).collect())
             }
@@ -249,17 +268,17 @@ impl Workload {
         })
     }
 
-    /// The keys and values in a reply, except for those that expire, which are judged separately.
-    fn values_of(&mut self, words: &[Reply]) -> Option<SortedMap<Key, Value>> {
+    /// Decodes the keys and values in a scan's reply, except for expiring keys, which are checked separately.
+    fn values_of(&mut self, items: &[Reply]) -> Option<SortedMap<Key, Value>> {
         let mut values = SortedMap::new();
-        for pair in words.chunks_exact(2) {
+        for pair in items.chunks_exact(2) {
             let Reply::Bulk(name) = &pair[0] else {
                 return None;
             };
             let Some(key) = self.keys.number_of(name) else {
                 continue;
             };
-            if self.keys.all[key as usize].1 != Kind::Fleeting {
+            if self.keys.all[key as usize].1 != Kind::Expiring {
                 values.insert(key, self.decode_get(key, &pair[1])??);
             }
         }
@@ -271,7 +290,7 @@ impl Decoder for Workload {
     fn decode_value(&mut self, key: Key, bytes: &Bytes) -> Option<Value> {
         let text = std::str::from_utf8(bytes).ok()?;
         let value = match self.keys.all[key as usize].1 {
-            Kind::Register | Kind::Fleeting => Value::Register(text.trim_end().parse().ok()?),
+            Kind::Register | Kind::Expiring => Value::Register(text.trim_end().parse().ok()?),
             Kind::Counter => Value::Counter(text.parse().ok()?),
             Kind::List => {
                 let elements = text.as_bytes().chunks(ELEMENT_BYTES);
@@ -284,34 +303,34 @@ impl Decoder for Workload {
     }
 }
 
-impl Named {
+impl NamedKey {
     /// Builds a command whose first argument is this key.
     fn command<const N: usize>(&self, name: &'static str, arguments: [Bytes; N]) -> Command {
-        let words = [name.into(), self.name.clone()]
+        let argv = [name.into(), self.name.clone()]
             .into_iter()
             .chain(arguments);
-        parse_command(words.collect())
+        parse_command(argv.collect())
     }
 }
 
 /// Parses a command that the simulator itself has generated.
-pub(super) fn parse_command(mut words: Vec<Bytes>) -> Command {
-    match parse(&mut words) {
+pub(super) fn parse_command(mut args: Vec<Bytes>) -> Command {
+    match parse(&mut args) {
         Ok(Parsed::Store(command)) => command,
-        other => unreachable!("the generated command {words:?} is invalid: {other:?}"),
+        other => unreachable!("the generated command {args:?} is invalid: {other:?}"),
     }
 }
 
-/// The words of a request whose arguments contain no spaces.
+/// Splits a command line at each space.
 pub(super) fn split_line(line: &str) -> Vec<Bytes> {
-    line.split(' ').map(|word| word.to_owned().into()).collect()
+    line.split(' ').map(|arg| arg.to_owned().into()).collect()
 }
 
 pub(super) fn parse_line(line: &str) -> Command {
     parse_command(split_line(line))
 }
 
-/// A value as it is stored: some are long, so that tables and segments fill.
+/// Formats a value for storage. Some values are padded, so that SSTables and WAL segments fill up.
 fn padded(value: u64, random: &mut Random) -> Bytes {
     let width = if random.below(4) == 0 {
         random.index(800)

@@ -38,8 +38,8 @@
 //!
 //! | method | description |
 //! |---|---|
-//! | `ask(node, words, how?)` | sends a command such as `["SET", key, value]` (strings or bytes) and returns the request ID; `how` is `{w?, r?, weak?}` |
-//! | `explain(node, words)` | like `ask`, under EXPLAIN |
+//! | `ask(node, args, consistency?)` | sends a command such as `["SET", key, value]` (strings or bytes) and returns the request ID; `consistency` is `{w?, r?, weak?}` |
+//! | `explain(node, args)` | like `ask`, under EXPLAIN |
 //! | `load({perS, keys, pattern, reads, valueBytes})` | generates a workload; `pattern` is `"uniform"`, `"hot"` (half of all requests go to one key) or `"sequence"` (each key once); `reads` is a percentage. Keys are `user:000`, `user:001` and so on. `load({perS: 0})` stops it |
 //! | `kill(node, power?)` | kills the process; with `power`, unsynced data is lost |
 //! | `restart(node)` | starts a node, killing it first if it is running |
@@ -122,7 +122,7 @@ use trilith::ring::Quorum;
 use trilith::sim::live::{
     Action, COLUMNS, Load, Pattern, Ring as Inner, RingOptions, kinds, message_kinds,
 };
-use trilith::sim::sync_named;
+use trilith::sim::parse_sync_policy;
 use trilith::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 
@@ -248,7 +248,7 @@ impl Ring {
     /// Opens a ring.
     pub fn open(options: JsValue) -> Result<Ring, JsValue> {
         let given: Options = given(options)?;
-        let sync = sync_named(&given.sync).ok_or_else(|| {
+        let sync = parse_sync_policy(&given.sync).ok_or_else(|| {
             invalid(format!(
                 "sync must be \"always\", \"everysec\" or \"no\", got {:?}",
                 given.sync
@@ -326,8 +326,12 @@ impl Ring {
             accepts_streaming: false,
             author: None,
         };
-        self.do_one(Action::Ask { node, how, words })
-            .map(|id| id.unwrap_or(0.0))
+        self.do_one(Action::Request {
+            node,
+            consistency: how,
+            args: words,
+        })
+        .map(|id| id.unwrap_or(0.0))
     }
 
     /// Sends a command to a node under EXPLAIN.
@@ -339,7 +343,7 @@ impl Ring {
     /// Sets the generated workload.
     pub fn load(&mut self, load: JsValue) -> Result<(), JsValue> {
         let asked: Asked = given(load)?;
-        let pattern = Pattern::named(&asked.pattern).ok_or_else(|| {
+        let pattern = Pattern::from_name(&asked.pattern).ok_or_else(|| {
             invalid(format!(
                 "pattern must be \"uniform\", \"hot\" or \"sequence\", got {:?}",
                 asked.pattern
@@ -441,7 +445,7 @@ impl Ring {
 
     /// Returns a warning if an action could lose data despite N, W and R.
     pub fn price(&self, action: &str) -> Result<Option<String>, JsValue> {
-        Ok(self.inner.price(&action.parse().map_err(thrown)?))
+        Ok(self.inner.risk_of(&action.parse().map_err(thrown)?))
     }
 
     fn do_one(&mut self, action: Action) -> Result<Option<f64>, JsValue> {
@@ -451,7 +455,7 @@ impl Ring {
 
     /// Returns the replies since the last call.
     pub fn answers(&mut self) -> Array {
-        let answers = self.inner.take_answers();
+        let answers = self.inner.take_replies();
         answers.iter().map(replies::answer).collect()
     }
 
@@ -489,7 +493,7 @@ impl Ring {
 
     /// Returns the current configuration and injected faults.
     pub fn setting(&self) -> Result<JsValue, JsValue> {
-        shown(&self.inner.setting())
+        shown(&self.inner.settings())
     }
 
     /// Checks the run so far for consistency violations.

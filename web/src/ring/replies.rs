@@ -2,7 +2,7 @@
 
 use js_sys::{Array, Object, Reflect, Uint8Array};
 use trilith::command::Reply;
-use trilith::sim::live::Answer;
+use trilith::sim::live::ClientReply;
 use wasm_bindgen::JsValue;
 
 /// The largest integer that a JavaScript number represents exactly, with all below it.
@@ -14,12 +14,12 @@ fn set(object: &Object, name: &str, value: &JsValue) {
 }
 
 /// An answer to a request.
-pub(super) fn answer(answer: &Answer) -> JsValue {
+pub(super) fn answer(answer: &ClientReply) -> JsValue {
     let object = Object::new();
     set(&object, "id", &(answer.id as f64).into());
     set(&object, "node", &answer.node.into());
-    set(&object, "askedMs", &(answer.asked_us as f64 / 1e3).into());
-    let answered_ms = answer.answered_us as f64 / 1e3;
+    set(&object, "askedMs", &(answer.sent_us as f64 / 1e3).into());
+    let answered_ms = answer.replied_us as f64 / 1e3;
     set(&object, "answeredMs", &answered_ms.into());
     match &answer.reply {
         Reply::Error(text) => set(&object, "error", &text.as_ref().into()),

@@ -1,5 +1,5 @@
-//! Small applications that run beside the other clients, each with keys and a check of its own. Their clients connect
-//! to any node, with or without a replica.
+//! Small applications that run alongside the main workload, each with its own keys and checker. Their clients connect to
+//! any node, whether or not it has a replica of the keys.
 
 mod lock;
 mod queue;
@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 use super::TestRuntime;
 use super::cluster::Cluster;
 use super::dispatch;
-use super::judge::read_replicas;
 use super::keys::Keys;
 use super::requests::{is_unknown, range_of};
 use super::setup::{Scenario, Setup};
 use super::simulation::{Event, Simulation};
+use super::verify::read_replicas;
 use super::workload::parse_line as command;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::collection::Limits;
@@ -27,65 +27,66 @@ use trilith_store::signal::Signal;
 use trilith_store::{MaybeSend, MaybeSync};
 
 use lock::Lock;
-pub(super) use lock::take_turn;
+pub(super) use lock::toggle_lock;
 use queue::Queue;
 
-/// Time between the clients' steps.
-const STEP_US: u64 = 5_000;
-/// The longest pause of a client between two requests.
-const THINK_US: u64 = 400_000;
-/// Half of the pauses end at a multiple of this, so that requests race.
-const RACE_US: u64 = 200_000;
-/// The limits of runs with odd seeds: a list of a few elements is a large one, with several levels.
+/// The interval at which the clients are polled.
+const TICK_US: u64 = 5_000;
+/// A client's maximum think time between two requests.
+const MAX_THINK_TIME_US: u64 = 400_000;
+/// Half of the think times end at a multiple of this interval, so that requests race.
+const RACE_INTERVAL_US: u64 = 200_000;
+/// Collection limits for runs with odd seeds, so low that a list of a few elements is a multi-level tree.
 const LOW_LIMITS: Limits = Limits {
     packed_bytes: 8,
     chunk_bytes: 64,
 };
 
-/// Reads the state directly: the numbers in a command's reply, if its range has a leader.
-type Read<'a> = &'a mut dyn FnMut(&Command) -> Option<Vec<u64>>;
+/// Runs a read directly on the replicas' state. Returns the numbers in the reply, or `None` if the range has no leader.
+type DirectRead<'a> = &'a mut dyn FnMut(&Command) -> Option<Vec<u64>>;
 
-/// An application. Its clients are numbered from 0, and each has one request open at a time.
+/// A simulated application. Its clients are numbered from 0, and each has at most one request in flight.
 trait App: MaybeSend + MaybeSync {
     fn name(&self) -> &str;
 
-    fn clients(&self) -> usize;
+    fn client_count(&self) -> usize;
 
-    /// A client's next request, if it has one, for the node that runs in `process`.
-    fn draw(
+    /// Generates a client's next request, if any, for the node that runs in `process`.
+    fn next_request(
         &mut self,
         client: usize,
         random: &mut Random,
         process: &TestRuntime,
     ) -> Option<Command>;
 
-    /// Whether a blocked client gives up at this step.
-    fn cancels(&self, _random: &mut Random) -> bool {
+    /// Whether a blocked client cancels its request on this tick.
+    fn should_cancel(&self, _random: &mut Random) -> bool {
         false
     }
 
-    /// Whether there is nothing that blocked clients should get.
-    fn is_drained(&self, _read: Read<'_>) -> bool {
+    /// Whether no data is left that should wake a blocked client.
+    fn is_drained(&self, _read: DirectRead<'_>) -> bool {
         true
     }
 
-    /// Records a request that has ended; without a reply, its outcome is unknown.
+    /// Records a finished request. If `reply` is `None`, its outcome is unknown.
     fn record(&mut self, client: usize, time_us: Range<u64>, reply: Option<&Reply>);
 
-    /// Checks the records against the final state. `promises`: acknowledged writes must not be lost.
-    fn judge(&mut self, read: Read<'_>, promises: bool) -> Vec<String>;
+    /// Checks the recorded history against the final state, and returns the violations. If `has_guarantees`, acknowledged
+    /// writes must not be lost.
+    fn check(&mut self, read: DirectRead<'_>, has_guarantees: bool) -> Vec<String>;
 
-    fn count(&self, done: &mut Done);
+    fn add_stats(&self, stats: &mut AppStats);
 }
 
-/// What clients have achieved: see [`Report`](super::Report).
+/// Counts of the applications' successful operations, for the [`Report`](super::Report).
 #[derive(Default)]
-pub(super) struct Done {
+pub(super) struct AppStats {
     pub(super) popped: u64,
     pub(super) locked: u64,
 }
 
-/// What a client shares with the task that runs its request.
+/// The state shared between a client and the task that runs its request.
 #[derive(Default)]
 struct Connection {
     reply: Mutex<Option<Reply>>,
@@ -94,10 +95,10 @@ struct Connection {
 }
 
 struct Request {
-    since_us: u64,
-    /// The machine and its process.
-    index: usize,
-    life: u64,
+    sent_us: u64,
+    /// The target machine, and the incarnation of its process when the request was sent.
+    machine_index: usize,
+    incarnation: u64,
     connection: Arc<Connection>,
 }
 
@@ -105,16 +106,16 @@ struct Client {
     app: usize,
     number: usize,
     random: Random,
-    next_us: u64,
+    next_send_us: u64,
     request: Option<Request>,
 }
 
-/// See the module.
+/// All applications of a run, and their clients.
 pub(super) struct Apps {
     apps: Vec<Box<dyn App>>,
     clients: Vec<Client>,
     has_low_limits: bool,
-    has_ended: bool,
+    is_stopped: bool,
 }
 
 impl Apps {
@@ -124,19 +125,19 @@ impl Apps {
         for number in 0..usize::from(setup.queues) {
             apps.push(Box::new(Queue::new(number, slot(number))));
         }
-        // On a node that is the whole cluster, a script may touch several ranges.
-        let is_alone = setup.nodes == 1 && setup.scenario == Scenario::Storm;
+        // On a single node, a script may access several ranges.
+        let is_single_node = setup.nodes == 1 && setup.scenario == Scenario::Storm;
         for number in 0..usize::from(setup.locks) {
-            let other = slot(number + usize::from(is_alone));
-            apps.push(Box::new(Lock::new(number, slot(number), other)));
+            let undeclared_slot = slot(number + usize::from(is_single_node));
+            apps.push(Box::new(Lock::new(number, slot(number), undeclared_slot)));
         }
         let mut clients = Vec::new();
         for (index, app) in apps.iter().enumerate() {
-            clients.extend((0..app.clients()).map(|number| Client {
+            clients.extend((0..app.client_count()).map(|number| Client {
                 app: index,
                 number,
                 random: cluster.random.fork(),
-                next_us: 0,
+                next_send_us: 0,
                 request: None,
             }));
         }
@@ -147,17 +148,17 @@ impl Apps {
             apps,
             clients,
             has_low_limits: setup.seed % 2 == 1,
-            has_ended: false,
+            is_stopped: false,
         }
     }
 
-    /// Ends new requests.
-    pub(super) fn end(&mut self) {
-        self.has_ended = true;
+    /// Stops the clients from sending new requests.
+    pub(super) fn stop(&mut self) {
+        self.is_stopped = true;
     }
 
-    /// Lets every client take a step.
-    pub(super) fn step(&mut self, cluster: &mut Cluster<Simulation>) {
+    /// Polls every client: collects replies, cancels blocked requests and sends new requests.
+    pub(super) fn tick(&mut self, cluster: &mut Cluster<Simulation>) {
         if self.has_low_limits {
             let nodes = cluster.nodes();
             nodes.for_each(|node| node.store().set_limits(LOW_LIMITS));
@@ -166,63 +167,68 @@ impl Apps {
             let app = self.apps[client.app].as_mut();
             client.take_reply(app, cluster);
             if let Some(Request { connection, .. }) = &client.request {
-                let cancels = match self.has_ended {
+                let should_cancel = match self.is_stopped {
                     true => app.is_drained(&mut |command| read_leader(cluster, command)),
-                    false => app.cancels(&mut client.random),
+                    false => app.should_cancel(&mut client.random),
                 };
-                if cancels {
+                if should_cancel {
                     connection.is_cancelled.store(true, Relaxed);
                     connection.cancelled.notify();
                 }
-            } else if !self.has_ended && cluster.now_us >= client.next_us {
+            } else if !self.is_stopped && cluster.now_us >= client.next_send_us {
                 client.request = client.send(app, cluster);
             }
         }
-        cluster.schedule_after(STEP_US, Event::Apps);
+        cluster.schedule_after(TICK_US, Event::Apps);
     }
 
-    /// Whether all requests have ended; if not, describes one.
-    pub(super) fn are_idle(&self) -> Result<(), String> {
-        let open = self
+    /// Succeeds if no request is in flight; otherwise describes one such request.
+    pub(super) fn check_idle(&self) -> Result<(), String> {
+        let in_flight = self
             .clients
             .iter()
             .find_map(|client| Some((client.app, client.request.as_ref()?)));
-        let Some((app, request)) = open else {
+        let Some((app, request)) = in_flight else {
             return Ok(());
         };
         let state = match request.connection.is_cancelled.load(Relaxed) {
             true => "has received no reply",
             false => "is still blocked although an element is available",
         };
-        let (name, machine) = (self.apps[app].name(), request.index + 1);
+        let (name, machine) = (self.apps[app].name(), request.machine_index + 1);
         Err(format!("a client of {name} on machine {machine} {state}"))
     }
 
     /// Runs each application's check, and compares its keys on all replicas.
-    pub(super) fn judge(&mut self, promises: bool, cluster: &mut Cluster<Simulation>) -> Done {
-        let mut done = Done::default();
+    pub(super) fn check(
+        &mut self,
+        has_guarantees: bool,
+        cluster: &mut Cluster<Simulation>,
+    ) -> AppStats {
+        let mut stats = AppStats::default();
         for app in &mut self.apps {
             let mut read = |command: &Command| {
                 let range = range_of(command, cluster.mode())?;
                 let reply = read_replicas(cluster, range, command)?;
                 Some(numbers_in(&reply))
             };
-            for fault in app.judge(&mut read, promises) {
+            for violation in app.check(&mut read, has_guarantees) {
                 cluster
                     .invariants
-                    .violate(format!("{}: {fault}", app.name()));
+                    .add_violation(format!("{}: {violation}", app.name()));
             }
-            app.count(&mut done);
+            app.add_stats(&mut stats);
         }
-        done
+        stats
     }
 }
 
 impl Client {
     fn send(&mut self, app: &mut dyn App, cluster: &Cluster<Simulation>) -> Option<Request> {
-        let index = self.random.index(cluster.machines.len());
-        let machine = Some(&cluster.machines[index]).filter(|machine| machine.accepts_clients())?;
-        let command = app.draw(self.number, &mut self.random, &machine.process)?;
+        let machine_index = self.random.index(cluster.machines.len());
+        let machine =
+            Some(&cluster.machines[machine_index]).filter(|machine| machine.accepts_clients())?;
+        let command = app.next_request(self.number, &mut self.random, &machine.process)?;
         let connection = Arc::<Connection>::default();
         let shared = Arc::clone(&connection);
         machine.spawn(|node| async move {
@@ -236,20 +242,20 @@ impl Client {
             *shared.reply.lock() = Some(reply);
         });
         Some(Request {
-            since_us: cluster.now_us,
-            index,
-            life: machine.life,
+            sent_us: cluster.now_us,
+            machine_index,
+            incarnation: machine.incarnation,
             connection,
         })
     }
 
-    /// Ends the open request, if it has a reply or its connection is broken.
+    /// Finishes the request in flight, if it has a reply or its connection is broken.
     fn take_reply(&mut self, app: &mut dyn App, cluster: &mut Cluster<Simulation>) {
-        let has_ended = |request: &mut Request| {
+        let is_finished = |request: &mut Request| {
             request.connection.reply.lock().is_some()
-                || cluster.machines[request.index].life != request.life
+                || cluster.machines[request.machine_index].incarnation != request.incarnation
         };
-        let Some(request) = self.request.take_if(has_ended) else {
+        let Some(request) = self.request.take_if(is_finished) else {
             return;
         };
         let reply = request
@@ -258,22 +264,23 @@ impl Client {
             .lock()
             .take()
             .filter(|reply| !is_unknown(reply));
-        app.record(
-            self.number,
-            request.since_us..cluster.now_us,
-            reply.as_ref(),
-        );
+        app.record(self.number, request.sent_us..cluster.now_us, reply.as_ref());
         cluster.digest.add_all([cluster.now_us, self.app as u64]);
-        let grain_us = if self.random.coin_flip() { RACE_US } else { 1 };
-        self.next_us = (cluster.now_us + self.random.below(THINK_US)).next_multiple_of(grain_us);
+        let alignment_us = if self.random.coin_flip() {
+            RACE_INTERVAL_US
+        } else {
+            1
+        };
+        self.next_send_us =
+            (cluster.now_us + self.random.below(MAX_THINK_TIME_US)).next_multiple_of(alignment_us);
     }
 }
 
-/// The values and elements in a reply: they are numbers, and keys are not.
+/// Extracts the values and elements from a reply. They are numeric, unlike keys.
 pub(super) fn numbers_in(reply: &Reply) -> Vec<u64> {
     match reply {
         Reply::Array(replies) => replies.iter().flat_map(numbers_in).collect(),
-        Reply::Bulk(word) => Vec::from_iter(parse_integer(word).map(i64::cast_unsigned)),
+        Reply::Bulk(bytes) => Vec::from_iter(parse_integer(bytes).map(i64::cast_unsigned)),
         _ => Vec::new(),
     }
 }

@@ -1,59 +1,63 @@
 //! A list as a queue, with a producer and blocking consumers.
 //!
-//! When the faults have ended, a consumer is cancelled only once its queue is empty. So one that waits beside an
-//! element keeps the run from healing, which is a violation.
+//! After the faults have ended, a consumer is cancelled only once its queue is empty. A consumer that stays blocked on a
+//! non-empty queue therefore keeps the run from converging, which is a violation.
 
 use std::ops::Range;
 
-use super::{App, Done, Read, command, numbers_in};
+use super::{App, AppStats, DirectRead, command, numbers_in};
 use crate::TestRuntime;
-use crate::checkers::queue::{Fault, QueueHistory, check};
+use crate::checkers::queue::{QueueHistory, QueueViolation, check};
 use crate::keys::Slot;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::random::Random;
 
 /// The first client is the producer.
 const CLIENTS: usize = 4;
-/// One step in this many cancels a waiting consumer.
+/// A blocked consumer is cancelled on one in this many ticks.
 const CANCEL_ONE_IN: u64 = 200;
 
-/// How a queue is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Usage {
-    /// Several consumers pop, with timeouts and cancellations; elements come in bursts.
+enum QueuePattern {
+    /// Several consumers pop, with timeouts and cancellations. Elements are sometimes pushed in bursts.
     Shared,
-    /// The same, but consumers move elements to a second list. That grows, and shows what unknown pops have done.
+    /// Several consumers move elements to a second list, which is never trimmed and so reveals the effect of pops with an
+    /// unknown outcome.
     Reliable,
-    /// One consumer waits for ever, and the producer waits for it. No later push hides a lost wake-up.
+    /// One consumer blocks without a timeout, and the producer waits for each pop, so no later push can mask a lost
+    /// wake-up.
     Handoff,
 }
 
-/// What a request does.
 #[derive(Clone, Debug)]
-enum Intent {
+enum QueueOp {
     Push(Range<u64>),
     /// Pops at most this many elements.
     Pop(usize),
 }
 
-/// See the module.
+/// The queue application, which records pushes and pops for the queue checker.
 pub(super) struct Queue {
-    usage: Usage,
-    /// The open request of each client.
-    open: [Option<Intent>; CLIENTS],
+    pattern: QueuePattern,
+    /// Each client's request in flight.
+    in_flight: [Option<QueueOp>; CLIENTS],
     key: String,
     history: QueueHistory,
     database: u8,
     next_element: u64,
-    /// An element was pushed, and no pop has ended since.
+    /// Whether an element was pushed and no pop has finished since.
     is_pending: bool,
 }
 
 impl Queue {
     pub(super) fn new(number: usize, slot: &Slot) -> Self {
         Self {
-            usage: [Usage::Shared, Usage::Reliable, Usage::Handoff][number % 3],
-            open: Default::default(),
+            pattern: [
+                QueuePattern::Shared,
+                QueuePattern::Reliable,
+                QueuePattern::Handoff,
+            ][number % 3],
+            in_flight: Default::default(),
             key: format!("{{{}}}queue-{number}", slot.tag),
             history: QueueHistory::default(),
             database: (number % 2) as u8,
@@ -66,49 +70,48 @@ impl Queue {
         command(line).in_database(self.database)
     }
 
-    /// Reads the elements that wait.
+    /// Builds the command that reads the elements still in the queue.
     fn read_remaining(&self) -> Command {
         self.command(&format!("LRANGE {} 0 -1", self.key))
     }
 
-    /// Reads the elements that were moved.
+    /// Builds the command that reads the list of moved elements.
     fn read_moved(&self) -> Command {
         self.command(&format!("LRANGE {}-moved 0 -1", self.key))
     }
 
-    /// The producer's next request, if it has one.
-    fn draw_push(&mut self, random: &mut Random) -> Option<(Intent, Command)> {
-        let count = match self.usage {
-            Usage::Handoff if self.is_pending => return None,
-            Usage::Shared if random.below(16) == 0 => 1 + random.below(40),
+    /// Generates the producer's next request, if any.
+    fn next_push(&mut self, random: &mut Random) -> Option<(QueueOp, Command)> {
+        let count = match self.pattern {
+            QueuePattern::Handoff if self.is_pending => return None,
+            QueuePattern::Shared if random.below(16) == 0 => 1 + random.below(40),
             _ => 1,
         };
         let elements = self.next_element..self.next_element + count;
         (self.next_element, self.is_pending) = (elements.end, true);
-        let words: Vec<String> = elements
+        let args: Vec<String> = elements
             .clone()
             .map(|element| element.to_string())
             .collect();
-        let command = self.command(&format!("RPUSH {} {}", self.key, words.join(" ")));
-        Some((Intent::Push(elements), command))
+        let command = self.command(&format!("RPUSH {} {}", self.key, args.join(" ")));
+        Some((QueueOp::Push(elements), command))
     }
 
-    /// A consumer's next request.
-    fn draw_pop(&self, random: &mut Random) -> (Intent, Command) {
+    fn next_pop(&self, random: &mut Random) -> (QueueOp, Command) {
         let key = &self.key;
         let timeout = ["0", "0", "0.5", "0.02"][random.index(4)];
-        let (count, line) = match self.usage {
-            Usage::Handoff => (1, format!("BLPOP {key} 0")),
-            Usage::Reliable => (1, format!("BLMOVE {key} {key}-moved LEFT RIGHT {timeout}")),
-            Usage::Shared if random.coin_flip() => {
+        let (count, line) = match self.pattern {
+            QueuePattern::Handoff => (1, format!("BLPOP {key} 0")),
+            QueuePattern::Reliable => (1, format!("BLMOVE {key} {key}-moved LEFT RIGHT {timeout}")),
+            QueuePattern::Shared if random.coin_flip() => {
                 (1, format!("BLPOP {key}-empty {key} {timeout}"))
             }
-            Usage::Shared => (
+            QueuePattern::Shared => (
                 3,
                 format!("BLMPOP {timeout} 2 {key} {key}-empty LEFT COUNT 3"),
             ),
         };
-        (Intent::Pop(count), self.command(&line))
+        (QueueOp::Pop(count), self.command(&line))
     }
 }
 
@@ -117,47 +120,52 @@ impl App for Queue {
         &self.key
     }
 
-    fn clients(&self) -> usize {
-        if self.usage == Usage::Handoff {
+    fn client_count(&self) -> usize {
+        if self.pattern == QueuePattern::Handoff {
             2
         } else {
             CLIENTS
         }
     }
 
-    fn draw(&mut self, client: usize, random: &mut Random, _: &TestRuntime) -> Option<Command> {
-        let (intent, command) = match client {
-            0 => self.draw_push(random)?,
-            _ => self.draw_pop(random),
+    fn next_request(
+        &mut self,
+        client: usize,
+        random: &mut Random,
+        _: &TestRuntime,
+    ) -> Option<Command> {
+        let (op, command) = match client {
+            0 => self.next_push(random)?,
+            _ => self.next_pop(random),
         };
-        self.open[client] = Some(intent);
+        self.in_flight[client] = Some(op);
         Some(command)
     }
 
-    fn cancels(&self, random: &mut Random) -> bool {
-        self.usage != Usage::Handoff && random.below(CANCEL_ONE_IN) == 0
+    fn should_cancel(&self, random: &mut Random) -> bool {
+        self.pattern != QueuePattern::Handoff && random.below(CANCEL_ONE_IN) == 0
     }
 
-    fn is_drained(&self, read: Read<'_>) -> bool {
+    fn is_drained(&self, read: DirectRead<'_>) -> bool {
         read(&self.read_remaining()).is_some_and(|elements| elements.is_empty())
     }
 
     fn record(&mut self, client: usize, time_us: Range<u64>, reply: Option<&Reply>) {
-        let Some(intent) = self.open[client].take() else {
+        let Some(op) = self.in_flight[client].take() else {
             return;
         };
         self.is_pending &= matches!(reply, Some(Reply::Int(_)));
         let history = &mut self.history;
-        match (intent, reply) {
+        match (op, reply) {
             (_, Some(Reply::Error(_))) => {}
-            (Intent::Push(elements), reply) => {
+            (QueueOp::Push(elements), reply) => {
                 let end_us = reply.map_or(u64::MAX, |_| time_us.end);
                 history
                     .pushed
                     .extend(elements.map(|element| (element, time_us.start..end_us)));
             }
-            (Intent::Pop(count), None) => history.unknown_pops += count,
-            (Intent::Pop(_), Some(reply)) => {
+            (QueueOp::Pop(count), None) => history.unknown_pops += count,
+            (QueueOp::Pop(_), Some(reply)) => {
                 history.popped.extend(
                     numbers_in(reply)
                         .into_iter()
@@ -167,16 +175,21 @@ impl App for Queue {
         }
     }
 
-    fn judge(&mut self, read: Read<'_>, promises: bool) -> Vec<String> {
+    fn check(&mut self, read: DirectRead<'_>, has_guarantees: bool) -> Vec<String> {
         self.history.remaining = read(&self.read_remaining()).unwrap_or_default();
-        self.history.moved = read(&self.read_moved()).filter(|_| self.usage == Usage::Reliable);
-        let mut faults = check(&self.history);
-        // Where acknowledged writes may be lost, so may pops: their elements come again.
-        faults.retain(|fault| promises || matches!(fault, Fault::Invented(_)));
-        faults.iter().map(|fault| format!("{fault:?}")).collect()
+        self.history.moved =
+            read(&self.read_moved()).filter(|_| self.pattern == QueuePattern::Reliable);
+        let mut violations = check(&self.history);
+        // If acknowledged writes may be lost, so may pops, and their elements are delivered again.
+        violations
+            .retain(|violation| has_guarantees || matches!(violation, QueueViolation::Invented(_)));
+        violations
+            .iter()
+            .map(|violation| format!("{violation:?}"))
+            .collect()
     }
 
-    fn count(&self, done: &mut Done) {
-        done.popped += self.history.popped.len() as u64;
+    fn add_stats(&self, stats: &mut AppStats) {
+        stats.popped += self.history.popped.len() as u64;
     }
 }

@@ -1,122 +1,122 @@
-//! What clients asked for, when, and what they were answered.
+//! The history of client operations: requests, their timing, and their replies.
 //!
-//! The recorder stores calls and returns in the order in which they happen. That order, not the times,
-//! decides which came first, so two events in one microsecond are still ordered. Values written to a
-//! register and elements appended to a list should be unique: checks are then exact and fast.
+//! Invocations and returns are recorded as numbered events. Event numbers, not timestamps, define their order, so two
+//! events in the same microsecond are still ordered. Values written to a register and elements appended to a list should be
+//! unique, which makes the checks exact and fast.
 
 use trilith_store::sorted::SortedMap;
 
-/// A key, by the number the workload gave it. A key belongs to one slot and holds one type of value.
+/// The number that the workload assigned to a key. A key belongs to one slot and holds one type of value.
 pub type Key = u32;
 
-/// The place of an operation in its history.
+/// The index of an operation in its history.
 pub type OpId = usize;
 
-/// What a key holds.
+/// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// A value that is always written whole.
     Register(u64),
-    /// Counts increments, from zero.
+    /// The number of increments, starting at zero.
     Counter(i64),
-    /// Grows at its end.
+    /// An append-only list.
     List(Vec<u64>),
 }
 
-/// What a client asks for; one operation stays within a slot.
+/// A client's request. All of its keys belong to one slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// Reads a key, whatever its type; answered with [`Reply::Value`].
+    /// Reads a key of any type. Returns [`Reply::Value`].
     Get(Key),
-    /// Writes a register; [`Reply::Done`].
+    /// Writes a register. Returns [`Reply::Done`].
     Set(Key, u64),
-    /// Writes a register that expires. Judged by [`expiry`](super::expiry) alone. [`Reply::Done`].
+    /// Writes a register with a TTL. Checked only by [`expiry`](super::expiry). Returns [`Reply::Done`].
     SetWithTtl {
-        /// The register.
+        /// The register's key.
         key: Key,
-        /// What is written.
+        /// The new value.
         value: u64,
-        /// How long it lives.
+        /// The time to live, in milliseconds.
         ttl_ms: u64,
     },
-    /// Asks how long a key has to live. Judged by [`expiry`](super::expiry) alone. [`Reply::Ttl`].
+    /// Reads a key's remaining TTL. Checked only by [`expiry`](super::expiry). Returns [`Reply::Ttl`].
     Ttl(Key),
-    /// Removes a key; [`Reply::Existed`].
+    /// Deletes a key. Returns [`Reply::Existed`].
     Delete(Key),
-    /// Adds one to a counter; [`Reply::Count`] tells the new value.
+    /// Increments a counter. Returns the new value in [`Reply::Count`].
     Incr(Key),
-    /// Appends an element to a list; [`Reply::Length`] tells the new length.
+    /// Appends an element to a list. Returns the new length in [`Reply::Length`].
     Append(Key, u64),
-    /// Writes a register if it holds what is expected; [`Reply::Swapped`].
+    /// Compare-and-swap on a register. Returns [`Reply::Swapped`].
     Cas {
-        /// The register.
+        /// The register's key.
         key: Key,
-        /// What it must hold.
+        /// The value that the register must have; `None` if it must be absent.
         expected: Option<u64>,
-        /// What is written.
+        /// The new value.
         value: u64,
     },
-    /// Reads every key of the slot at once; [`Reply::Scan`].
+    /// Reads all keys of the slot atomically. Returns [`Reply::Scan`].
     Scan,
-    /// Several operations in one atomic step; [`Reply::Many`].
+    /// Runs several operations atomically. Returns [`Reply::Many`].
     Multi(Vec<Op>),
-    /// A `MULTI` behind a `WATCH`: [`Reply::Many`], or [`Reply::Aborted`].
+    /// A transaction guarded by a `WATCH`. Returns [`Reply::Many`] or [`Reply::Aborted`].
     Exec {
-        /// The watched keys, with what the client read in them after it began to watch.
+        /// The watched keys, with the values that the client read after the `WATCH`.
         watched: Vec<(Key, Option<Value>)>,
-        /// The call of the `WATCH`.
+        /// The ID of the `WATCH` operation.
         watched_by: OpId,
-        /// What the transaction does.
+        /// The transaction's operations.
         ops: Vec<Op>,
     },
-    /// Begins to watch keys for an [`Op::Exec`]; [`Reply::Done`].
+    /// Starts to watch keys for an [`Op::Exec`]. Returns [`Reply::Done`].
     Watch(Vec<Key>),
 }
 
-/// A reply.
+/// The reply to an [`Op`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// It is done.
+    /// Success, without a result.
     Done,
-    /// What a key holds.
+    /// The key's value, or `None` if the key is absent.
     Value(Option<Value>),
-    /// Whether there was a key to remove.
+    /// Whether the deleted key existed.
     Existed(bool),
     /// A counter's new value.
     Count(i64),
     /// A list's new length.
     Length(u64),
-    /// Whether the register held what was expected, and so was written.
+    /// Whether the register had the expected value, and so was written.
     Swapped(bool),
-    /// The life a key has left.
+    /// The key's remaining TTL.
     Ttl(Ttl),
-    /// Each present key of the slot.
+    /// All existing keys of the slot, with their values.
     Scan(SortedMap<Key, Value>),
     /// The replies to the operations of a transaction.
     Many(Vec<Reply>),
-    /// A watched key was modified, so nothing was done.
+    /// The transaction was aborted because a watched key was modified.
     Aborted,
 }
 
-/// The life a key has left.
+/// A key's remaining time to live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ttl {
     /// There is no such key.
     Missing,
     /// The key does not expire.
     Forever,
-    /// The key expires after so many milliseconds.
+    /// The remaining milliseconds.
     LeftMs(u64),
 }
 
-/// How an operation ended.
+/// The outcome of an operation, as its client observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Done, with this reply.
+    /// The operation succeeded with this reply.
     Ok(Reply),
-    /// Surely not done, and never will be.
+    /// The operation had no effect, and never will.
     Failed,
-    /// Perhaps done, perhaps never, perhaps later.
+    /// The operation may have taken effect, may do so later, or may never do so.
     Unknown,
 }
 
@@ -125,16 +125,17 @@ pub enum Outcome {
 pub struct Operation {
     /// The client's number.
     pub client: u32,
-    /// The slot of all keys concerned.
+    /// The hash slot of the operation's keys.
     pub slot: u16,
-    /// What was asked.
+    /// The request.
     pub op: Op,
-    /// How it ended; unknown until it returns.
+    /// [`Outcome::Unknown`] until the operation returns.
     pub outcome: Outcome,
-    /// Virtual microseconds of the call.
+    /// The virtual time of the invocation, in microseconds.
     pub invoked_at: u64,
-    /// Virtual microseconds of the return; none while it is pending.
+    /// The virtual time of the return, in microseconds; `None` while the operation is pending.
     pub returned_at: Option<u64>,
+    /// The event numbers of the invocation and the return.
     pub(super) invoked: u64,
     pub(super) returned: u64,
 }
@@ -151,12 +152,12 @@ impl Operation {
         }
     }
 
-    /// Whether it may have had an effect.
-    pub fn may_count(&self) -> bool {
+    /// Whether the operation did not definitely fail.
+    pub fn may_have_effect(&self) -> bool {
         self.outcome != Outcome::Failed
     }
 
-    /// The event by which it surely took effect; never, if the outcome is unknown.
+    /// The event by which the operation certainly took effect; [`NEVER`] unless it succeeded.
     pub(super) fn effective_by(&self) -> u64 {
         match self.outcome {
             Outcome::Ok(_) => self.returned,
@@ -165,7 +166,7 @@ impl Operation {
     }
 }
 
-/// All operations of a run, in the order of their calls.
+/// All operations of a run, in invocation order.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     ops: Vec<Operation>,
@@ -173,12 +174,12 @@ pub struct History {
 }
 
 impl History {
-    /// No operations yet.
+    /// Creates an empty history.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Records a call.
+    /// Records an invocation.
     pub fn invoke(&mut self, client: u32, slot: u16, op: Op, now: u64) -> OpId {
         let invoked = self.next_event();
         self.ops.push(Operation {
@@ -194,7 +195,7 @@ impl History {
         self.ops.len() - 1
     }
 
-    /// Records a return. An operation that has returned already, or was never called, is left as it is.
+    /// Records a return. Ignores an operation that has already returned, or was never invoked.
     pub fn finish(&mut self, id: OpId, outcome: Outcome, now: u64) {
         let returned = self.next_event();
         if let Some(op) = self.ops.get_mut(id).filter(|op| op.returned_at.is_none()) {
@@ -204,7 +205,7 @@ impl History {
         }
     }
 
-    /// The operations, in the order of their calls.
+    /// The operations, in invocation order.
     pub fn operations(&self) -> &[Operation] {
         &self.ops
     }
@@ -214,12 +215,12 @@ impl History {
         self.events
     }
 
-    /// All operations, with transactions split into their parts and the parts of their replies.
-    /// Operations that surely had no effect are left out.
+    /// Iterates over all operations, with transactions flattened into their sub-operations and the matching replies.
+    /// Operations that certainly had no effect are omitted.
     pub(super) fn leaves(&self) -> impl Iterator<Item = Leaf<'_>> {
         self.ops.iter().enumerate().flat_map(|(id, op)| {
             let mut leaves = Vec::new();
-            if op.may_count() {
+            if op.may_have_effect() {
                 push_leaves(&op.op, op.reply(), &mut |op, reply| {
                     leaves.push(Leaf { id, op, reply });
                 });
@@ -234,7 +235,7 @@ impl History {
     }
 }
 
-/// A part of an operation that concerns one key, or a scan.
+/// A plain operation, or one sub-operation of a transaction.
 pub(super) struct Leaf<'a> {
     pub(super) id: OpId,
     pub(super) op: &'a Op,
@@ -255,8 +256,8 @@ pub(super) fn push_leaves<'a>(
                 Some(Reply::Many(replies)) => replies.as_slice(),
                 _ => &[],
             };
-            for (place, op) in ops.iter().enumerate() {
-                push_leaves(op, replies.get(place), push);
+            for (index, op) in ops.iter().enumerate() {
+                push_leaves(op, replies.get(index), push);
             }
         }
         _ => push(op, reply),

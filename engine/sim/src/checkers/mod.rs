@@ -1,7 +1,7 @@
-//! Checkers of what clients saw: pure functions of a recorded history, independent of the ring.
+//! Consistency checkers: pure functions of a recorded client history, independent of the cluster's implementation.
 //!
-//! A checker must never reject a correct history. Where it cannot decide within its budget it says so,
-//! and where the recorder knows less (an unknown outcome) it assumes what is in the store's favour.
+//! A checker must never reject a correct history. If it exhausts its search budget, it reports the result as undecided. For
+//! an operation with an unknown outcome, it assumes whichever outcome favours the store.
 
 pub mod durability;
 pub mod expiry;

@@ -1,6 +1,6 @@
-//! A reference model of a slot: the effect and the reply of each operation, one at a time.
+//! A sequential reference model of a slot, which defines each operation's effect and reply.
 //!
-//! Nothing expires here, and a key of the wrong type is left as it is.
+//! Keys never expire. Incrementing or appending to a key of the wrong type leaves it unchanged.
 
 use super::history::{Key, Op, Reply, Ttl, Value};
 use trilith_store::sorted::SortedMap;
@@ -8,12 +8,11 @@ use trilith_store::sorted::SortedMap;
 /// The contents of one slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Model {
-    /// What each present key holds.
     pub(super) values: SortedMap<Key, Value>,
 }
 
 impl Model {
-    /// Carries out `op` and returns its reply.
+    /// Executes `op` and returns its reply.
     pub(super) fn apply(&mut self, op: &Op) -> Reply {
         match op {
             Op::Get(key) => Reply::Value(self.values.get(key).cloned()),
@@ -40,9 +39,9 @@ impl Model {
             Op::Scan => Reply::Scan(self.values.clone()),
             Op::Multi(ops) => self.apply_all(ops),
             Op::Exec { watched, ops, .. } => {
-                let as_seen =
+                let is_unchanged =
                     |(key, seen): &(Key, Option<Value>)| self.values.get(key) == seen.as_ref();
-                if watched.iter().all(as_seen) {
+                if watched.iter().all(is_unchanged) {
                     self.apply_all(ops)
                 } else {
                     Reply::Aborted

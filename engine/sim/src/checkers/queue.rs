@@ -1,59 +1,63 @@
-//! Checks a list that is used as a queue: each element is popped once, in its order, and none is lost.
+//! Checks a list that is used as a queue: each element is popped once, in FIFO order, and none is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use trilith_store::sorted::sort_cold;
 
-/// What clients have seen of one queue. Elements are unique.
+/// The client history of one queue. Elements are unique.
 #[derive(Clone, Debug, Default)]
 pub struct QueueHistory {
-    /// Elements that were or may have been pushed: when, in microseconds. The end is `u64::MAX` unless the push was
-    /// acknowledged.
+    /// Elements that were or may have been pushed, with the time interval of the push in microseconds. The interval ends at
+    /// `u64::MAX` unless the push was acknowledged.
     pub pushed: BTreeMap<u64, Range<u64>>,
-    /// Elements that clients have received, and when.
+    /// Elements that clients received, with the time interval of the pop.
     pub popped: Vec<(u64, Range<u64>)>,
-    /// The most elements that pops with an unknown outcome may have taken.
+    /// The maximum number of elements that pops with an unknown outcome may have removed.
     pub unknown_pops: usize,
-    /// The elements in the queue in the end.
+    /// The final contents of the queue.
     pub remaining: Vec<u64>,
-    /// The final elements of the list that all pops move theirs to, if they do.
+    /// The final contents of the destination list, if all pops are moves.
     pub moved: Option<Vec<u64>>,
 }
 
-/// A broken promise.
+/// A violation of queue semantics.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The element was never pushed, or its push was refused.
+pub enum QueueViolation {
+    /// The element was never pushed, or its push was rejected.
     Invented(u64),
-    /// The element was popped twice, or is still there after its pop.
+    /// The element was popped twice, or is still queued after its pop.
     Duplicated(u64),
-    /// These elements are gone, and unknown outcomes do not account for all of them.
+    /// These elements are missing, and pops with an unknown outcome cannot account for all of them.
     Lost(Vec<u64>),
-    /// The element was still there when a later one was popped.
+    /// The element was still queued when a later one was popped.
     Overtaken(u64),
 }
 
-/// All faults in a history.
-pub fn check(history: &QueueHistory) -> Vec<Fault> {
+/// Returns all violations in a history.
+pub fn check(history: &QueueHistory) -> Vec<QueueViolation> {
     let popped: Vec<u64> = history.popped.iter().map(|(element, _)| *element).collect();
-    let mut faults = account(history, &popped, history.unknown_pops);
+    let mut violations = check_conservation(history, &popped, history.unknown_pops);
     if let Some(moved) = &history.moved {
-        // An element of a move is in one of the two lists, whatever its client has heard.
-        faults.extend(account(history, moved, 0));
+        // A moved element is in one of the two lists, whatever reply its client received.
+        violations.extend(check_conservation(history, moved, 0));
     }
-    faults.extend(overtaken(history));
-    faults
+    violations.extend(check_order(history));
+    violations
 }
 
-/// Compares what went into the queue with what was taken or remains. `unknown` elements may be missing.
-fn account(history: &QueueHistory, taken: &[u64], unknown: usize) -> Vec<Fault> {
-    let (mut faults, mut seen) = (Vec::new(), BTreeSet::new());
+/// Compares the pushed elements with those that were taken or remain. Up to `max_missing` elements may be missing.
+fn check_conservation(
+    history: &QueueHistory,
+    taken: &[u64],
+    max_missing: usize,
+) -> Vec<QueueViolation> {
+    let (mut violations, mut seen) = (Vec::new(), BTreeSet::new());
     for &element in taken.iter().chain(&history.remaining) {
         if !history.pushed.contains_key(&element) {
-            faults.push(Fault::Invented(element));
+            violations.push(QueueViolation::Invented(element));
         }
         if !seen.insert(element) {
-            faults.push(Fault::Duplicated(element));
+            violations.push(QueueViolation::Duplicated(element));
         }
     }
     let acknowledged = history
@@ -64,14 +68,14 @@ fn account(history: &QueueHistory, taken: &[u64], unknown: usize) -> Vec<Fault> 
         .map(|(element, _)| *element)
         .filter(|element| !seen.contains(element))
         .collect();
-    if missing.len() > unknown {
-        faults.push(Fault::Lost(missing));
+    if missing.len() > max_missing {
+        violations.push(QueueViolation::Lost(missing));
     }
-    faults
+    violations
 }
 
-fn overtaken(history: &QueueHistory) -> Vec<Fault> {
-    // By the start of a push: when the first element of it, or of a later push, was received.
+fn check_order(history: &QueueHistory) -> Vec<QueueViolation> {
+    // Sorted by the start of a push: the earliest time at which an element of that push, or of a later one, was received.
     let pops = history.popped.iter();
     let mut received: Vec<(u64, u64)> = pops
         .clone()
@@ -82,23 +86,24 @@ fn overtaken(history: &QueueHistory) -> Vec<Fault> {
         received[later - 1].1 = received[later - 1].1.min(received[later].1);
     }
     let remaining = history.remaining.iter().map(|element| (element, u64::MAX));
-    let stays = pops
+    let queued_until = pops
         .map(|(element, pop)| (element, pop.start))
         .chain(remaining);
-    let faults = stays.filter_map(|(element, until_us)| {
+    let violations = queued_until.filter_map(|(element, until_us)| {
         let pushed_us = history.pushed.get(element)?.end;
         let (_, received_us) =
             received.get(received.partition_point(|&(start, _)| start <= pushed_us))?;
-        (*received_us < until_us).then_some(Fault::Overtaken(*element))
+        (*received_us < until_us).then_some(QueueViolation::Overtaken(*element))
     });
-    faults.collect()
+    violations.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Elements 1 and 2 were pushed one after the other, and 3 perhaps; pops follow one after the other.
+    /// A history in which elements 1 and 2 were pushed in order, the push of 3 has an unknown outcome, and pops are
+    /// sequential.
     fn history(popped: &[u64], remaining: &[u64]) -> QueueHistory {
         let times = (1..).map(|turn| turn * 10..turn * 10 + 5);
         QueueHistory {
@@ -117,12 +122,21 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_fault_is_found() {
-        assert_eq!(check(&history(&[1, 2, 4], &[])), [Fault::Invented(4)]);
-        assert_eq!(check(&history(&[1, 2], &[2])), [Fault::Duplicated(2)]);
-        assert_eq!(check(&history(&[2], &[])), [Fault::Lost(vec![1])]);
-        assert_eq!(check(&history(&[2, 1], &[])), [Fault::Overtaken(1)]);
-        assert_eq!(check(&history(&[2], &[1])), [Fault::Overtaken(1)]);
+    fn each_kind_of_violation_is_detected() {
+        assert_eq!(
+            check(&history(&[1, 2, 4], &[])),
+            [QueueViolation::Invented(4)]
+        );
+        assert_eq!(
+            check(&history(&[1, 2], &[2])),
+            [QueueViolation::Duplicated(2)]
+        );
+        assert_eq!(check(&history(&[2], &[])), [QueueViolation::Lost(vec![1])]);
+        assert_eq!(
+            check(&history(&[2, 1], &[])),
+            [QueueViolation::Overtaken(1)]
+        );
+        assert_eq!(check(&history(&[2], &[1])), [QueueViolation::Overtaken(1)]);
     }
 
     #[test]
@@ -131,6 +145,6 @@ mod tests {
         history.unknown_pops = 1;
         assert_eq!(check(&history), []);
         history.moved = Some(vec![2]);
-        assert_eq!(check(&history), [Fault::Lost(vec![1])]);
+        assert_eq!(check(&history), [QueueViolation::Lost(vec![1])]);
     }
 }

@@ -1,4 +1,4 @@
-//! Histories for the tests: written by hand, one line an operation, or generated at random.
+//! Test histories: helpers to list them explicitly, one operation per row, and a random generator.
 
 use super::history::{History, NEVER, Op, OpId, Operation, Outcome, Reply, Value};
 use super::model::Model;
@@ -6,23 +6,23 @@ use trilith_store::random::Random;
 
 pub(super) const SLOT: u16 = 7;
 
-/// A history from `(from, to, op, outcome)`; an operation that never returns has no `to`. Calls come
-/// before returns of the same time.
+/// Builds a history from rows of `(from, to, op, outcome)`. `to` is `None` if the operation never returns. At equal times,
+/// invocations precede returns.
 pub(super) fn history(ops: Vec<(u64, Option<u64>, Op, Outcome)>) -> History {
     let mut events = Vec::new();
-    for (place, (from, to, ..)) in ops.iter().enumerate() {
-        events.push((*from, 0, place));
-        events.extend(to.map(|to| (to, 1, place)));
+    for (index, (from, to, ..)) in ops.iter().enumerate() {
+        events.push((*from, 0, index));
+        events.extend(to.map(|to| (to, 1, index)));
     }
     events.sort_unstable();
     let mut history = History::new();
     let mut ids = vec![None; ops.len()];
-    for (at, kind, place) in events {
-        let (_, _, op, outcome) = &ops[place];
+    for (at, kind, index) in events {
+        let (_, _, op, outcome) = &ops[index];
         if kind == 0 {
-            ids[place] = Some(history.invoke(place as u32, SLOT, op.clone(), at));
+            ids[index] = Some(history.invoke(index as u32, SLOT, op.clone(), at));
         } else {
-            history.finish(ids[place].unwrap(), outcome.clone(), at);
+            history.finish(ids[index].unwrap(), outcome.clone(), at);
         }
     }
     history
@@ -78,95 +78,101 @@ pub(super) fn brute_force(history: &History) -> bool {
     let ops: Vec<&Operation> = history
         .operations()
         .iter()
-        .filter(|op| op.may_count())
+        .filter(|op| op.may_have_effect())
         .collect();
-    some_order(&ops, &mut vec![false; ops.len()], &Model::default())
+    has_linearization(&ops, &mut vec![false; ops.len()], &Model::default())
 }
 
-fn some_order(ops: &[&Operation], placed: &mut [bool], model: &Model) -> bool {
-    let left = |placed: &[bool]| {
-        let left = ops.iter().zip(placed).filter(|(_, placed)| !**placed);
-        left.map(|(op, _)| op.effective_by()).min().unwrap_or(NEVER)
+fn has_linearization(ops: &[&Operation], is_linearized: &mut [bool], model: &Model) -> bool {
+    let earliest_return = |is_linearized: &[bool]| {
+        let remaining = ops
+            .iter()
+            .zip(is_linearized)
+            .filter(|(_, is_linearized)| !**is_linearized);
+        remaining
+            .map(|(op, _)| op.effective_by())
+            .min()
+            .unwrap_or(NEVER)
     };
-    let first_return = left(placed);
+    let first_return = earliest_return(is_linearized);
     if first_return == NEVER {
         return true;
     }
-    for place in 0..ops.len() {
-        if placed[place] || ops[place].invoked > first_return {
+    for index in 0..ops.len() {
+        if is_linearized[index] || ops[index].invoked > first_return {
             continue;
         }
         let mut next = model.clone();
-        let reply = next.apply(&ops[place].op);
-        let fits = match ops[place].reply() {
+        let reply = next.apply(&ops[index].op);
+        let reply_matches = match ops[index].reply() {
             None => true,
-            // Whether the abort had a reason is checked elsewhere.
+            // The `watch` checker verifies that an abort was justified.
             Some(Reply::Aborted) => {
                 next = model.clone();
                 true
             }
             Some(seen) => *seen == reply,
         };
-        placed[place] = true;
-        if fits && some_order(ops, placed, &next) {
+        is_linearized[index] = true;
+        if reply_matches && has_linearization(ops, is_linearized, &next) {
             return true;
         }
-        placed[place] = false;
+        is_linearized[index] = false;
     }
     false
 }
 
-/// The shape of a generated workload.
+/// The parameters of a generated history.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shape {
+pub(super) struct HistoryShape {
     pub(super) ops: usize,
     pub(super) clients: usize,
-    /// Registers are the keys 0.., counters 100.., lists 200.., so many of each.
+    /// The number of keys of each type. Registers are numbered from 0, counters from 100, and lists from 200.
     pub(super) keys: u32,
-    /// One in so many outcomes is unknown.
-    pub(super) unknown_in: u64,
-    /// Includes transactions, scans and conditional writes.
-    pub(super) rich: bool,
-    /// Includes removals of registers.
-    pub(super) removing: bool,
-    /// Includes removals of all types, and values that are written twice.
-    pub(super) recurring: bool,
+    /// One in this many operations has an unknown outcome.
+    pub(super) unknown_one_in: u64,
+    /// Whether to generate transactions, scans and compare-and-swap.
+    pub(super) with_transactions: bool,
+    /// Whether to delete registers.
+    pub(super) with_deletes: bool,
+    /// Whether to delete keys of all types, and to write some values more than once.
+    pub(super) with_recurring_values: bool,
 }
 
-/// Generates a history and its final state. Each client does one operation after another, and each
-/// operation takes effect at one moment between its call and its return; one of unknown outcome may
-/// take effect much later or never.
-pub(super) fn draw(shape: Shape, seed: u64) -> (History, Model) {
+/// Generates a linearizable history and its final state. Each client runs its operations sequentially, and each takes
+/// effect atomically between its invocation and its return. An operation with an unknown outcome may take effect much
+/// later, or never.
+pub(super) fn random_history(shape: HistoryShape, seed: u64) -> (History, Model) {
     let mut random = Random::new(seed);
     let mut history = History::new();
     let mut model = Model::default();
-    // The open operation of each client, and its reply if it was done.
-    let mut open: Vec<Option<(OpId, Option<Reply>)>> = vec![None; shape.clients];
-    let mut doubtful: Vec<OpId> = Vec::new();
+    // Each client's operation in flight, and its reply once it has been applied.
+    let mut in_flight: Vec<Option<(OpId, Option<Reply>)>> = vec![None; shape.clients];
+    let mut unresolved: Vec<OpId> = Vec::new();
     let mut now = 0;
-    let mut called = 0;
-    while called < shape.ops || open.iter().any(Option::is_some) {
+    let mut invoked = 0;
+    while invoked < shape.ops || in_flight.iter().any(Option::is_some) {
         now += random.below(3);
         let client = random.index(shape.clients);
-        match open[client].take() {
-            None if called < shape.ops => {
-                called += 1;
-                let op = draw_op(shape, &mut random, called as u64, &model);
-                open[client] = Some((history.invoke(client as u32, SLOT, op, now), None));
+        match in_flight[client].take() {
+            None if invoked < shape.ops => {
+                invoked += 1;
+                let op = random_op(shape, &mut random, invoked as u64, &model);
+                in_flight[client] = Some((history.invoke(client as u32, SLOT, op, now), None));
             }
             None => {}
-            Some((id, None)) if random.below(shape.unknown_in) == 0 => {
+            Some((id, None)) if random.below(shape.unknown_one_in) == 0 => {
                 history.finish(id, Outcome::Unknown, now);
-                doubtful.push(id);
+                unresolved.push(id);
             }
             Some((id, None)) => {
                 let reply = model.apply(&history.operations()[id].op);
-                open[client] = Some((id, Some(reply)));
+                in_flight[client] = Some((id, Some(reply)));
             }
             Some((id, Some(reply))) => history.finish(id, Outcome::Ok(reply), now),
         }
-        if !doubtful.is_empty() && random.below(4) == 0 {
-            let id = doubtful.swap_remove(random.index(doubtful.len()));
+        if !unresolved.is_empty() && random.below(4) == 0 {
+            let id = unresolved.swap_remove(random.index(unresolved.len()));
             if random.coin_flip() {
                 model.apply(&history.operations()[id].op);
             }
@@ -175,48 +181,55 @@ pub(super) fn draw(shape: Shape, seed: u64) -> (History, Model) {
     (history, model)
 }
 
-fn draw_op(shape: Shape, random: &mut Random, unique: u64, model: &Model) -> Op {
-    let kinds = if shape.rich { 10 } else { 7 };
+fn random_op(shape: HistoryShape, random: &mut Random, unique_value: u64, model: &Model) -> Op {
+    let kinds = if shape.with_transactions { 10 } else { 7 };
     match random.below(kinds) {
         7 => Op::Scan,
         8 => Op::Multi(
             (0..3)
-                .map(|part| draw_simple(shape, random, unique * 4 + part, model))
+                .map(|part| random_simple_op(shape, random, unique_value * 4 + part, model))
                 .collect(),
         ),
         9 => {
             let key = random.below(u64::from(shape.keys)) as u32;
-            let ops = (0..2).map(|part| draw_simple(shape, random, unique * 4 + part, model));
+            let ops =
+                (0..2).map(|part| random_simple_op(shape, random, unique_value * 4 + part, model));
             Op::Exec {
                 watched: vec![(key, model.values.get(&key).cloned())],
                 watched_by: 0,
                 ops: ops.collect(),
             }
         }
-        _ => draw_simple(shape, random, unique * 4, model),
+        _ => random_simple_op(shape, random, unique_value * 4, model),
     }
 }
 
-fn draw_simple(shape: Shape, random: &mut Random, unique: u64, model: &Model) -> Op {
+fn random_simple_op(
+    shape: HistoryShape,
+    random: &mut Random,
+    unique_value: u64,
+    model: &Model,
+) -> Op {
     let register = random.below(u64::from(shape.keys)) as u32;
     let mut kinds: Vec<u32> = (0..7).collect();
-    let more = [
-        (7, shape.rich),
-        (8, shape.removing),
-        (9, shape.recurring),
-        (10, shape.recurring),
+    let optional_kinds = [
+        (7, shape.with_transactions),
+        (8, shape.with_deletes),
+        (9, shape.with_recurring_values),
+        (10, shape.with_recurring_values),
     ];
     kinds.extend(
-        more.iter()
-            .filter(|(_, is_drawn)| *is_drawn)
+        optional_kinds
+            .iter()
+            .filter(|(_, is_enabled)| *is_enabled)
             .map(|(kind, _)| kind),
     );
     match kinds[random.index(kinds.len())] {
         0 => Op::Get(register),
-        1 => Op::Set(register, unique),
+        1 => Op::Set(register, unique_value),
         2 => Op::Incr(100 + register),
         3 => Op::Get(100 + register),
-        4 | 5 => Op::Append(200 + register, unique),
+        4 | 5 => Op::Append(200 + register, unique_value),
         6 => Op::Get(200 + register),
         7 => Op::Cas {
             key: register,
@@ -224,19 +237,19 @@ fn draw_simple(shape: Shape, random: &mut Random, unique: u64, model: &Model) ->
                 Some(Value::Register(value)) if random.coin_flip() => Some(*value),
                 _ => None,
             },
-            value: unique,
+            value: unique_value,
         },
         8 => Op::Delete(register),
         9 => Op::Delete(register + 100 * random.below(3) as u32),
-        _ => Op::Set(register, unique % 3),
+        _ => Op::Set(register, unique_value % 3),
     }
 }
 
-/// Changes one reply to another possible one. Returns whether there was one to change.
+/// Replaces a random reply with another plausible one. Returns false if the history has no replies.
 pub(super) fn tamper(history: &mut History, random: &mut Random) -> bool {
-    let known = |op: &Operation| op.reply().is_some();
+    let has_reply = |op: &Operation| op.reply().is_some();
     let ids: Vec<OpId> = (0..history.operations().len())
-        .filter(|&id| known(&history.operations()[id]))
+        .filter(|&id| has_reply(&history.operations()[id]))
         .collect();
     if ids.is_empty() {
         return false;
@@ -245,16 +258,16 @@ pub(super) fn tamper(history: &mut History, random: &mut Random) -> bool {
     let Some(mut reply) = history.operations()[id].reply().cloned() else {
         return false;
     };
-    change(&mut reply, random);
+    mutate_reply(&mut reply, random);
     history.set_reply(id, reply);
     true
 }
 
-fn change(reply: &mut Reply, random: &mut Random) {
+fn mutate_reply(reply: &mut Reply, random: &mut Random) {
     match reply {
         Reply::Value(None) => *reply = Reply::Value(Some(Value::Register(4 * random.below(8)))),
-        Reply::Value(some) if random.below(3) == 0 => *some = None,
-        Reply::Value(Some(value)) => change_value(value, random),
+        Reply::Value(value) if random.below(3) == 0 => *value = None,
+        Reply::Value(Some(value)) => mutate_value(value, random),
         Reply::Existed(flag) | Reply::Swapped(flag) => *flag = !*flag,
         Reply::Count(count) => *count += if random.coin_flip() { 1 } else { -1 },
         Reply::Length(len) => {
@@ -265,22 +278,22 @@ fn change(reply: &mut Reply, random: &mut Random) {
             }
         }
         Reply::Scan(values) => {
-            let place = random.index(values.len());
-            if let Some(value) = values.values_mut().nth(place) {
-                change_value(value, random);
+            let index = random.index(values.len());
+            if let Some(value) = values.values_mut().nth(index) {
+                mutate_value(value, random);
             }
         }
         Reply::Many(replies) => {
-            let place = random.index(replies.len());
-            if let Some(reply) = replies.get_mut(place) {
-                change(reply, random);
+            let index = random.index(replies.len());
+            if let Some(reply) = replies.get_mut(index) {
+                mutate_reply(reply, random);
             }
         }
         Reply::Done | Reply::Ttl(_) | Reply::Aborted => {}
     }
 }
 
-fn change_value(value: &mut Value, random: &mut Random) {
+fn mutate_value(value: &mut Value, random: &mut Random) {
     match value {
         Value::Register(value) => *value = 4 * random.below(8),
         Value::Counter(count) => *count += if random.coin_flip() { 1 } else { -1 },
@@ -291,8 +304,8 @@ fn change_value(value: &mut Value, random: &mut Random) {
             }
         }
         Value::List(list) => {
-            let (one, other) = (random.index(list.len()), random.index(list.len()));
-            list.swap(one, other);
+            let (i, j) = (random.index(list.len()), random.index(list.len()));
+            list.swap(i, j);
         }
     }
 }

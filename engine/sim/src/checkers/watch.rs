@@ -1,15 +1,14 @@
-//! Whether transactions after a `WATCH` were aborted for a reason.
+//! Checks that transactions after a `WATCH` are not aborted spuriously.
 //!
-//! A watched key must have been modified between the `WATCH` and the abort. This check looks for an
-//! operation that may have done that, and does not judge whether it did. That aborted transactions have
-//! no effect, and that others ran on what was read, is checked by
-//! [`linearizable`](super::linearizable).
+//! A watched key must have been modified between the `WATCH` and the abort. This check only requires an operation that may
+//! have modified it. [`linearizable`](super::linearizable) checks that aborted transactions have no effect, and that
+//! committed ones ran on the values that were read.
 
 use super::history::{History, Key, NEVER, Op, OpId, Reply};
 use trilith_store::sorted::SortedMap;
 
-/// Transactions that were aborted although no operation can have modified their watched keys.
-pub fn unfounded_aborts(history: &History) -> Vec<OpId> {
+/// Returns the transactions that were aborted although no operation can have modified their watched keys.
+pub fn spurious_aborts(history: &History) -> Vec<OpId> {
     let mut writes: SortedMap<Key, Vec<(u64, u64)>> = SortedMap::new();
     let ops = history.operations();
     for leaf in history.leaves() {
@@ -19,7 +18,7 @@ pub fn unfounded_aborts(history: &History) -> Vec<OpId> {
             writes.entry(key).or_default().push(window);
         }
     }
-    let unfounded = ops.iter().enumerate().filter(|(_, op)| {
+    let spurious = ops.iter().enumerate().filter(|(_, op)| {
         let Op::Exec {
             watched,
             watched_by,
@@ -34,11 +33,10 @@ pub fn unfounded_aborts(history: &History) -> Vec<OpId> {
         let modified = |key: &Key| writes.get(key).is_some_and(|w| w.iter().any(overlaps));
         op.reply() == Some(&Reply::Aborted) && !watched.iter().any(|(key, _)| modified(key))
     });
-    unfounded.map(|(id, _)| id).collect()
+    spurious.map(|(id, _)| id).collect()
 }
 
-/// The key that an operation may have modified. A key with a time to live may also be modified by its
-/// expiry.
+/// The key that an operation may have modified. A key with a TTL can also be modified by expiry.
 fn modified_key(op: &Op, reply: Option<&Reply>) -> Option<Key> {
     match (op, reply) {
         (Op::Cas { .. }, Some(Reply::Swapped(false))) => None,
@@ -56,17 +54,17 @@ mod tests {
     use super::super::testing::{history, ok, set, unknown};
     use super::*;
 
-    fn aborts(other: (u64, Option<u64>, Op, Outcome)) -> usize {
+    fn count_spurious(other: (u64, Option<u64>, Op, Outcome)) -> usize {
         let watch = ok(10, 11, Op::Watch(vec![0]), Reply::Done);
         let exec = Op::Exec {
             watched: vec![(0, None)],
             watched_by: 0,
             ops: vec![Op::Set(0, 9)],
         };
-        let (mut lines, late) = (vec![watch], ok(20, 21, exec, Reply::Aborted));
+        let (mut rows, aborted_exec) = (vec![watch], ok(20, 21, exec, Reply::Aborted));
         if other.0 < 10 {
-            // Operations are numbered by their calls, and the other's is the first.
-            let Op::Exec { watched, ops, .. } = late.2 else {
+            // Operation IDs are in invocation order, and `other` is invoked first.
+            let Op::Exec { watched, ops, .. } = aborted_exec.2 else {
                 unreachable!();
             };
             let exec = Op::Exec {
@@ -74,31 +72,37 @@ mod tests {
                 watched_by: 1,
                 ops,
             };
-            lines.extend([other, ok(20, 21, exec, Reply::Aborted)]);
+            rows.extend([other, ok(20, 21, exec, Reply::Aborted)]);
         } else {
-            lines.extend([other, late]);
+            rows.extend([other, aborted_exec]);
         }
-        unfounded_aborts(&history(lines)).len()
+        spurious_aborts(&history(rows)).len()
     }
 
     #[test]
-    fn a_write_after_the_watch_founds_an_abort() {
-        assert_eq!(aborts(set(12, 13, 0, 1)), 0);
-        assert_eq!(aborts(set(5, 12, 0, 1)), 0);
-        assert_eq!(aborts(unknown(5, Op::Set(0, 1))), 0);
-        let inside = Op::Multi(vec![Op::Incr(0)]);
+    fn a_write_after_the_watch_justifies_an_abort() {
+        assert_eq!(count_spurious(set(12, 13, 0, 1)), 0);
+        assert_eq!(count_spurious(set(5, 12, 0, 1)), 0);
+        assert_eq!(count_spurious(unknown(5, Op::Set(0, 1))), 0);
+        let transaction = Op::Multi(vec![Op::Incr(0)]);
         assert_eq!(
-            aborts(ok(12, 13, inside, Reply::Many(vec![Reply::Count(1)]))),
+            count_spurious(ok(12, 13, transaction, Reply::Many(vec![Reply::Count(1)]))),
             0
         );
     }
 
     #[test]
-    fn a_write_before_the_watch_or_after_the_abort_or_elsewhere_does_not() {
-        assert_eq!(aborts(set(5, 6, 0, 1)), 1);
-        assert_eq!(aborts(set(22, 23, 0, 1)), 1);
-        assert_eq!(aborts(set(12, 13, 1, 1)), 1);
-        assert_eq!(aborts((12, Some(13), Op::Set(0, 1), Outcome::Failed)), 1);
-        assert_eq!(aborts(ok(12, 13, Op::Delete(0), Reply::Existed(false))), 1);
+    fn an_unrelated_write_does_not_justify_an_abort() {
+        assert_eq!(count_spurious(set(5, 6, 0, 1)), 1);
+        assert_eq!(count_spurious(set(22, 23, 0, 1)), 1);
+        assert_eq!(count_spurious(set(12, 13, 1, 1)), 1);
+        assert_eq!(
+            count_spurious((12, Some(13), Op::Set(0, 1), Outcome::Failed)),
+            1
+        );
+        assert_eq!(
+            count_spurious(ok(12, 13, Op::Delete(0), Reply::Existed(false))),
+            1
+        );
     }
 }

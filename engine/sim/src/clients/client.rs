@@ -3,52 +3,54 @@
 use std::sync::Arc;
 
 use super::connection::Connection;
-use super::{Answer, ClientEvent};
+use super::{AttemptResult, ClientEvent};
 use crate::checkers::OpId;
-use crate::checkers::overtaking::Doubt;
+use crate::checkers::overtaking::UnknownCause;
 use crate::cluster::Cluster;
 use crate::simulation::{Event, Simulation};
-use crate::workload::Intent;
+use crate::workload::PlannedRequest;
 use trilith_store::random::Random;
 
-/// For how long a client prefers other machines after a timeout.
-const AVOID_US: u64 = 3_000_000;
+/// The time for which a client avoids a machine after a failed operation.
+const AVOID_MACHINE_US: u64 = 3_000_000;
 
 pub(super) struct Client {
     pub(super) number: usize,
     pub(super) random: Random,
     /// Changes when an operation starts or ends, so that events of earlier operations are ignored.
-    pub(super) serial: u64,
+    pub(super) generation: u64,
     pub(super) operation: Option<Operation>,
-    /// The write that follows one with an unknown outcome.
-    pub(super) sequel: Option<Intent>,
-    /// The machine that has last failed it, and when.
+    /// The write to send next, after a write with an unknown outcome.
+    pub(super) follow_up: Option<PlannedRequest>,
+    /// The machine on which an operation last failed, and the time of that failure.
     pub(super) avoided: Option<(usize, u64)>,
 }
 
 /// An operation in progress. It may take several requests.
 pub(super) struct Operation {
-    pub(super) intent: Intent,
-    /// Its entry in the history. Weak reads have none.
+    pub(super) intent: PlannedRequest,
+    /// The operation's ID in the history. Weak reads are not recorded.
     pub(super) op: Option<OpId>,
-    /// The request whose answer has not arrived yet, and the machine of the last attempt.
+    /// The ID of the request in flight, if any.
     pub(super) request: Option<u64>,
+    /// The machine of the last attempt.
     pub(super) machine: usize,
     pub(super) connection: Arc<Connection>,
-    /// When the last request was sent, and for how long its node has been suspended since, not counting a present pause.
+    /// The time at which the last request was sent.
     pub(super) sent_us: u64,
+    /// The time for which the request's node has been suspended since then, excluding a pause in progress.
     pub(super) suspended_us: u64,
     /// The machine to try next.
     pub(super) redirect: Option<usize>,
-    pub(super) last_answer: Option<Answer>,
+    pub(super) last_result: Option<AttemptResult>,
 }
 
 impl Operation {
-    /// Why its outcome is unknown.
-    pub(super) fn doubt(&self) -> Doubt {
-        match (self.request, &self.last_answer) {
-            (None, Some(Answer::Reply(_))) => Doubt::Answered,
-            _ => Doubt::Unanswered {
+    /// The reason why the operation's outcome is unknown.
+    pub(super) fn unknown_cause(&self) -> UnknownCause {
+        match (self.request, &self.last_result) {
+            (None, Some(AttemptResult::Reply(_))) => UnknownCause::RepliedUnknown,
+            _ => UnknownCause::Disconnected {
                 sent_at: self.sent_us,
                 suspended_us: self.suspended_us,
             },
@@ -60,7 +62,9 @@ impl Client {
     pub(super) fn choose_machine(&mut self, cluster: &Cluster<Simulation>) -> usize {
         let count = cluster.machines.len();
         match self.avoided {
-            Some((index, since_us)) if count > 1 && cluster.now_us < since_us + AVOID_US => {
+            Some((index, since_us))
+                if count > 1 && cluster.now_us < since_us + AVOID_MACHINE_US =>
+            {
                 (index + 1 + self.random.index(count - 1)) % count
             }
             _ => self.random.index(count),
@@ -73,6 +77,6 @@ impl Client {
         event: ClientEvent,
         cluster: &mut Cluster<Simulation>,
     ) {
-        cluster.schedule_after(delay_us, Event::Client(self.number, self.serial, event));
+        cluster.schedule_after(delay_us, Event::Client(self.number, self.generation, event));
     }
 }

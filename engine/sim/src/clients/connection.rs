@@ -1,11 +1,11 @@
-//! The connection of a client to a node, and how the node serves the request on it.
+//! A client's connection to a node, and the task that serves its request on that node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use crate::dispatch;
 use crate::wire::Node;
-use crate::workload::{Ask, Intent};
+use crate::workload::{PlannedRequest, RequestBody};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Client;
 use trilith_redis::archive::rdb;
@@ -13,7 +13,7 @@ use trilith_redis::command::{Command, Reply};
 use trilith_store::storage::{MemoryStorage, Writer};
 use trilith_store::{Durability, Object, Result, Storage};
 
-/// Shared by the client and the task that serves it.
+/// The connection state that the client and the serving task share.
 #[derive(Default)]
 pub(super) struct Connection {
     has_hung_up: AtomicBool,
@@ -31,38 +31,46 @@ impl Client for Connection {
     }
 }
 
-/// The task that serves a request. Its number selects among the ways in which it can arrive.
+/// Returns the task that serves a request. `request_id` selects whether the connection is already established, and whether
+/// a read is piggybacked.
 pub(super) fn serve(
     node: Node,
     connection: Arc<Connection>,
-    intent: Intent,
-    number: u64,
+    intent: PlannedRequest,
+    request_id: u64,
 ) -> impl Future<Output = Reply> {
     // A suspended process accepts a new connection only when it resumes.
-    let established = number.is_multiple_of(2).then(|| node.new_batch());
-    let rides = !intent.is_write && number.is_multiple_of(4);
+    let established = request_id.is_multiple_of(2).then(|| node.new_batch());
+    let is_piggybacked = !intent.is_write && request_id.is_multiple_of(4);
     async move {
-        let Ask::Command(command) = intent.ask else {
-            return scan(&node, intent.range).await.unwrap_or(NOT_HERE);
+        let RequestBody::Command(command) = intent.body else {
+            return scan(&node, intent.range)
+                .await
+                .unwrap_or(NO_CURRENT_REPLICA);
         };
-        let carrier = rides.then(|| carrier_of(&command)).flatten();
-        let pipeline = carrier.into_iter().chain([command]).collect();
+        let noop_write = is_piggybacked.then(|| noop_write_for(&command)).flatten();
+        let pipeline = noop_write.into_iter().chain([command]).collect();
         let batch = established.unwrap_or_else(|| node.new_batch());
-        let replies =
-            dispatch::execute_for((&*connection, batch), &node, pipeline, intent.how, |_| ());
+        let replies = dispatch::execute_for_client(
+            (&*connection, batch),
+            &node,
+            pipeline,
+            intent.consistency,
+            |_| (),
+        );
         replies.await.pop().unwrap_or(Reply::Null)
     }
 }
 
-const NOT_HERE: Reply = Reply::error("TRYAGAIN this node has no up-to-date replica");
+const NO_CURRENT_REPLICA: Reply = Reply::error("TRYAGAIN this node has no up-to-date replica");
 
-/// A write without an effect in the slot of a read. Sent before the read, it makes that a rider.
-fn carrier_of(read: &Command) -> Option<Command> {
+/// Returns a no-op write in the same slot as `read`. Pipelined before the read, it makes that a piggybacked read.
+fn noop_write_for(read: &Command) -> Option<Command> {
     let absent = [&read.keys().next()?[..], b":absent"].concat();
     Some(Command::Del(vec![absent.into()]))
 }
 
-/// Every string of a range with its key, all at one moment: a backup, read back.
+/// Returns all string keys of a range and their values at one point in time, by taking a backup and reading it back.
 async fn scan(node: &Node, range: RangeId) -> Result<Reply> {
     let file = back_up(node, range).await?;
     let (storage, object) = (MemoryStorage::new(), Object::Archive("range.rdb".into()));
@@ -70,16 +78,16 @@ async fn scan(node: &Node, range: RangeId) -> Result<Reply> {
     let len = writer.append(&file)?;
     writer.settle(len, Durability::Written).await?;
     let mut reader = rdb::Reader::open(storage.open(object.clone()).await?, object).await?;
-    let mut words = Vec::new();
+    let mut pairs = Vec::new();
     while let Some(item) = reader.next().await? {
         if let rdb::Item::Entry { key, value, .. } = item {
-            words.extend([key, value].map(|word| Reply::Bulk(word.to_vec().into())));
+            pairs.extend([key, value].map(|bytes| Reply::Bulk(bytes.to_vec().into())));
         }
     }
-    Ok(Reply::Array(words))
+    Ok(Reply::Array(pairs))
 }
 
-/// A range as an RDB file.
+/// Encodes a backup of a range as an RDB file.
 async fn back_up(node: &Node, range: RangeId) -> Result<Vec<u8>> {
     let mut pinned = node.backup(range).await?;
     let mut encoder = rdb::Encoder::new(rdb::EncodeOptions::default())?;

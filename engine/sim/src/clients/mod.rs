@@ -1,13 +1,13 @@
-//! The clients of a batch simulation. Each runs one operation at a time, looks for the leader, and records the operation in
-//! the history. A request is repeated only if it certainly had no effect. After a write with an unknown outcome, the client
-//! hangs up and writes to the same key at another node, as a new operation.
+//! The workload clients of a `Simulation`. Each runs one operation at a time, locates the leader, and records the operation
+//! in the history. A request is retried only if it certainly had no effect. After a write with an unknown outcome, the
+//! client disconnects and writes to the same key on another node, as a new operation.
 
 mod client;
 mod connection;
 
 use std::sync::Arc;
 
-use crate::checkers::overtaking::Doubt;
+use crate::checkers::overtaking::UnknownCause;
 use crate::checkers::{History, OpId, Outcome};
 use crate::cluster::Cluster;
 use crate::digest::hash_reply;
@@ -16,16 +16,16 @@ use crate::requests::{Requests, classify};
 use crate::setup::{Scenario, Setup};
 use crate::simulation::Simulation;
 use crate::wire::Node;
-use crate::workload::{Ask, Intent, Workload};
+use crate::workload::{PlannedRequest, RequestBody, Workload};
 use client::{Client, Operation};
 use trilith_cluster::ring::{NodeId, RangeId};
 use trilith_redis::command::{Command, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-/// The time after which a client gives up an operation.
+/// The time after which a client abandons an operation.
 const TIMEOUT_US: u64 = 1_200_000;
-/// The same for every third client, which waits for longer than a write may take (ring rule 17).
-const PATIENT_TIMEOUT_US: u64 = 6_000_000;
+/// The timeout of every third client, which is longer than a write may take (ring rule 17).
+const LONG_TIMEOUT_US: u64 = 6_000_000;
 /// The longest random delay before a retry.
 const MAX_BACKOFF_US: u64 = 30_000;
 
@@ -34,61 +34,62 @@ pub(super) enum ClientEvent {
     /// The client starts a new operation, or retries the current one.
     Send,
     Timeout,
-    Answer(Answer),
+    Result(AttemptResult),
 }
 
 /// The result of one attempt, as the client sees it.
 #[derive(Clone, Debug)]
-pub(super) enum Answer {
+pub(super) enum AttemptResult {
     Reply(Reply),
-    /// This machine's node leads the range.
+    /// A redirect to the index of the machine that leads the range.
     Moved(usize),
-    /// No process accepted the connection: the request had no effect.
+    /// No process accepted the connection, so the request had no effect.
     Refused,
     /// The connection broke.
     Gone,
 }
 
-/// See the module.
+/// The workload clients, with their shared history and statistics.
 pub(super) struct Clients {
     clients: Vec<Client>,
     pub(super) workload: Workload,
     pub(super) history: History,
     /// The writes in the history whose outcome is unknown.
-    pub(super) doubts: SortedMap<OpId, Doubt>,
-    /// When each machine was last paused.
+    pub(super) unknown_writes: SortedMap<OpId, UnknownCause>,
+    /// The time at which each paused machine was paused.
     paused_us: SortedMap<usize, u64>,
-    /// The context of a request is the number of its client.
+    /// The requests in flight. A request's context is its client's number.
     requests: Requests<usize>,
-    /// The machine where the leader of a range was last found.
+    /// The machine of each range's last known leader.
     leaders: SortedMap<RangeId, usize>,
-    /// The commands of acknowledged writes.
-    pub(super) written: SortedMap<OpId, (RangeId, Command)>,
+    /// The range and command of each acknowledged write.
+    pub(super) acknowledged_writes: SortedMap<OpId, (RangeId, Command)>,
     pub(super) operations: u64,
     pub(super) acknowledged: u64,
     /// Descriptions of the operations that timed out or have an unknown outcome.
     pub(super) failures: Vec<String>,
-    /// The number of answers that caused a redirect or a retry.
+    /// The number of attempts that led to a redirect or a retry.
     pub(super) redirected: u64,
     think_ms: u64,
-    has_ended: bool,
+    is_stopped: bool,
 }
 
 impl Clients {
     pub(super) fn new(setup: &Setup, cluster: &mut Cluster<Simulation>) -> Self {
         let replicas = setup.quorum.replicas();
-        // A range rightly rejects a request for more replicas than it has.
-        // In a rolling restart it has fewer than N.
-        let restarts = setup.scenario == Scenario::Grow && setup.faults_to_come().is_empty();
+        // A range correctly rejects a request that needs more replicas than it has, and it has fewer than N during a
+        // rolling restart.
+        let has_rolling_restart =
+            setup.scenario == Scenario::Grow && setup.fault_schedule().is_empty();
         let varies_consistency =
-            setup.promises() && setup.nodes >= usize::from(replicas) && !restarts;
+            setup.has_guarantees() && setup.nodes >= usize::from(replicas) && !has_rolling_restart;
         let start_client = |number| {
             let client = Client {
                 number,
                 random: cluster.random.fork(),
-                serial: 0,
+                generation: 0,
                 operation: None,
-                sequel: None,
+                follow_up: None,
                 avoided: None,
             };
             client.schedule(200_000, ClientEvent::Send, cluster);
@@ -103,23 +104,23 @@ impl Clients {
                 setup.field_ttls,
             ),
             history: History::new(),
-            doubts: SortedMap::new(),
+            unknown_writes: SortedMap::new(),
             paused_us: SortedMap::new(),
             requests: Requests::new(),
             leaders: SortedMap::new(),
-            written: SortedMap::new(),
+            acknowledged_writes: SortedMap::new(),
             operations: 0,
             acknowledged: 0,
             failures: Vec::new(),
             redirected: 0,
             think_ms: setup.think_ms,
-            has_ended: false,
+            is_stopped: false,
         }
     }
 
     /// Stops clients from starting new operations.
-    pub(super) fn end(&mut self) {
-        self.has_ended = true;
+    pub(super) fn stop(&mut self) {
+        self.is_stopped = true;
     }
 
     /// Whether no operation is in progress.
@@ -127,15 +128,18 @@ impl Clients {
         self.clients.iter().all(|client| client.operation.is_none())
     }
 
-    pub(super) fn note_pause(&mut self, index: usize, now_us: u64) {
+    pub(super) fn on_pause(&mut self, index: usize, now_us: u64) {
         self.paused_us.insert(index, now_us);
     }
 
-    /// Credits a pause that has ended to the requests whose clients still wait.
-    pub(super) fn note_resumption(&mut self, index: usize, now_us: u64) {
+    /// Adds the duration of a pause that has ended to the operations that are still waiting on that machine.
+    pub(super) fn on_resume(&mut self, index: usize, now_us: u64) {
         let paused_us = self.paused_us.remove(&index).unwrap_or(now_us);
-        let operations = self.clients.iter_mut().flat_map(|it| &mut it.operation);
-        for operation in operations.filter(|it| it.machine == index) {
+        let operations = self
+            .clients
+            .iter_mut()
+            .flat_map(|client| &mut client.operation);
+        for operation in operations.filter(|op| op.machine == index) {
             operation.suspended_us += now_us - paused_us.max(operation.sent_us);
         }
     }
@@ -143,17 +147,17 @@ impl Clients {
     pub(super) fn handle(
         &mut self,
         number: usize,
-        serial: u64,
+        generation: u64,
         event: ClientEvent,
         cluster: &mut Cluster<Simulation>,
     ) {
         let client = &mut self.clients[number];
-        if client.serial != serial {
+        if client.generation != generation {
             return;
         }
         let mut operation = match client.operation.take() {
             Some(operation) => operation,
-            None if self.has_ended => return,
+            None if self.is_stopped => return,
             None => self.start(number, cluster),
         };
         let outcome = match event {
@@ -161,8 +165,8 @@ impl Clients {
                 self.send(number, &mut operation, cluster);
                 None
             }
-            ClientEvent::Answer(answer) => {
-                self.handle_answer(number, &mut operation, answer, cluster)
+            ClientEvent::Result(result) => {
+                self.handle_result(number, &mut operation, result, cluster)
             }
             ClientEvent::Timeout => {
                 let is_sent = operation.request.is_some();
@@ -181,16 +185,16 @@ impl Clients {
 
     fn start(&mut self, number: usize, cluster: &mut Cluster<Simulation>) -> Operation {
         let client = &mut self.clients[number];
-        let sequel = client.sequel.take();
-        let intent = sequel.unwrap_or_else(|| self.workload.draw(&mut client.random));
-        let op = (!intent.how.weak).then(|| {
+        let follow_up = client.follow_up.take();
+        let intent = follow_up.unwrap_or_else(|| self.workload.random_request(&mut client.random));
+        let op = (!intent.consistency.weak).then(|| {
             let op = intent.op.clone();
             self.history
                 .invoke(number as u32, intent.slot, op, cluster.now_us)
         });
         self.operations += 1;
-        client.serial += 1;
-        let timeout_us = [TIMEOUT_US, TIMEOUT_US, PATIENT_TIMEOUT_US][number % 3];
+        client.generation += 1;
+        let timeout_us = [TIMEOUT_US, TIMEOUT_US, LONG_TIMEOUT_US][number % 3];
         client.schedule(timeout_us, ClientEvent::Timeout, cluster);
         Operation {
             intent,
@@ -201,7 +205,7 @@ impl Clients {
             sent_us: 0,
             suspended_us: 0,
             redirect: None,
-            last_answer: None,
+            last_result: None,
         }
     }
 
@@ -211,30 +215,37 @@ impl Clients {
         operation: &mut Operation,
         cluster: &mut Cluster<Simulation>,
     ) {
-        assert!(operation.request.is_none(), "a client has one open request");
+        assert!(
+            operation.request.is_none(),
+            "a client has at most one request in flight"
+        );
         let client = &mut self.clients[number];
         let range = operation.intent.range;
         let any_machine = client.choose_machine(cluster);
-        // Some requests leave it to the node to find the leader.
-        let is_plain = match operation.intent.is_write {
+        // Some requests go to any node, which has to find the leader itself.
+        let is_unrouted = match operation.intent.is_write {
             false => client.random.coin_flip(),
             true => client.random.below(5) == 0,
         };
-        let leader = self.leaders.get(&range).copied().filter(|_| !is_plain);
+        let leader = self.leaders.get(&range).copied().filter(|_| !is_unrouted);
         let index = operation.redirect.take().or(leader).unwrap_or(any_machine);
         operation.machine = index;
         let machine = &cluster.machines[index];
         let Some(node) = machine.node.as_ref().filter(|_| machine.accepts_clients()) else {
-            return client.schedule(500, ClientEvent::Answer(Answer::Refused), cluster);
+            return client.schedule(500, ClientEvent::Result(AttemptResult::Refused), cluster);
         };
-        let redirect = redirect(node, range).filter(|_| !is_plain && !machine.is_paused);
-        if let Some(other) = redirect.and_then(|node| cluster.index_of(node)) {
-            return client.schedule(500, ClientEvent::Answer(Answer::Moved(other)), cluster);
+        let redirect = redirect_target(node, range).filter(|_| !is_unrouted && !machine.is_paused);
+        if let Some(leader_index) = redirect.and_then(|node| cluster.index_of(node)) {
+            return client.schedule(
+                500,
+                ClientEvent::Result(AttemptResult::Moved(leader_index)),
+                cluster,
+            );
         }
         let request = self.requests.create(index, number);
         operation.request = Some(request.id);
-        let words = [cluster.now_us, number as u64, request.id, index as u64];
-        cluster.digest.add_all(words);
+        let digest_input = [cluster.now_us, number as u64, request.id, index as u64];
+        cluster.digest.add_all(digest_input);
         (operation.sent_us, operation.suspended_us) = (cluster.now_us, 0);
         let (connection, id) = (Arc::clone(&operation.connection), request.id);
         let serve = |node| connection::serve(node, connection, operation.intent.clone(), id);
@@ -251,33 +262,37 @@ impl Clients {
             .add_all([cluster.now_us, id, hash_reply(&reply)]);
         let client = &mut self.clients[request.context];
         let delay_us = 100 + client.random.below(600);
-        client.schedule(delay_us, ClientEvent::Answer(Answer::Reply(reply)), cluster);
+        client.schedule(
+            delay_us,
+            ClientEvent::Result(AttemptResult::Reply(reply)),
+            cluster,
+        );
     }
 
-    /// Breaks the connections to a machine. Replies that are already on their way still arrive.
+    /// Breaks the connections to a machine. Replies that are already in transit still arrive.
     pub(super) fn disconnect(&mut self, index: usize, cluster: &mut Cluster<Simulation>) {
         let broken = self.requests.disconnect(index);
         for number in SortedSet::from_iter(broken.map(|request| request.context)) {
-            self.clients[number].schedule(1_000, ClientEvent::Answer(Answer::Gone), cluster);
+            self.clients[number].schedule(1_000, ClientEvent::Result(AttemptResult::Gone), cluster);
         }
     }
 
     /// Returns the outcome of the operation, or schedules a retry and returns `None`.
-    fn handle_answer(
+    fn handle_result(
         &mut self,
         number: usize,
         operation: &mut Operation,
-        answer: Answer,
+        attempt: AttemptResult,
         cluster: &mut Cluster<Simulation>,
     ) -> Option<Outcome> {
-        let Intent {
+        let PlannedRequest {
             range, is_write, ..
         } = operation.intent;
-        (operation.request, operation.last_answer) = (None, Some(answer.clone()));
-        let result = match &answer {
-            Answer::Reply(reply) => classify(is_write, Some(reply)),
-            Answer::Gone => classify(is_write, None),
-            Answer::Moved(_) | Answer::Refused => Err(Outcome::Failed),
+        (operation.request, operation.last_result) = (None, Some(attempt.clone()));
+        let result = match &attempt {
+            AttemptResult::Reply(reply) => classify(is_write, Some(reply)),
+            AttemptResult::Gone => classify(is_write, None),
+            AttemptResult::Moved(_) | AttemptResult::Refused => Err(Outcome::Failed),
         };
         match result {
             Ok(reply) => return Some(self.acknowledge(operation, reply, cluster)),
@@ -286,7 +301,7 @@ impl Clients {
         }
         let client = &mut self.clients[number];
         let mut delay_us = 1_000;
-        if let Answer::Moved(index) = answer {
+        if let AttemptResult::Moved(index) = attempt {
             operation.redirect = Some(index);
             self.leaders.insert(range, index);
         } else {
@@ -304,18 +319,19 @@ impl Clients {
         cluster: &mut Cluster<Simulation>,
     ) -> Outcome {
         let intent = &operation.intent;
-        if let (Some(op), true, Ask::Command(command)) =
-            (operation.op, intent.is_write, &intent.ask)
+        if let (Some(op), true, RequestBody::Command(command)) =
+            (operation.op, intent.is_write, &intent.body)
         {
-            self.written.insert(op, (intent.range, command.clone()));
+            self.acknowledged_writes
+                .insert(op, (intent.range, command.clone()));
         }
-        let Some(seen) = self.workload.decode_reply(&intent.op, reply) else {
+        let Some(decoded) = self.workload.decode_reply(&intent.op, reply) else {
             let violation = format!("unexpected reply to {:?}: {reply:?}", intent.op);
-            cluster.invariants.violate(violation);
+            cluster.invariants.add_violation(violation);
             return Outcome::Unknown;
         };
         self.acknowledged += 1;
-        Outcome::Ok(seen)
+        Outcome::Ok(decoded)
     }
 
     fn finish(
@@ -333,31 +349,31 @@ impl Clients {
                 cluster.now_ms(),
                 operation.intent.range,
                 operation.machine,
-                operation.intent.how,
+                operation.intent.consistency,
                 operation.request.is_some(),
-                operation.last_answer
+                operation.last_result
             ));
         }
         let client = &mut self.clients[number];
         if let (Some(op), Outcome::Unknown) = (operation.op, &outcome) {
-            self.doubts.insert(op, operation.doubt());
-            client.sequel = self
+            self.unknown_writes.insert(op, operation.unknown_cause());
+            client.follow_up = self
                 .workload
-                .draw_sequel(&operation.intent, &mut client.random);
+                .follow_up_write(&operation.intent, &mut client.random);
         }
         if let Some(op) = operation.op {
             self.history.finish(op, outcome, cluster.now_us);
         }
-        client.serial += 1;
+        client.generation += 1;
         let think_us = client.random.below(2_000 * self.think_ms.max(1));
         client.schedule(think_us, ClientEvent::Send, cluster);
     }
 }
 
-/// Returns the node to which this one redirects the clients of a range, if any.
-fn redirect(node: &Node, range: RangeId) -> Option<NodeId> {
+/// Returns the node to which `node` redirects the clients of a range, if any.
+fn redirect_target(node: &Node, range: RangeId) -> Option<NodeId> {
     let (view, index) = (node.view(), range as usize);
-    let is_known = view.has_leader.get(index).copied().unwrap_or(false);
+    let has_leader = view.has_leader.get(index).copied().unwrap_or(false);
     let route = view.routes.get(index).copied();
-    route.filter(|&node| is_known && node != view.me)
+    route.filter(|&node| has_leader && node != view.me)
 }

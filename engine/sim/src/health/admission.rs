@@ -1,5 +1,5 @@
-//! The handshake in which two processes judge each other's data directories, as on the cluster bus (ring rule 18). No packet
-//! passes between them until each has admitted the other.
+//! The cluster bus handshake, in which two processes verify each other's data directories (ring rule 18). No packets pass
+//! between them until each has admitted the other.
 
 use crate::machine::Machine;
 use crate::simulation::Simulation;
@@ -7,85 +7,90 @@ use crate::wire::Node;
 use trilith_cluster::ring::lineage::Verdict;
 use trilith_store::sorted::SortedMap;
 
-/// How often processes that are not connected try again.
+/// The interval between connection attempts.
 pub(crate) const DIAL_INTERVAL_US: u64 = 50_000;
-/// How often a server saves its sightings.
+/// The interval at which a server saves its sightings.
 const SAVE_INTERVAL_MS: u64 = 1_000;
 
 /// The connections between machines.
 #[derive(Default)]
 pub(crate) struct Connections {
-    /// For a machine and a peer, the last process of the machine that was connected to some process of the peer.
-    lives: SortedMap<(usize, usize), u64>,
-    /// For the same, which process of the peer that was.
-    peer_lives: SortedMap<(usize, usize), u64>,
-    saved_ms: u64,
+    /// For each (machine, peer), the incarnation of the machine's process at their last successful handshake.
+    incarnations: SortedMap<(usize, usize), u64>,
+    /// For each (machine, peer), the incarnation of the peer's process at that handshake.
+    peer_incarnations: SortedMap<(usize, usize), u64>,
+    last_save_ms: u64,
 }
 
-/// Exchanges claims and verdicts between two processes, each with its address. Returns each one's verdict on the other.
-pub(super) fn shake_hands(ends: [(&Node, String); 2]) -> [Verdict; 2] {
-    let claims = ends.each_ref().map(|(node, _)| node.claim());
-    let verdicts = [0, 1].map(|own| {
-        let (peer, address) = &ends[1 - own];
-        ends[own]
+/// Exchanges claims and verdicts between two nodes, each given with its address. Returns each node's verdict on the other.
+pub(super) fn handshake(endpoints: [(&Node, String); 2]) -> [Verdict; 2] {
+    let claims = endpoints.each_ref().map(|(node, _)| node.claim());
+    let verdicts = [0, 1].map(|side| {
+        let (peer, address) = &endpoints[1 - side];
+        endpoints[side]
             .0
-            .verify_peer(peer.id(), address, &claims[1 - own])
+            .verify_peer(peer.id(), address, &claims[1 - side])
     });
-    for own in [0, 1] {
-        if verdicts[own] == Verdict::Admitted {
-            let witness = ends[1 - own].0.id();
-            ends[own]
+    for side in [0, 1] {
+        if verdicts[side] == Verdict::Admitted {
+            let witness = endpoints[1 - side].0.id();
+            endpoints[side]
                 .0
-                .apply_verdict(witness, verdicts[1 - own].clone());
+                .apply_verdict(witness, verdicts[1 - side].clone());
         }
     }
     verdicts
 }
 
-/// A machine's end of a handshake, if its process can take part in one.
-pub(super) fn end_of(machine: &Machine) -> Option<(&Node, String)> {
+/// Returns a machine's node and address, if its process can take part in a handshake.
+pub(super) fn endpoint_of(machine: &Machine) -> Option<(&Node, String)> {
     let node = machine.node.as_ref().filter(|_| !machine.is_paused)?;
     (node.expulsion().is_none()).then(|| (node, machine.address()))
 }
 
 impl Simulation {
-    /// Whether a machine's present process takes packets from another machine. Those of an earlier process there may
-    /// still arrive, as a transport may delay packets at will.
-    pub(crate) fn listens_to(&self, index: usize, peer: usize) -> bool {
-        let life = self.health.connections.lives.get(&(index, peer));
-        life == Some(&self.cluster.machines[index].life)
+    /// Whether a machine's current process accepts packets from `peer`. Packets from an earlier process of the peer may
+    /// still arrive, because a transport may delay packets arbitrarily.
+    pub(crate) fn accepts_packets_from(&self, index: usize, peer: usize) -> bool {
+        let incarnation = self.health.connections.incarnations.get(&(index, peer));
+        incarnation == Some(&self.cluster.machines[index].incarnation)
     }
 
-    /// Whether the present processes of two machines have admitted each other.
+    /// Whether the current processes of two machines have admitted each other.
     pub(crate) fn are_connected(&self, index: usize, peer: usize) -> bool {
-        let life = self.health.connections.peer_lives.get(&(index, peer));
-        self.listens_to(index, peer) && life == Some(&self.cluster.machines[peer].life)
+        let incarnation = self
+            .health
+            .connections
+            .peer_incarnations
+            .get(&(index, peer));
+        self.accepts_packets_from(index, peer)
+            && incarnation == Some(&self.cluster.machines[peer].incarnation)
     }
 
-    /// Attempts a handshake between each two processes that are not connected.
+    /// Attempts a handshake between every pair of processes that are not connected.
     pub(crate) fn dial(&mut self) {
-        for one in 0..self.cluster.machines.len() {
-            for other in 0..one {
-                if !self.are_connected(one, other) {
-                    self.connect(one, other);
+        for a in 0..self.cluster.machines.len() {
+            for b in 0..a {
+                if !self.are_connected(a, b) {
+                    self.connect(a, b);
                 }
             }
         }
     }
 
-    fn connect(&mut self, one: usize, other: usize) {
+    fn connect(&mut self, a: usize, b: usize) {
         let (cluster, mut is_connected) = (&self.cluster, false);
-        let ends = end_of(&cluster.machines[one]).zip(end_of(&cluster.machines[other]));
-        if let Some(ends) = ends.filter(|_| cluster.network.is_open(one, other)) {
-            is_connected = shake_hands(ends.into()) == [Verdict::Admitted, Verdict::Admitted];
+        let endpoints = endpoint_of(&cluster.machines[a]).zip(endpoint_of(&cluster.machines[b]));
+        if let Some(endpoints) = endpoints.filter(|_| cluster.network.is_open(a, b)) {
+            is_connected = handshake(endpoints.into()) == [Verdict::Admitted, Verdict::Admitted];
         }
-        for (index, peer) in [(one, other), (other, one)] {
+        for (index, peer) in [(a, b), (b, a)] {
             self.cluster.set_connected(index, peer, is_connected);
             if is_connected {
                 let (machines, connections) =
                     (&self.cluster.machines, &mut self.health.connections);
-                (connections.lives).insert((index, peer), machines[index].life);
-                (connections.peer_lives).insert((index, peer), machines[peer].life);
+                (connections.incarnations).insert((index, peer), machines[index].incarnation);
+                (connections.peer_incarnations).insert((index, peer), machines[peer].incarnation);
                 self.check_admitted(index);
             }
         }
@@ -93,10 +98,10 @@ impl Simulation {
 
     pub(super) fn save_sightings(&mut self) {
         let (now_ms, connections) = (self.cluster.now_ms(), &mut self.health.connections);
-        if now_ms < connections.saved_ms + SAVE_INTERVAL_MS {
+        if now_ms < connections.last_save_ms + SAVE_INTERVAL_MS {
             return;
         }
-        connections.saved_ms = now_ms;
+        connections.last_save_ms = now_ms;
         for machine in &mut self.cluster.machines {
             if let Some(node) = machine.node.as_ref().filter(|_| !machine.is_paused) {
                 machine.directory.save_sightings(node.sightings());
@@ -104,26 +109,27 @@ impl Simulation {
         }
     }
 
-    /// Checks that no intact directory was found to be a copy, and gives an empty disk to a machine that was expelled.
+    /// Checks that no intact directory was mistaken for a copy, and gives each expelled machine an empty disk.
     pub(super) fn check_verdicts(&mut self) {
         for index in 0..self.cluster.machines.len() {
             let machine = &self.cluster.machines[index];
             let (number, Some(node)) = (machine.number, machine.node.clone()) else {
                 continue;
             };
-            // Recovery cuts a damaged tail off the WAL, so bit rot can roll a directory back too.
-            let is_intact = self.steward.rotten != Some(index)
+            // Recovery truncates a corrupt WAL tail, so bit rot can also roll a directory back.
+            let is_intact = self.operator.corrupt_disk != Some(index)
                 && !self.health.copies.rolled_back.contains(&node.id());
             if node.is_rolled_back() && is_intact {
-                let what = format!("machine {number}: an intact directory was found rolled back");
-                self.cluster.invariants.violate(what);
+                let violation =
+                    format!("machine {number}: an intact directory was found rolled back");
+                self.cluster.invariants.add_violation(violation);
             }
             let Some(verdict) = node.expulsion() else {
                 continue;
             };
-            if *verdict != Verdict::Replaced || !self.health.replacements.was_ever_on {
-                let what = format!("machine {number}: a member was expelled as {verdict:?}");
-                self.cluster.invariants.violate(what);
+            if *verdict != Verdict::Replaced || !self.health.replacements.was_ever_enabled {
+                let violation = format!("machine {number}: a member was expelled as {verdict:?}");
+                self.cluster.invariants.add_violation(violation);
             }
             self.swap_disk(index, 200);
         }

@@ -1,10 +1,10 @@
-//! Disks that stop responding, and the check that the other nodes go on without a stalled or frozen one (ring rule 16).
+//! Stalled disks, and the check that the other nodes make progress without a stalled or frozen node (ring rule 16).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::dispatch;
-use crate::inflict::Undo;
+use crate::inject::Undo;
 use crate::replicas::ReplicaStatus;
 use crate::simulation::Simulation;
 use crate::workload::parse_line;
@@ -15,26 +15,25 @@ use trilith_redis::command::Reply;
 use trilith_store::random::Random;
 use trilith_store::storage::faulty::{Fault as DiskFault, OpKind, Plan, When};
 
-/// The longest time in which a range may accept no write: the stall timeout, a handover that fails, and two elections.
+/// The maximum time for which a range may accept no writes: the stall timeout, a failed handover, and two elections.
 const MAX_OUTAGE_MS: u64 = 4_000;
-/// The most ranges that are probed.
-const MAX_PROBED: usize = 8;
+const MAX_PROBED_RANGES: usize = 8;
 
-/// A period in which one sick machine is the only fault.
-struct Watch {
-    index: usize,
-    /// The number of faults before it.
-    faults: u64,
-    /// For each range that is probed, when the last successful write was sent, or else when the period began.
-    written_ms: Vec<(RangeId, Arc<AtomicU64>)>,
-    since_ms: u64,
+/// A period in which one stalled or frozen machine is the only fault.
+struct StallPeriod {
+    machine: usize,
+    /// The number of faults injected when the period began.
+    fault_count: u64,
+    /// For each probed range, the send time of its last successful write, or else the start of the period.
+    last_write_ms: Vec<(RangeId, Arc<AtomicU64>)>,
+    start_ms: u64,
 }
 
-/// Checks that writes go on.
+/// The state of the check that ranges keep accepting writes during a stall.
 #[derive(Default)]
-pub(crate) struct Progress {
-    watch: Option<Watch>,
-    /// For how long the check has applied.
+pub(crate) struct ProgressCheck {
+    period: Option<StallPeriod>,
+    /// The longest period for which the check has applied.
     pub(crate) checked_ms: u64,
 }
 
@@ -42,84 +41,101 @@ impl Simulation {
     /// Makes some or all operations of a machine's disk hang.
     pub(crate) fn stall(&mut self, index: usize, random: &mut Random) -> Option<Undo> {
         let machine = &self.cluster.machines[index];
-        if machine.node.is_none() || self.steward.failing.contains(&index) {
+        if machine.node.is_none() || self.operator.failing.contains(&index) {
             return None;
         }
         let syncs = When::kind(OpKind::SettleSynced);
-        let (hanging, has_reads) = match random.below(4) {
+        let (stalled_ops, stalls_reads) = match random.below(4) {
             0 => (syncs, false),
             1 => (syncs.or_kind(OpKind::SettleWritten), false),
             2 => (When::kind(OpKind::Read), true),
             _ => (When::any(), true),
         };
         // A read from the page cache cannot hang.
-        machine.disk.set_cold_reads(has_reads);
-        let plan = Plan::new().always(hanging, DiskFault::Hold);
+        machine.disk.set_cold_reads(stalls_reads);
+        let plan = Plan::new().always(stalled_ops, DiskFault::Hold);
         machine.disk.set_plan(plan);
         Some(Undo::Stall(index))
     }
 
-    /// While a single machine is stalled or frozen, writes to each range at the others, and checks that this succeeds.
+    /// While exactly one machine is stalled or frozen, checks that every probed range accepts writes through the others.
     pub(super) fn check_progress(&mut self) {
-        let (now_ms, faults) = (self.cluster.now_ms(), self.inflicted.values().sum());
-        let (watch, sick) = (self.health.progress.watch.take(), self.only_sick_machine());
-        let Some(index) = sick else {
+        let (now_ms, fault_count) = (self.cluster.now_ms(), self.injected.values().sum());
+        let (period, faulty) = (
+            self.health.progress.period.take(),
+            self.sole_faulty_machine(),
+        );
+        let Some(machine) = faulty else {
             return;
         };
-        let watch = watch.filter(|watch| (watch.index, watch.faults) == (index, faults));
-        let watch = watch.unwrap_or_else(|| {
-            let ranges = self.clients.workload.keys().ranges().take(MAX_PROBED);
-            Watch {
-                index,
-                faults,
-                written_ms: ranges.map(|it| (it, Arc::new(now_ms.into()))).collect(),
-                since_ms: now_ms,
+        let period =
+            period.filter(|period| (period.machine, period.fault_count) == (machine, fault_count));
+        let period = period.unwrap_or_else(|| {
+            let ranges = self
+                .clients
+                .workload
+                .keys()
+                .ranges()
+                .take(MAX_PROBED_RANGES);
+            StallPeriod {
+                machine,
+                fault_count,
+                last_write_ms: ranges
+                    .map(|range| (range, Arc::new(now_ms.into())))
+                    .collect(),
+                start_ms: now_ms,
             }
         });
-        for (range, written_ms) in &watch.written_ms {
-            if now_ms > written_ms.load(Relaxed) + MAX_OUTAGE_MS {
-                let number = self.cluster.machines[index].number;
-                return self.cluster.invariants.violate(format!(
+        for (range, last_write_ms) in &period.last_write_ms {
+            if now_ms > last_write_ms.load(Relaxed) + MAX_OUTAGE_MS {
+                let number = self.cluster.machines[machine].number;
+                return self.cluster.invariants.add_violation(format!(
                     "range {range} has accepted no write for {MAX_OUTAGE_MS} ms, although only machine {number} is sick"
                 ));
             }
-            self.probe(*range, index, Arc::clone(written_ms));
+            self.probe(*range, machine, Arc::clone(last_write_ms));
         }
         let progress = &mut self.health.progress;
-        progress.checked_ms = progress.checked_ms.max(now_ms - watch.since_ms);
-        progress.watch = Some(watch);
+        progress.checked_ms = progress.checked_ms.max(now_ms - period.start_ms);
+        progress.period = Some(period);
     }
 
-    /// The machine that is stalled or frozen, if nothing else is wrong and the quorums of every range can do without it.
-    fn only_sick_machine(&self) -> Option<usize> {
+    /// Returns the stalled or frozen machine, if it is the only fault and every range has its quorums without it.
+    fn sole_faulty_machine(&self) -> Option<usize> {
         let mut faults = self.undo.values();
         let (Some(&(Undo::Stall(index) | Undo::Resume(index, _))), None) =
             (faults.next(), faults.next())
         else {
             return None;
         };
-        let sick = self.cluster.machines[index].id?;
-        let is_other = |member: Member| member.node != sick;
-        let can_spare = |ReplicaStatus { configuration, .. }| {
+        let faulty = self.cluster.machines[index].id?;
+        let is_other = |member: Member| member.node != faulty;
+        let has_quorum_without = |ReplicaStatus { configuration, .. }| {
             configuration.has_election_quorum(is_other)
                 && configuration.can_acknowledge(0, is_other)
         };
         let ranges = self.ranges().into_iter();
-        let is_spared = (ranges.flat_map(|range| self.cluster.replicas(range))).all(can_spare);
-        (is_spared && self.is_whole()).then_some(index)
+        let is_dispensable =
+            (ranges.flat_map(|range| self.cluster.replicas(range))).all(has_quorum_without);
+        (is_dispensable && self.is_fully_redundant()).then_some(index)
     }
 
-    /// Sends a write to a random machine other than the sick one.
-    fn probe(&mut self, range: RangeId, sick: usize, written_ms: Arc<AtomicU64>) -> Option<()> {
+    /// Sends a write to a random machine other than the faulty one.
+    fn probe(
+        &mut self,
+        range: RangeId,
+        faulty: usize,
+        last_write_ms: Arc<AtomicU64>,
+    ) -> Option<()> {
         let mut others = self.cluster.indexes(|machine| machine.accepts_clients());
-        others.retain(|&index| index != sick);
+        others.retain(|&index| index != faulty);
         let index = *others.get(self.cluster.random.index(others.len().max(1)))?;
         let (keys, now_ms) = (self.clients.workload.keys(), self.cluster.now_ms());
         let slot = keys.slots.iter().find(|slot| slot.range == range)?;
         let write = parse_line(&format!("SET {{{}}}probe {now_ms}", slot.tag));
         self.cluster.machines[index].spawn(|node| async move {
             if dispatch::execute(&node, vec![write], Consistency::default()).await == [Reply::OK] {
-                written_ms.fetch_max(now_ms, Relaxed);
+                last_write_ms.fetch_max(now_ms, Relaxed);
             }
         });
         Some(())

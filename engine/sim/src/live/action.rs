@@ -1,136 +1,139 @@
-//! Actions on a ring, as data: they can be written down and carried out again.
+//! Actions on a ring, and their text format for recording and replay.
 
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
 use bytes::Bytes;
 
-use super::options::{invalid, quorum_of};
+use super::options::{invalid, parse_quorum};
 use crate::named_enum::named_enum;
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_store::{Error, Result};
 
-/// A machine, by its number: the first is 1.
-pub type Number = u32;
+/// The number of a simulated machine, starting at 1.
+pub type NodeNumber = u32;
 
-/// An action on a ring. Its text is a verb and its arguments, separated by spaces.
+/// An action on a ring. Its text form is a verb and its arguments, separated by spaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// `ask NODE W/R WORD..`: a client asks a node. W and R are 0 for the cluster's setting; `0/weak` reads at once.
-    Ask {
-        /// The node.
-        node: Number,
-        /// How many replicas confirm a write or a read.
-        how: Consistency,
-        /// The command and its arguments. In the text, any byte that is not a letter, a digit or one of `_-.:{}*` is
-        /// `%` and two hexadecimal digits.
-        words: Vec<Bytes>,
+    /// `ask NODE W/R ARG..`: sends a client request. W or R of 0 selects the cluster's setting; `0/weak` is a weak read.
+    Request {
+        /// The node that receives the request.
+        node: NodeNumber,
+        /// The number of replicas that must confirm a write or a read.
+        consistency: Consistency,
+        /// The command and its arguments. The text form percent-encodes every byte except letters, digits and `_-.:{}*`.
+        args: Vec<Bytes>,
     },
-    /// `load RATE KEYS PATTERN READS BYTES`: generated requests, until `load 0`.
+    /// `load RATE KEYS PATTERN READS BYTES`: generates requests until `load 0`.
     Load(Load),
-    /// `kill NODE`: its process ends; what it has written stays. `kill NODE power`: its machine loses power, and with
-    /// it what was not synced.
+    /// `kill NODE`: kills the process; written data survives. `kill NODE power`: a power loss, which discards unsynced
+    /// data.
     Kill {
-        /// The node.
-        node: Number,
-        /// What was not synced is lost, too.
+        /// The node to kill.
+        node: NodeNumber,
+        /// Whether unsynced data is lost.
         power: bool,
     },
-    /// `restart NODE`: a process starts on what is on the disk; a running one is killed first.
-    Restart(Number),
-    /// `pause NODE`: its process stops running, and nothing that is sent to it is lost.
-    Pause(Number),
+    /// `restart NODE`: starts a process on the existing disk, after killing the running one, if any.
+    Restart(NodeNumber),
+    /// `pause NODE`: suspends the process. Packets sent to it are queued.
+    Pause(NodeNumber),
     /// `resume NODE`: ends a pause.
-    Resume(Number),
-    /// `wipe NODE`: its disk is lost. The machine comes back as a new node, and the cluster forgets the old one.
-    Wipe(Number),
-    /// `partition 1,2/3`: packets between these groups are lost. Nodes that are not named form one more group, and so
-    /// do all that are added later. A new partition replaces the last.
-    Partition(Vec<Vec<Number>>),
+    Resume(NodeNumber),
+    /// `wipe NODE`: erases the disk. The machine rejoins as a new node, and the old node is removed from the cluster.
+    Wipe(NodeNumber),
+    /// `partition 1,2/3`: drops packets between the groups. Unlisted nodes, including those added later, form one more
+    /// group. A new partition replaces the previous one.
+    Partition(Vec<Vec<NodeNumber>>),
     /// `heal`: ends the partition.
     Heal,
-    /// `delay MS [NODE]`: packets take up to MS longer: all, or those from and to one node. 0 ends it.
+    /// `delay MS [NODE]`: delays packets by up to MS, either all or those to and from one node. 0 ends the delay.
     Delay {
-        /// Milliseconds.
+        /// The maximum extra delay.
         ms: u32,
-        /// The node; none for all.
-        node: Option<Number>,
+        /// The affected node, or `None` for all.
+        node: Option<NodeNumber>,
     },
-    /// `drop PERMILLE [NODE]`: this share of packets is lost, in thousandths. 0 ends it.
+    /// `drop PERMILLE [NODE]`: drops this fraction of packets. 0 ends the packet loss.
     Drop {
-        /// Lost packets of a thousand.
+        /// The loss rate, in thousandths.
         permille: u32,
-        /// The node; none for all.
-        node: Option<Number>,
+        /// The affected node, or `None` for all.
+        node: Option<NodeNumber>,
     },
-    /// `skew NODE MS`: sets how far its wall clock is off.
+    /// `skew NODE MS`: sets the offset of a node's wall clock.
     Skew {
-        /// The node.
-        node: Number,
-        /// Milliseconds; ahead, if positive.
+        /// The affected node.
+        node: NodeNumber,
+        /// The offset; positive if the clock is ahead.
         ms: i64,
     },
     /// `add`: a machine joins the cluster.
     Add,
-    /// `drain NODE`: its ranges move to other nodes, then it leaves.
-    Drain(Number),
+    /// `drain NODE`: moves the node's ranges to other nodes, and then removes it.
+    Drain(NodeNumber),
     /// `quorum N W R`: sets the quorums.
     Quorum(Quorum),
 }
 
-/// Generated requests: sent at a fixed rate, whether the last was answered or not.
+/// An open-loop workload: requests are sent at a fixed rate, without waiting for replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Requests a second; 0 for none.
+    /// Requests per second; 0 disables the load.
     pub per_s: u32,
     /// Number of keys: `user:000` and so on.
     pub keys: u32,
-    /// How keys are chosen.
+    /// The key distribution.
     pub pattern: Pattern,
     /// Percentage of requests that read.
     pub reads_percent: u8,
-    /// Bytes of a value.
+    /// The size of each written value.
     pub value_bytes: u32,
 }
 
 named_enum! {
-    /// How a load chooses keys.
+    /// The key distribution of a load.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub enum Pattern {
-        /// `uniform`: any.
+        /// `uniform`: all keys are equally likely.
         #[default]
         Uniform => "uniform",
-        /// `hot`: the first key in half of all cases, and any in the other.
+        /// `hot`: half of the requests use the first key, and the rest are uniform.
         Hot => "hot",
-        /// `sequence`: each once, in order; then the load ends.
+        /// `sequence`: writes each key once, in order, and then ends the load.
         Sequence => "sequence",
     }
 }
 
 impl Pattern {
-    /// The pattern of that name.
-    pub fn named(name: &str) -> Option<Self> {
+    /// Parses a pattern's name.
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|pattern| pattern.name() == name)
     }
 }
 
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let about = |f: &mut fmt::Formatter<'_>, node: &Option<Number>| match node {
+        let write_node = |f: &mut fmt::Formatter<'_>, node: &Option<NodeNumber>| match node {
             Some(node) => write!(f, " {node}"),
             None => Ok(()),
         };
         match self {
-            Self::Ask { node, how, words } => {
-                write!(f, "ask {node} {}/", how.w)?;
-                match how.weak {
+            Self::Request {
+                node,
+                consistency,
+                args,
+            } => {
+                write!(f, "ask {node} {}/", consistency.w)?;
+                match consistency.weak {
                     true => f.write_str("weak")?,
-                    false => write!(f, "{}", how.r)?,
+                    false => write!(f, "{}", consistency.r)?,
                 }
-                words.iter().try_for_each(|word| {
+                args.iter().try_for_each(|arg| {
                     f.write_char(' ')?;
-                    write_word(word, f)
+                    write_arg(arg, f)
                 })
             }
             Self::Load(Load { per_s: 0, .. }) => f.write_str("load 0"),
@@ -150,8 +153,8 @@ impl fmt::Display for Action {
             Self::Resume(node) => write!(f, "resume {node}"),
             Self::Wipe(node) => write!(f, "wipe {node}"),
             Self::Partition(groups) => {
-                let names = |group: &Vec<Number>| {
-                    let names: Vec<String> = group.iter().map(Number::to_string).collect();
+                let names = |group: &Vec<NodeNumber>| {
+                    let names: Vec<String> = group.iter().map(NodeNumber::to_string).collect();
                     names.join(",")
                 };
                 let groups: Vec<String> = groups.iter().map(names).collect();
@@ -160,11 +163,11 @@ impl fmt::Display for Action {
             Self::Heal => f.write_str("heal"),
             Self::Delay { ms, node } => {
                 write!(f, "delay {ms}")?;
-                about(f, node)
+                write_node(f, node)
             }
             Self::Drop { permille, node } => {
                 write!(f, "drop {permille}")?;
-                about(f, node)
+                write_node(f, node)
             }
             Self::Skew { node, ms } => write!(f, "skew {node} {ms}"),
             Self::Add => f.write_str("add"),
@@ -180,67 +183,69 @@ impl fmt::Display for Action {
     }
 }
 
-fn write_word(word: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    if word.is_empty() {
-        // An empty word would vanish between the spaces: a lone `%` stands for it.
+fn write_arg(arg: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    if arg.is_empty() {
+        // An empty argument would vanish between the spaces, so it is written as a single `%`.
         return f.write_str("%");
     }
-    word.iter().try_for_each(|&byte| match byte {
+    arg.iter().try_for_each(|&byte| match byte {
         b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => f.write_char(char::from(byte)),
         b'_' | b'-' | b'.' | b':' | b'{' | b'}' | b'*' => f.write_char(char::from(byte)),
         byte => write!(f, "%{byte:02x}"),
     })
 }
 
-fn parse_word(text: &str) -> Option<Bytes> {
+fn parse_arg(text: &str) -> Option<Bytes> {
     if text == "%" {
         return Some(Bytes::new());
     }
-    let mut word = Vec::with_capacity(text.len());
+    let mut arg = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((&byte, tail)) = rest.split_first() {
         rest = tail;
         if byte != b'%' {
-            word.push(byte);
+            arg.push(byte);
             continue;
         }
         let (digits, tail) = rest.split_at_checked(2)?;
-        word.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
+        arg.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
         rest = tail;
     }
-    Some(word.into())
+    Some(arg.into())
 }
 
 impl FromStr for Action {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let words: Vec<&str> = text.split_ascii_whitespace().collect();
-        parse_action(&words)
+        let tokens: Vec<&str> = text.split_ascii_whitespace().collect();
+        parse_action(&tokens)
             .ok_or_else(|| invalid("reading a script", format!("invalid action {text:?}")))
     }
 }
 
-fn parse_action(words: &[&str]) -> Option<Action> {
-    let number = |word: &str| word.parse::<u32>().ok();
+fn parse_action(tokens: &[&str]) -> Option<Action> {
+    let number = |token: &str| token.parse::<u32>().ok();
     let optional_node = |rest: &[&str]| match rest {
         [] => Some(None),
         [node] => number(node).map(Some),
         _ => None,
     };
-    Some(match *words {
-        ["ask", node, how, ref words @ ..] => parse_ask(number(node)?, how, words)?,
+    Some(match *tokens {
+        ["ask", node, consistency, ref args @ ..] => {
+            parse_request(number(node)?, consistency, args)?
+        }
         ["load", "0"] => Action::Load(Load::default()),
         ["load", per_s, keys, pattern, reads_percent, value_bytes] => Action::Load(Load {
             per_s: number(per_s)?,
             keys: number(keys)?,
-            pattern: Pattern::named(pattern)?,
+            pattern: Pattern::from_name(pattern)?,
             reads_percent: number(reads_percent)?.try_into().ok()?,
             value_bytes: number(value_bytes)?,
         }),
         ["kill", node] | ["kill", node, "power"] => Action::Kill {
             node: number(node)?,
-            power: words.len() == 3,
+            power: tokens.len() == 3,
         },
         ["restart", node] => Action::Restart(number(node)?),
         ["pause", node] => Action::Pause(number(node)?),
@@ -265,25 +270,25 @@ fn parse_action(words: &[&str]) -> Option<Action> {
         },
         ["add"] => Action::Add,
         ["drain", node] => Action::Drain(number(node)?),
-        ["quorum", n, w, r] => Action::Quorum(quorum_of([n, w, r].into_iter())?),
+        ["quorum", n, w, r] => Action::Quorum(parse_quorum([n, w, r].into_iter())?),
         _ => return None,
     })
 }
 
-fn parse_ask(node: Number, how: &str, words: &[&str]) -> Option<Action> {
-    let (w, r) = how.split_once('/')?;
+fn parse_request(node: NodeNumber, consistency: &str, args: &[&str]) -> Option<Action> {
+    let (w, r) = consistency.split_once('/')?;
     let weak = r == "weak";
-    let how = Consistency {
+    let consistency = Consistency {
         accepts_streaming: false,
         author: None,
         w: w.parse().ok()?,
         r: if weak { 0 } else { r.parse().ok()? },
         weak,
     };
-    let words: Vec<Bytes> = words
-        .iter()
-        .copied()
-        .map(parse_word)
-        .collect::<Option<_>>()?;
-    (!words.is_empty()).then_some(Action::Ask { node, how, words })
+    let args: Vec<Bytes> = args.iter().copied().map(parse_arg).collect::<Option<_>>()?;
+    (!args.is_empty()).then_some(Action::Request {
+        node,
+        consistency,
+        args,
+    })
 }

@@ -1,23 +1,23 @@
-//! The trace: one row of numbers for each event, so that a page takes thousands of them as one array.
+//! The trace: one row of numbers per event, so that a web page can fetch thousands of events as one array.
 //!
-//! A row has [`COLUMNS`] numbers: time in virtual milliseconds, kind (a code of [`kinds`]), machine, the other machine
-//! (0 for none), range (256 for the meta range, -1 for none), term, index, id (of a packet or a request), and two more
-//! whose meaning depends on the kind.
+//! A row has [`COLUMNS`] numbers: time in virtual milliseconds, kind (a code of [`kinds`]), machine, peer machine (0 for
+//! none), range (256 for the meta range, -1 for none), term, index, id (of a packet or a request), and two more whose
+//! meaning depends on the kind.
 
-use super::action::Number;
+use super::action::NodeNumber;
 use crate::named_enum::named_enum;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{META, NodeId, RangeId};
 use trilith_redis::slot::RANGE_COUNT;
 
-/// Numbers in a row.
+/// The number of values in a trace row.
 pub const COLUMNS: usize = 10;
 
-/// Rows that are kept until they are taken; beyond this, the oldest are dropped.
+/// The capacity of the trace buffer. When it is full, the oldest rows are dropped.
 const MAX_ROWS: usize = 100_000;
 
 named_enum! {
-    /// What a row is about. Codes and names never change; new ones are added at the end.
+    /// The kind of a trace event. Codes and names never change; new ones are added at the end.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     #[repr(u8)]
     pub(super) enum Kind {
@@ -40,49 +40,49 @@ named_enum! {
         SnapshotStarted = 23 => "snapshot-started",
         SnapshotInstalled = 24 => "snapshot-installed",
         Amnesiac = 25 => "amnesiac",
-        Remembered = 26 => "remembered",
+        AmnesiaEnded = 26 => "remembered",
         Diverged = 27 => "diverged",
         Recovered = 28 => "recovered",
         Mismatch = 29 => "mismatch",
         Destroyed = 30 => "destroyed",
-        Undecided = 31 => "undecided",
-        Asked = 40 => "asked",
-        Answered = 41 => "answered",
+        ScrubUndecided = 31 => "undecided",
+        Requested = 40 => "asked",
+        Replied = 41 => "answered",
         Started = 50 => "started",
         Killed = 51 => "killed",
         Paused = 52 => "paused",
         Resumed = 53 => "resumed",
         Wiped = 54 => "wiped",
-        Gone = 55 => "gone",
+        Removed = 55 => "gone",
         Failed = 56 => "failed",
-        Done = 60 => "done",
+        ProposalAccepted = 60 => "done",
     }
 }
 
-/// Each kind's code and name.
+/// Returns the code and name of each kind of trace event.
 pub fn kinds() -> impl Iterator<Item = (u8, &'static str)> {
     Kind::ALL.into_iter().map(|kind| (kind as u8, kind.name()))
 }
 
-/// One row, before it is turned into numbers.
+/// A trace row, before it is encoded as numbers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Row {
-    pub(super) node: Number,
-    pub(super) peer: Number,
+    pub(super) node: NodeNumber,
+    pub(super) peer: NodeNumber,
     pub(super) range: Option<RangeId>,
     pub(super) term: u64,
     pub(super) index: u64,
     pub(super) id: u64,
     pub(super) detail: f64,
-    pub(super) more: f64,
+    pub(super) detail2: f64,
 }
 
-/// Rows that were not taken yet.
+/// Buffers trace rows until the caller takes them.
 #[derive(Default)]
-pub(super) struct Events {
+pub(super) struct TraceBuffer {
     rows: Vec<f64>,
     dropped: u64,
-    /// All rows so far, those taken or dropped included.
+    /// The total number of rows, including those taken or dropped.
     pub(super) count: u64,
 }
 
@@ -94,7 +94,7 @@ pub(super) fn range_number(range: RangeId) -> f64 {
     }
 }
 
-impl Events {
+impl TraceBuffer {
     pub(super) fn add(&mut self, now_us: u64, kind: Kind, row: Row) {
         self.count += 1;
         if self.rows.len() >= MAX_ROWS * COLUMNS {
@@ -112,11 +112,11 @@ impl Events {
             row.index as f64,
             row.id as f64,
             row.detail,
-            row.more,
+            row.detail2,
         ]);
     }
 
-    /// The rows since the last call, one after another, and how many were dropped before them.
+    /// Returns the rows since the last call, concatenated, and the number of rows dropped before them.
     pub(super) fn take(&mut self) -> (Vec<f64>, u64) {
         (
             std::mem::take(&mut self.rows),
@@ -125,11 +125,11 @@ impl Events {
     }
 }
 
-/// A replica's event as a row. `number_of` gives a node's machine, 0 if it has none any more.
+/// Converts a replica's event to a row. `number_of` maps a node to its machine, or to 0 if it no longer has one.
 pub(super) fn row_of(
     range: RangeId,
     event: &Event,
-    number_of: impl Fn(NodeId) -> Number,
+    number_of: impl Fn(NodeId) -> NodeNumber,
 ) -> Option<(Kind, Row)> {
     let (kind, term, index) = match *event {
         Event::Sent { .. } | Event::EntriesLost { .. } => return None,
@@ -149,11 +149,11 @@ pub(super) fn row_of(
         Event::SnapshotStarted { at, .. } => (Kind::SnapshotStarted, at.term, at.index),
         Event::SnapshotInstalled { at } => (Kind::SnapshotInstalled, at.term, at.index),
         Event::Amnesiac => (Kind::Amnesiac, 0, 0),
-        Event::Remembered => (Kind::Remembered, 0, 0),
+        Event::Remembered => (Kind::AmnesiaEnded, 0, 0),
         Event::Diverged { behind, .. } => (Kind::Diverged, behind.term, behind.index),
         Event::Recovered { behind } => (Kind::Recovered, behind.term, behind.index),
         Event::Mismatch { at, .. } => (Kind::Mismatch, 0, at),
-        Event::Undecided { at } => (Kind::Undecided, 0, at),
+        Event::Undecided { at } => (Kind::ScrubUndecided, 0, at),
         Event::Destroyed => (Kind::Destroyed, 0, 0),
     };
     let mut row = Row {

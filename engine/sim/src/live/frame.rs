@@ -1,45 +1,44 @@
-//! What one frame of a picture needs, as one array of numbers.
+//! The data for one animation frame, as a flat array of numbers.
 //!
-//! | part | numbers of a row | |
+//! | section | values per row | |
 //! |---|---|---|
-//! | head, once | 16 | layout (1), now_ms, nodes, ranges, packets, requests, acknowledged, answered, refused, unknown, open, N, W, R, rows in the trace so far, ranges without a leader |
-//! | nodes | 8 | number, state (0 dead, 1 running, 2 paused, 3 starting, 4 draining, 5 gone), ranges led, ranges held, skew_ms, memtable bytes, stored bytes, keys |
-//! | ranges, and meta as the last | 4 | leader (0 for none), term, holders (a bit each, the first node has the lowest), preferred leader |
-//! | packets under way | 8 | id, from, to, kind (a message kind), sent_ms, arrives_ms, range (-1 for none), index |
-//! | requests without an answer | 4 | id, node, asked_ms, 1 for a write |
+//! | header, once | 16 | layout (1), now_ms, nodes, ranges, packets, requests, acknowledged writes, completed reads, rejected, unknown, outstanding, N, W, R, trace rows so far, ranges without a leader |
+//! | nodes | 8 | number, state (0 dead, 1 running, 2 paused, 3 starting, 4 draining, 5 removed), ranges led, replicas, skew_ms, memtable bytes, stored bytes, keys |
+//! | ranges, then the meta range | 4 | leader (0 for none), term, replicas (a bit mask; the lowest bit is node 1), preferred leader |
+//! | packets in flight | 8 | id, from, to, kind (a message kind), sent_ms, arrives_ms, range (-1 for none), index |
+//! | outstanding requests | 4 | id, node, sent_ms, 1 for a write |
 
 use super::events::range_number;
 use super::ring::Ring;
 
-/// The layout's version.
-const LAYOUT: f64 = 1.0;
+const LAYOUT_VERSION: f64 = 1.0;
 
-/// Packets and requests that are shown, at most, of each.
+/// A frame has at most this many packets, and this many requests.
 const MAX_SHOWN: usize = 2_000;
 
 impl Ring {
-    /// A picture of this moment. `with_heartbeats` also shows packets that carry nothing but heartbeats.
+    /// Returns a frame of the current state. `with_heartbeats` includes packets that carry only heartbeats.
     pub fn frame(&self, with_heartbeats: bool) -> Vec<f64> {
         let counts = self.clients.counts;
         let shown = || {
             self.traffic
-                .flights
+                .in_flight
                 .iter()
-                .filter(|(_, flight)| with_heartbeats || flight.news.is_some())
+                .filter(|(_, flight)| with_heartbeats || flight.main_message.is_some())
                 .take(MAX_SHOWN)
         };
         let leaderships = self.leaderships.all();
         let requests = self.clients.requests.open.iter().take(MAX_SHOWN);
         let mut frame = vec![
-            LAYOUT,
+            LAYOUT_VERSION,
             self.cluster.now_us as f64 / 1e3,
             self.cluster.machines.len() as f64,
             leaderships.len() as f64,
             shown().count() as f64,
             requests.len() as f64,
-            counts.acknowledged as f64,
-            counts.answered as f64,
-            counts.refused as f64,
+            counts.acknowledged_writes as f64,
+            counts.completed_reads as f64,
+            counts.rejected as f64,
             counts.unknown as f64,
             self.clients.requests.open.len() as f64,
             f64::from(self.quorum.replicas()),
@@ -49,33 +48,35 @@ impl Ring {
             self.leaderships.led_by(0) as f64,
         ];
         self.add_nodes(&mut frame);
-        let preferred = self.preferred();
+        let preferred = self.preferred_leaders();
         for (index, leadership) in leaderships.iter().enumerate() {
             frame.extend([
                 f64::from(leadership.leader),
                 leadership.term as f64,
-                leadership.holders as f64,
+                leadership.replica_mask as f64,
                 preferred.get(index).copied().unwrap_or(0.0),
             ]);
         }
         for (id, flight) in shown() {
-            let news = flight.news;
+            let message = flight.main_message;
             frame.extend([
                 *id as f64,
                 f64::from(flight.from),
                 f64::from(flight.to),
-                news.map_or(0.0, |said| said.kind as f64),
+                message.map_or(0.0, |summary| summary.kind as f64),
                 flight.sent_us as f64 / 1e3,
                 flight.arrival.at_us as f64 / 1e3,
-                news.and_then(|said| said.range).map_or(-1.0, range_number),
-                news.map_or(0.0, |said| said.index as f64),
+                message
+                    .and_then(|summary| summary.range)
+                    .map_or(-1.0, range_number),
+                message.map_or(0.0, |summary| summary.index as f64),
             ]);
         }
         for (id, request) in requests {
             frame.extend([
                 *id as f64,
                 f64::from(self.cluster.machines[request.machine].number),
-                request.context.asked_us as f64 / 1e3,
+                request.context.sent_us as f64 / 1e3,
                 f64::from(u8::from(request.context.is_write)),
             ]);
         }
@@ -103,8 +104,8 @@ impl Ring {
         }
     }
 
-    /// The preferred leader of each range by the newest map.
-    fn preferred(&self) -> Vec<f64> {
+    /// Returns the preferred leader of each range, according to the newest cluster map.
+    fn preferred_leaders(&self) -> Vec<f64> {
         let map = self.cluster.newest_map();
         let rows = map.iter().flat_map(|map| map.table.rows());
         rows.map(|row| {

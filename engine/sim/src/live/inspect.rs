@@ -1,8 +1,8 @@
-//! The inside of one node: its ranges, log, hash table, memtables and tables, as they are at this moment.
+//! Views of a node's current internal state: its replicas, WAL, hash table, memtables and SSTables.
 
 use serde::Serialize;
 
-use super::action::Number;
+use super::action::NodeNumber;
 use super::options::invalid;
 use super::ring::Ring;
 use trilith_cluster::ring::driver::RangeStatus;
@@ -11,21 +11,21 @@ use trilith_store::db::{MemtableAnatomy, TableAnatomy};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Object, Result};
 
-/// See the module.
+/// The state of a machine and its node, as returned by [`Ring::inspect`].
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeView {
-    /// Its machine.
-    pub number: Number,
-    /// Its store's identity; a new disk has a new one. None before the store has been opened.
+    /// The number of the machine.
+    pub number: NodeNumber,
+    /// The node id, which changes when the disk is replaced. `None` until the store has been opened.
     pub id: Option<String>,
     /// `running`, `paused`, `starting`, `draining`, `dead` or `gone`.
     pub state: &'static str,
-    /// How far its wall clock is off, in milliseconds.
+    /// The offset of the wall clock.
     pub skew_ms: i64,
-    /// The objects on its disk: `segment 3`, `table 7`; and their bytes.
+    /// The name and size of each object on the disk, such as `segment 3` or `table 7`.
     pub objects: Vec<(String, u64)>,
-    /// The running node; none if no process runs.
+    /// The state of the node, if its process is running.
     pub running: Option<RunningView>,
 }
 
@@ -33,85 +33,87 @@ pub struct NodeView {
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RunningView {
-    /// The version of the cluster's map that it has.
+    /// The version of the node's cluster map.
     pub map_version: u64,
-    /// Members that it has not heard from lately, by machine.
-    pub silent: Vec<Number>,
-    /// Its replicas of ranges.
-    pub ranges: Vec<CopyView>,
-    /// Keys in them.
+    /// The machine numbers of the members from which the node has received nothing recently.
+    pub silent: Vec<NodeNumber>,
+    /// The node's replicas.
+    pub ranges: Vec<ReplicaView>,
+    /// The number of keys in all of the node's replicas.
     pub keys: u64,
-    /// The log.
+    /// The write-ahead log.
     pub log: LogView,
     /// The hash table in memory.
     pub hash_table: HashTableView,
-    /// The memtable that is written to.
+    /// The active memtable.
     pub memtable: MemtableAnatomy,
-    /// Memtables that wait to be flushed, the newest first.
+    /// The immutable memtables that await a flush, newest first.
     pub frozen: Vec<MemtableAnatomy>,
-    /// The tables, by level.
+    /// The SSTables, by level.
     pub levels: Vec<Vec<TableView>>,
     /// Bytes in the block cache.
     pub cache_bytes: u64,
-    /// Blocks that were found in the cache.
+    /// Block lookups served from the block cache.
     pub cache_hits: u64,
-    /// Blocks that were not found in the cache.
+    /// Block lookups that missed the block cache.
     pub cache_misses: u64,
-    /// Bytes written to tables for each byte written by clients.
+    /// Bytes written to SSTables per byte written by clients.
     pub write_amplification: f64,
-    /// Memtables that were flushed since the node started.
+    /// Memtable flushes since the node started.
     pub flushes: u64,
-    /// Compactions that merged tables.
+    /// Compactions that merged SSTables.
     pub compactions: u64,
-    /// Compactions that only moved a table.
+    /// Compactions that only moved an SSTable.
     pub moves: u64,
-    /// From 0, no back-pressure, to 1: writers wait.
+    /// Write backpressure, from 0 (none) to 1 (writes stall).
     pub pressure: f64,
-    /// What keeps the node from taking writes, if anything.
-    pub trouble: Option<String>,
-    /// The archive, if it is on.
+    /// The reason why the node temporarily rejects writes, if it does.
+    #[serde(rename = "trouble")]
+    pub write_error: Option<String>,
+    /// The archive, if enabled.
     pub archive: Option<ArchiveView>,
 }
 
 /// A replica of a range.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct CopyView {
-    /// The range; 4294967295 is meta.
+pub struct ReplicaView {
+    /// The range id; 4294967295 is the meta range.
     pub range: RangeId,
-    /// `leader`, `voter`, `learner`, `candidate` or `void`.
+    /// `leader` (the leader), `voter`, `learner`, `candidate` or `void`.
     pub role: String,
-    /// The machine of its leader, as far as this replica knows; 0 for none.
-    pub master: Number,
-    /// The term.
+    /// The machine number of the leader known to this replica; 0 for none.
+    #[serde(rename = "master")]
+    pub leader: NodeNumber,
+    /// The replica's current term.
     pub term: u64,
-    /// The last entry of its log.
+    /// The index of the last log entry.
     pub last: u64,
-    /// The last entry known to be committed.
+    /// The commit index.
     pub commit: u64,
-    /// The last entry applied.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// Voters by machine, the preferred leader first; 0 is a node that is gone.
-    pub voters: Vec<Number>,
-    /// Learners by machine.
-    pub learners: Vec<Number>,
-    /// N, W and R in force for it.
+    /// The voters' machine numbers, with the preferred leader first; 0 for a node that no longer exists.
+    pub voters: Vec<NodeNumber>,
+    /// The learners' machine numbers.
+    pub learners: Vec<NodeNumber>,
+    /// The range's current N, W and R.
     pub quorum: [u8; 3],
-    /// Writes that this node has taken for the range since it started.
+    /// Writes to the range that this node has accepted since it started.
     pub writes: u64,
-    /// Reads that it has taken, likewise.
+    /// Reads of the range that this node has accepted since it started.
     pub reads: u64,
 }
 
-/// A log.
+/// A node's write-ahead log.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LogView {
-    /// Its segments, the oldest first, and their bytes.
+    /// The number and size of each segment, oldest first.
     pub segments: Vec<(u64, u64)>,
     /// Bytes appended since the node started.
     pub appended_bytes: u64,
-    /// Appends.
+    /// The number of appends.
     pub appends: u64,
 }
 
@@ -119,93 +121,95 @@ pub struct LogView {
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HashTableView {
-    /// All slots.
+    /// The total number of slots.
     pub slots: usize,
     /// Slots that point at a record.
     pub used: usize,
-    /// Of these, slots that point at records of memtables.
+    /// Slots that point at a record of a memtable.
     pub dirty: usize,
-    /// Bytes of the arena.
+    /// The size of the arena.
     pub arena_bytes: usize,
-    /// Of these, bytes of chunks that hold nothing.
+    /// The total size of the arena's free chunks.
     pub free_bytes: usize,
-    /// Records that were dropped to make room.
+    /// Records evicted to free memory.
     pub evicted: u64,
-    /// Reads that memory could not answer.
+    /// Reads that could not be served from memory.
     pub cold_reads: u64,
 }
 
-/// A sorted table.
+/// An SSTable.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TableView {
-    /// Its number.
+    /// The file number.
     pub id: u64,
-    /// Bytes of its file.
+    /// The file size.
     pub bytes: u64,
-    /// Versions of keys.
+    /// The number of key versions.
     pub entries: u64,
-    /// Tombstones among them.
+    /// The number of entries that are tombstones.
     pub deletes: u64,
-    /// The range of its first key, and that key.
+    /// The range and name of the first key.
     pub smallest: (u16, String),
-    /// The range of its last key, and that key.
+    /// The range and name of the last key.
     pub largest: (u16, String),
-    /// Bytes of its filter.
+    /// The size of the filter.
     pub filter_bytes: u64,
-    /// Bytes of its index.
+    /// The size of the index.
     pub index_bytes: u64,
-    /// Its data blocks.
+    /// The number of data blocks.
     pub data_blocks: u64,
-    /// What made it.
+    /// The operation that created the SSTable.
     pub creator: String,
 }
 
-/// An archive.
+/// The state of a node's AOF and RDB snapshots.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ArchiveView {
     /// Bytes of the append-only files in use.
     pub aof_bytes: u64,
-    /// Bytes that wait to be written.
+    /// Buffered bytes that have not been written yet.
     pub waiting_bytes: u64,
     /// Changes since the last snapshot.
     pub changes: u64,
-    /// When the last snapshot was written, in seconds of the node's wall clock; 0 for never.
+    /// The time of the last snapshot, in seconds on the node's wall clock; 0 if there is none.
     pub saved_s: u64,
     /// The last lines of the newest append-only file.
     pub tail: String,
 }
 
-/// The ring's present settings: what the sliders and switches of a page show.
+/// A ring's current settings, which the demo's controls display.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Setting {
-    /// The N, W and R that were set last.
+pub struct RingSettings {
+    /// The most recently set N, W and R.
     pub quorum: [u8; 3],
-    /// The load: requests a second, keys, pattern, percent of reads, bytes of a value.
+    /// The load: requests per second, keys, pattern, percentage of reads, and value size.
     pub load: (u32, u32, &'static str, u8, u32),
-    /// The groups of the partition; none if there is none.
-    pub partition: Vec<Vec<Number>>,
-    /// Packets' delay in milliseconds by node; 0 stands for all.
-    pub delays: Vec<(Number, u32)>,
-    /// Packets lost of a thousand, likewise.
-    pub drops: Vec<(Number, u32)>,
-    /// Changes of the cluster that are still pending.
-    pub wishes: usize,
-    /// Whether every node runs and every range is in place ([`Ring::is_whole`]).
-    pub is_whole: bool,
+    /// The groups of the network partition; empty without a partition.
+    pub partition: Vec<Vec<NodeNumber>>,
+    /// The packet delay in milliseconds, by node. Node 0 stands for all nodes.
+    pub delays: Vec<(NodeNumber, u32)>,
+    /// The packet loss in thousandths, by node. Node 0 stands for all nodes.
+    pub drops: Vec<(NodeNumber, u32)>,
+    /// The number of pending changes to the cluster map.
+    #[serde(rename = "wishes")]
+    pub pending_changes: usize,
+    /// The result of [`Ring::is_healthy`].
+    #[serde(rename = "isWhole")]
+    pub is_healthy: bool,
 }
 
-/// Bytes of an append-only file that are shown.
+/// The number of bytes shown from the end of the AOF.
 const TAIL_BYTES: usize = 2_048;
 
 impl Ring {
-    /// Shows the inside of a node.
+    /// Returns the internal state of a node.
     ///
     /// # Errors
     /// `Invalid` if there is no such node.
-    pub fn inspect(&self, number: Number) -> Result<NodeView> {
+    pub fn inspect(&self, number: NodeNumber) -> Result<NodeView> {
         let Some(machine) = self.cluster.machines.get((number as usize).wrapping_sub(1)) else {
             return Err(invalid(
                 "inspecting a node",
@@ -228,12 +232,12 @@ impl Ring {
         })
     }
 
-    /// The ring's present settings.
-    pub fn setting(&self) -> Setting {
+    /// Returns the ring's current settings.
+    pub fn settings(&self) -> RingSettings {
         let load = self.clients.load;
         let (faults, quorum) = (&self.network_faults, self.quorum);
-        let pairs = |by_node: &SortedMap<Number, u32>| by_node.clone().into_iter().collect();
-        Setting {
+        let pairs = |by_node: &SortedMap<NodeNumber, u32>| by_node.clone().into_iter().collect();
+        RingSettings {
             quorum: [quorum.replicas(), quorum.acknowledge(), quorum.read()],
             load: (
                 load.per_s,
@@ -245,8 +249,8 @@ impl Ring {
             partition: faults.groups.clone(),
             delays: pairs(&faults.delays_ms),
             drops: pairs(&faults.losses_permille),
-            wishes: self.cluster.proposals.len(),
-            is_whole: self.is_whole(),
+            pending_changes: self.cluster.proposals.len(),
+            is_healthy: self.is_healthy(),
         }
     }
 
@@ -259,8 +263,11 @@ impl Ring {
         let (view, stats, db) = (node.view(), node.stats(), node.store().db());
         let anatomy = db.anatomy();
         let size_of = |segment: u64| {
-            let of = |(object, _): &&(Object, u64)| *object == Object::Segment(segment);
-            objects.iter().find(of).map_or(0, |&(_, bytes)| bytes)
+            let is_segment = |(object, _): &&(Object, u64)| *object == Object::Segment(segment);
+            objects
+                .iter()
+                .find(is_segment)
+                .map_or(0, |&(_, bytes)| bytes)
         };
         let store = &stats.store.db;
         let memory = &store.memory;
@@ -274,7 +281,7 @@ impl Ring {
             ranges: node
                 .ranges()
                 .iter()
-                .map(|copy| self.copy_view(copy))
+                .map(|status| self.replica_view(status))
                 .collect(),
             keys: node.store().dbsize(),
             log: LogView {
@@ -306,7 +313,7 @@ impl Ring {
             compactions: store.compactions,
             moves: store.moves,
             pressure: store.pressure,
-            trouble: node.transient_error().map(|error| error.to_string()),
+            write_error: node.transient_error().map(|error| error.to_string()),
             archive: self.options.archive.then(|| {
                 let archive = node.store().archiver().stats();
                 ArchiveView {
@@ -314,38 +321,38 @@ impl Ring {
                     waiting_bytes: archive.aof.waiting_bytes,
                     changes: archive.rdb.changes,
                     saved_s: archive.rdb.last_s,
-                    tail: tail_of(objects, disk),
+                    tail: aof_tail(objects, disk),
                 }
             }),
         }
     }
 
-    fn copy_view(&self, copy: &RangeStatus) -> CopyView {
+    fn replica_view(&self, status: &RangeStatus) -> ReplicaView {
         let numbers = |nodes: &[NodeId]| {
             nodes
                 .iter()
                 .map(|&node| self.cluster.number_of(node))
                 .collect()
         };
-        CopyView {
-            range: copy.range,
-            role: copy.role.clone(),
-            master: copy.leader.map_or(0, |node| self.cluster.number_of(node)),
-            term: copy.term,
-            last: copy.last,
-            commit: copy.commit,
-            applied: copy.applied,
-            voters: numbers(&copy.voters),
-            learners: numbers(&copy.learners),
-            quorum: [copy.n, copy.w, copy.r],
-            writes: copy.writes,
-            reads: copy.reads,
+        ReplicaView {
+            range: status.range,
+            role: status.role.clone(),
+            leader: status.leader.map_or(0, |node| self.cluster.number_of(node)),
+            term: status.term,
+            last: status.last,
+            commit: status.commit,
+            applied: status.applied,
+            voters: numbers(&status.voters),
+            learners: numbers(&status.learners),
+            quorum: [status.n, status.w, status.r],
+            writes: status.writes,
+            reads: status.reads,
         }
     }
 }
 
-/// The end of the newest append-only file.
-fn tail_of(objects: &[(Object, u64)], disk: &trilith_store::FaultyStorage) -> String {
+/// Returns the end of the newest append-only file.
+fn aof_tail(objects: &[(Object, u64)], disk: &trilith_store::FaultyStorage) -> String {
     let files = objects.iter().filter_map(|(object, _)| match object {
         Object::Archive(name) if name.ends_with(".aof") && name.contains(".incr.") => Some(object),
         _ => None,

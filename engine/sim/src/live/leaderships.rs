@@ -1,6 +1,6 @@
 //! Each range's leader and replicas, kept up to date from the trace, because every frame needs them.
 
-use super::action::Number;
+use super::action::NodeNumber;
 use trilith_cluster::ring::meta::ClusterMap;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{Index, META, NodeId, RangeId, Term};
@@ -11,23 +11,26 @@ use trilith_redis::slot::RANGE_COUNT;
 pub(super) struct Leadership {
     /// The latest term with an elected leader.
     pub(super) term: Term,
-    /// The machine that leads; 0 for none.
-    pub(super) leader: Number,
-    /// Machines that vote or learn, one bit each: the first machine has the lowest.
-    pub(super) holders: u64,
-    /// The first entry of that term.
-    began_at: Index,
+    /// The leader's machine number; 0 for none.
+    pub(super) leader: NodeNumber,
+    /// A bit mask of the machines with a voter or learner. The lowest bit is machine 1.
+    pub(super) replica_mask: u64,
+    /// The index of the first entry of `term`.
+    term_start: Index,
     configured_at: Index,
 }
 
-/// See the module. The meta range comes last.
+/// The [`Leadership`] of every range, with the meta range last.
 pub(super) struct Leaderships {
     all: Vec<Leadership>,
 }
 
-fn bits(nodes: impl Iterator<Item = NodeId>, number_of: impl Fn(NodeId) -> Number) -> u64 {
+fn machine_mask(
+    nodes: impl Iterator<Item = NodeId>,
+    number_of: impl Fn(NodeId) -> NodeNumber,
+) -> u64 {
     let numbers = nodes.map(number_of).filter(|&number| number > 0);
-    numbers.fold(0, |bits, number| bits | 1 << (number - 1))
+    numbers.fold(0, |mask, number| mask | 1 << (number - 1))
 }
 
 fn position_of(range: RangeId) -> usize {
@@ -38,10 +41,10 @@ fn position_of(range: RangeId) -> usize {
 }
 
 impl Leaderships {
-    pub(super) fn new(map: &ClusterMap, number_of: impl Fn(NodeId) -> Number) -> Self {
+    pub(super) fn new(map: &ClusterMap, number_of: impl Fn(NodeId) -> NodeNumber) -> Self {
         let ranges = (0..RangeId::from(RANGE_COUNT)).chain([META]);
         let leadership = |range| Leadership {
-            holders: bits(map.target_placement(range).0.iter().copied(), &number_of),
+            replica_mask: machine_mask(map.target_placement(range).0.iter().copied(), &number_of),
             ..Leadership::default()
         };
         Self {
@@ -50,12 +53,12 @@ impl Leaderships {
     }
 
     /// Records an event of a machine's replica.
-    pub(super) fn saw(
+    pub(super) fn on_event(
         &mut self,
-        node: Number,
+        node: NodeNumber,
         range: RangeId,
         event: &Event,
-        number_of: impl Fn(NodeId) -> Number,
+        number_of: impl Fn(NodeId) -> NodeNumber,
     ) {
         let Some(leadership) = self.all.get_mut(position_of(range)) else {
             return;
@@ -64,7 +67,7 @@ impl Leaderships {
             Event::Elected { term, last, .. } if *term >= leadership.term => {
                 leadership.term = *term;
                 leadership.leader = node;
-                leadership.began_at = last.index + 1;
+                leadership.term_start = last.index + 1;
             }
             Event::SteppedDown { .. } if leadership.leader == node => leadership.leader = 0,
             Event::Configured {
@@ -75,14 +78,14 @@ impl Leaderships {
             } if *at >= leadership.configured_at => {
                 let all = voters.iter().chain(outgoing).chain(learners);
                 leadership.configured_at = *at;
-                leadership.holders = bits(all.copied(), number_of);
+                leadership.replica_mask = machine_mask(all.copied(), number_of);
             }
             _ => {}
         }
     }
 
-    /// Records that a machine's process has ended.
-    pub(super) fn vacate(&mut self, node: Number) {
+    /// Clears the leader of each range that a killed machine led.
+    pub(super) fn on_kill(&mut self, node: NodeNumber) {
         for leadership in &mut self.all {
             if leadership.leader == node {
                 leadership.leader = 0;
@@ -90,27 +93,27 @@ impl Leaderships {
         }
     }
 
-    /// The first entry of a term; `Index::MAX` if that is not the latest known term.
-    pub(super) fn began_at(&self, range: RangeId, term: Term) -> Index {
+    /// Returns the index of a term's first entry, or `Index::MAX` if it is not the latest known term.
+    pub(super) fn term_start(&self, range: RangeId, term: Term) -> Index {
         match self.all.get(position_of(range)) {
-            Some(leadership) if leadership.term == term => leadership.began_at,
+            Some(leadership) if leadership.term == term => leadership.term_start,
             _ => Index::MAX,
         }
     }
 
-    /// Every range in order, then the meta range.
+    /// Returns all ranges in order, followed by the meta range.
     pub(super) fn all(&self) -> &[Leadership] {
         &self.all
     }
 
     /// Counts the ranges that a machine leads.
-    pub(super) fn led_by(&self, node: Number) -> usize {
+    pub(super) fn led_by(&self, node: NodeNumber) -> usize {
         self.all.iter().filter(|range| range.leader == node).count()
     }
 
     /// Counts the ranges of which a machine has a replica.
-    pub(super) fn held_by(&self, node: Number) -> usize {
-        let is_held = |range: &&Leadership| range.holders >> (node - 1) & 1 == 1;
+    pub(super) fn held_by(&self, node: NodeNumber) -> usize {
+        let is_held = |range: &&Leadership| range.replica_mask >> (node - 1) & 1 == 1;
         self.all.iter().filter(is_held).count()
     }
 }

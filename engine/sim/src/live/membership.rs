@@ -1,7 +1,7 @@
 //! Removes drained nodes from a ring, and reports whether its membership changes are complete.
 
 use super::events::Kind;
-use super::ring::{Due, Ring};
+use super::ring::{Ring, ScheduledEvent};
 use crate::machine::{Machine, State};
 use trilith_cluster::ring::meta::Proposal;
 
@@ -14,9 +14,9 @@ impl Ring {
     /// Retries pending proposals, and removes each draining node once it has no replicas.
     pub(super) fn check_membership(&mut self) {
         let cluster = &mut self.cluster;
-        cluster.schedule_after(CHECK_INTERVAL_US, Due::Membership);
+        cluster.schedule_after(CHECK_INTERVAL_US, ScheduledEvent::Membership);
         cluster.send_proposals();
-        let draining = cluster.indexes(|machine| machine.is_draining && !machine.is_gone);
+        let draining = cluster.indexes(|machine| machine.is_draining && !machine.is_removed);
         if draining.is_empty() {
             return;
         }
@@ -30,8 +30,8 @@ impl Ring {
             let is_empty = machine.node.iter().all(|node| node.ranges().is_empty());
             if map.removed.contains(&id) {
                 self.kill(index, false);
-                self.cluster.machines[index].is_gone = true;
-                self.trace_node(Kind::Gone, self.cluster.machines[index].number);
+                self.cluster.machines[index].is_removed = true;
+                self.trace_node(Kind::Removed, self.cluster.machines[index].number);
             } else if map.is_draining(id) && is_in_place && is_empty {
                 self.cluster.proposals.add_if_absent(Proposal::Remove(id));
                 self.cluster.send_proposals();
@@ -39,7 +39,7 @@ impl Ring {
         }
     }
 
-    /// Whether every range has a leader and is where the map wants it, as far as running nodes know.
+    /// Whether the running nodes report that every range has a leader and is placed as the cluster map specifies.
     pub fn is_in_place(&self) -> bool {
         let mut led = 0;
         for node in self.cluster.nodes() {
@@ -52,19 +52,19 @@ impl Ring {
         led == RANGES
     }
 
-    /// Whether every machine runs, every change has been made, and every range is in place.
-    pub fn is_whole(&self) -> bool {
-        let is_well = |machine: &Machine| {
-            machine.is_gone || matches!(machine.state(), State::Running | State::Draining)
+    /// Whether every machine is running, no change to the cluster map is pending, and every range is in place.
+    pub fn is_healthy(&self) -> bool {
+        let is_up = |machine: &Machine| {
+            machine.is_removed || matches!(machine.state(), State::Running | State::Draining)
         };
         let members = self.members();
-        let knows_all = self.cluster.newest_map().is_some_and(|map| {
+        let map_is_current = self.cluster.newest_map().is_some_and(|map| {
             let active = map.members.keys().filter(|&&node| !map.is_draining(node));
             active.count() == members
         });
-        self.cluster.machines.iter().all(is_well)
+        self.cluster.machines.iter().all(is_up)
             && self.cluster.proposals.len() == 0
-            && knows_all
+            && map_is_current
             && self.is_in_place()
     }
 }

@@ -1,45 +1,42 @@
-//! The options of a ring. With the actions on it, they determine the whole run.
+//! The options of a ring. Together with its actions, they determine the whole run.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::setup::{sync_name, sync_named};
+use crate::setup::{parse_sync_policy, sync_name};
 use trilith_cluster::ring::driver::{DriverOptions, StartMode};
 use trilith_cluster::ring::{Quorum, replica};
 use trilith_store::db::{self, Sync};
 use trilith_store::{Error, ErrorKind, Result};
 
-/// Machines that there may be in all, those that are gone included.
-pub const MACHINES_MOST: usize = 32;
-/// Nodes that a ring may start with.
-const MAX_NODES: u32 = 16;
-/// The least memory of a store.
-const MIN_MEMORY: u32 = 1 << 20;
-/// The most memory of a store: a page holds that much for each node.
-const MAX_MEMORY: u32 = 256 << 20;
-/// The smallest memtable.
-const MIN_MEMTABLE: u32 = 4 << 10;
+/// The maximum number of machines in a ring, including removed ones.
+pub const MAX_MACHINES: usize = 32;
+const MAX_INITIAL_NODES: u32 = 16;
+const MIN_MEMORY_BYTES: u32 = 1 << 20;
+/// The browser has to allocate this much for each node.
+const MAX_MEMORY_BYTES: u32 = 256 << 20;
+const MIN_MEMTABLE_BYTES: u32 = 4 << 10;
 
-/// Bytes of a segment of the log: small, so that segments come and go.
+/// The size of a WAL segment. It is small so that segments rotate often.
 const SEGMENT_BYTES: u64 = 256 << 10;
-/// How often a snapshot is written, if there is an archive.
-const SAVE_EVERY: Duration = Duration::from_secs(300);
+/// The interval between snapshots, if the archive is enabled.
+const SAVE_INTERVAL: Duration = Duration::from_secs(300);
 
-/// See the module.
+/// The initial configuration of a [`Ring`](super::Ring).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RingOptions {
-    /// Nodes that found the cluster.
+    /// The number of nodes that bootstrap the cluster.
     pub nodes: u32,
     /// N, W and R.
     pub quorum: Quorum,
     /// The seed of all random choices.
     pub seed: u64,
-    /// When an entry counts as durable.
+    /// The WAL sync policy.
     pub sync: Sync,
-    /// Memory of each node's store.
+    /// The memory budget of each node's store.
     pub memory_bytes: u32,
-    /// Size at which a memtable is frozen: small, so that flushes can be watched.
+    /// The size at which a memtable is frozen. The default is small, so that flushes can be observed.
     pub memtable_bytes: u32,
     /// Whether each node writes append-only files and snapshots.
     pub archive: bool,
@@ -59,12 +56,12 @@ impl Default for RingOptions {
     }
 }
 
-pub(super) fn invalid(doing: &'static str, detail: impl Into<String>) -> Error {
-    Error::new(ErrorKind::Invalid, doing, detail)
+pub(super) fn invalid(context: &'static str, detail: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Invalid, context, detail)
 }
 
 impl RingOptions {
-    /// The options of each node's driver.
+    /// Returns the options of each node's driver.
     pub(super) fn driver(&self) -> DriverOptions {
         let mut store = db::Options {
             sync: self.sync,
@@ -74,7 +71,7 @@ impl RingOptions {
             ..db::Options::default()
         };
         store.archive.aof = self.archive;
-        store.archive.save_every = self.archive.then_some(SAVE_EVERY);
+        store.archive.save_every = self.archive.then_some(SAVE_INTERVAL);
         let contacts = Vec::new();
         DriverOptions {
             store,
@@ -89,31 +86,31 @@ impl RingOptions {
     /// Checks that a ring can be opened with these options.
     ///
     /// # Errors
-    /// `Invalid`, with what is wrong.
+    /// `Invalid`, with a description of the invalid option.
     pub fn check(&self) -> Result<()> {
-        let wrong = |detail: String| Err(invalid("creating a simulated cluster", detail));
-        if !(1..=MAX_NODES).contains(&self.nodes) {
-            return wrong(format!(
-                "the number of nodes must be 1 to {MAX_NODES}, got {}",
+        let reject = |detail: String| Err(invalid("creating a simulated cluster", detail));
+        if !(1..=MAX_INITIAL_NODES).contains(&self.nodes) {
+            return reject(format!(
+                "the number of nodes must be 1 to {MAX_INITIAL_NODES}, got {}",
                 self.nodes
             ));
         }
         let n = u32::from(self.quorum.replicas());
         if n > self.nodes {
-            return wrong(format!(
+            return reject(format!(
                 "replication factor {n} needs {n} nodes, got {}",
                 self.nodes
             ));
         }
-        if !(MIN_MEMORY..=MAX_MEMORY).contains(&self.memory_bytes) {
-            return wrong(format!(
-                "memory per node must be {MIN_MEMORY} to {MAX_MEMORY} bytes, got {}",
+        if !(MIN_MEMORY_BYTES..=MAX_MEMORY_BYTES).contains(&self.memory_bytes) {
+            return reject(format!(
+                "memory per node must be {MIN_MEMORY_BYTES} to {MAX_MEMORY_BYTES} bytes, got {}",
                 self.memory_bytes
             ));
         }
-        if !(MIN_MEMTABLE..=self.memory_bytes / 8).contains(&self.memtable_bytes) {
-            return wrong(format!(
-                "memtable size must be from {MIN_MEMTABLE} bytes to 1/8 of the memory per node, got {}",
+        if !(MIN_MEMTABLE_BYTES..=self.memory_bytes / 8).contains(&self.memtable_bytes) {
+            return reject(format!(
+                "memtable size must be from {MIN_MEMTABLE_BYTES} bytes to 1/8 of the memory per node, got {}",
                 self.memtable_bytes
             ));
         }
@@ -128,14 +125,14 @@ impl fmt::Display for RingOptions {
             "nodes={} quorum={} seed={}",
             self.nodes, self.quorum, self.seed
         )?;
-        let usual = Self::default();
-        if self.sync != usual.sync {
+        let defaults = Self::default();
+        if self.sync != defaults.sync {
             write!(f, " sync={}", sync_name(self.sync))?;
         }
-        if self.memory_bytes != usual.memory_bytes {
+        if self.memory_bytes != defaults.memory_bytes {
             write!(f, " memory={}", self.memory_bytes)?;
         }
-        if self.memtable_bytes != usual.memtable_bytes {
+        if self.memtable_bytes != defaults.memtable_bytes {
             write!(f, " memtable={}", self.memtable_bytes)?;
         }
         if self.archive {
@@ -150,18 +147,18 @@ impl FromStr for RingOptions {
 
     fn from_str(text: &str) -> Result<Self> {
         let mut options = Self::default();
-        for word in text.split_ascii_whitespace() {
-            let wrong = || invalid("reading a script", format!("invalid option {word:?}"));
-            let (name, value) = word.split_once('=').ok_or_else(wrong)?;
+        for option in text.split_ascii_whitespace() {
+            let error = || invalid("reading a script", format!("invalid option {option:?}"));
+            let (name, value) = option.split_once('=').ok_or_else(error)?;
             match name {
-                "nodes" => options.nodes = value.parse().map_err(|_| wrong())?,
-                "quorum" => options.quorum = quorum_of(value.split(',')).ok_or_else(wrong)?,
-                "seed" => options.seed = value.parse().map_err(|_| wrong())?,
-                "sync" => options.sync = sync_named(value).ok_or_else(wrong)?,
-                "memory" => options.memory_bytes = value.parse().map_err(|_| wrong())?,
-                "memtable" => options.memtable_bytes = value.parse().map_err(|_| wrong())?,
+                "nodes" => options.nodes = value.parse().map_err(|_| error())?,
+                "quorum" => options.quorum = parse_quorum(value.split(',')).ok_or_else(error)?,
+                "seed" => options.seed = value.parse().map_err(|_| error())?,
+                "sync" => options.sync = parse_sync_policy(value).ok_or_else(error)?,
+                "memory" => options.memory_bytes = value.parse().map_err(|_| error())?,
+                "memtable" => options.memtable_bytes = value.parse().map_err(|_| error())?,
                 "archive" => options.archive = value == "yes",
-                _ => return Err(wrong()),
+                _ => return Err(error()),
             }
         }
         options.check()?;
@@ -169,9 +166,9 @@ impl FromStr for RingOptions {
     }
 }
 
-/// N, W and R from their digits.
-pub(super) fn quorum_of<'a>(mut words: impl Iterator<Item = &'a str>) -> Option<Quorum> {
-    let mut next = || words.next()?.parse().ok();
+/// Parses N, W and R.
+pub(super) fn parse_quorum<'a>(mut fields: impl Iterator<Item = &'a str>) -> Option<Quorum> {
+    let mut next = || fields.next()?.parse().ok();
     let (n, w, r) = (next()?, next()?, next()?);
     Quorum::new(n, w, r).ok()
 }

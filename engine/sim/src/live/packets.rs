@@ -1,9 +1,9 @@
-//! What packets contain, in short for the picture of packets under way, and in full for a packet that is inspected.
+//! Decodes packets for display: as summaries for the animation, and in full for inspection.
 
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::action::Number;
+use super::action::NodeNumber;
 use trilith_cluster::ring::entry::{Content, Entry, EntryExt as _};
 use trilith_cluster::ring::message::{Body, Message};
 use trilith_cluster::ring::mux::{Packet, PeerMessage};
@@ -11,7 +11,7 @@ use trilith_cluster::ring::{Index, RangeId, Term};
 use trilith_redis::command::command_in;
 use trilith_store::sorted::SortedMap;
 
-/// Kinds of messages; a kind's code is its index here.
+/// The names of the message kinds, indexed by code.
 pub(super) const KINDS: [&str; 24] = [
     "heartbeat",
     "append",
@@ -39,43 +39,48 @@ pub(super) const KINDS: [&str; 24] = [
     "led",
 ];
 
-/// Messages of one packet that are kept.
+/// The maximum number of messages recorded per packet.
 pub(super) const MAX_MESSAGES: usize = 16;
 
-/// One message, in short.
+/// The summary of a message, for the trace and for frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Gist {
-    /// Its index in [`KINDS`].
+pub(super) struct MessageSummary {
+    /// An index into [`KINDS`].
     pub(super) kind: usize,
     pub(super) range: Option<RangeId>,
     pub(super) term: Term,
-    /// The last entry that it carries, asks for or confirms; 0 for none.
+    /// The index of the last entry that the message carries, requests or confirms; 0 for none.
     pub(super) index: Index,
 }
 
-/// What replicas have last reported, to tell a report with news from a repeated one.
+/// Separates significant messages from heartbeats. It tracks each replica's last reported index, to detect repeated
+/// reports.
 #[derive(Default)]
-pub(super) struct Reported(SortedMap<(RangeId, usize), Index>);
+pub(super) struct HeartbeatFilter(SortedMap<(RangeId, usize), Index>);
 
-impl Reported {
-    /// The messages of a machine's packet that say more than that the machine is alive.
-    pub(super) fn news(&mut self, from: usize, packet: &Packet) -> Vec<Gist> {
-        let said = packet
+impl HeartbeatFilter {
+    /// Summarises the messages in a machine's packet that are more than heartbeats.
+    pub(super) fn significant_messages(
+        &mut self,
+        from: usize,
+        packet: &Packet,
+    ) -> Vec<MessageSummary> {
+        let significant = packet
             .messages
             .iter()
-            .filter(|said| self.is_news(from, said));
-        said.map(gist).collect()
+            .filter(|significant| self.is_significant(from, significant));
+        significant.map(summary_of).collect()
     }
 
-    fn is_news(&mut self, from: usize, said: &PeerMessage) -> bool {
-        match said {
+    fn is_significant(&mut self, from: usize, peer_message: &PeerMessage) -> bool {
+        match peer_message {
             PeerMessage::Replica(message) => match &message.body {
                 Body::Append(append) => !append.entries.is_empty(),
                 Body::Report(report) => {
                     let before = self.0.entry((message.range, from)).or_default();
-                    let is_more = report.stored > *before;
+                    let has_advanced = report.stored > *before;
                     *before = report.stored;
-                    is_more || report.mismatch.is_some()
+                    has_advanced || report.mismatch.is_some()
                 }
                 Body::Clock { .. } | Body::Committed { .. } => false,
                 _ => true,
@@ -90,23 +95,22 @@ impl Reported {
     }
 }
 
-/// A message in short.
-pub(super) fn gist(said: &PeerMessage) -> Gist {
-    let (name, range, term, index) = match said {
+pub(super) fn summary_of(peer_message: &PeerMessage) -> MessageSummary {
+    let (name, range, term, index) = match peer_message {
         PeerMessage::Replica(message) => {
             let (name, index) = (message.body.name(), index_of(message));
             (name, Some(message.range), message.term, index)
         }
-        PeerMessage::Request(asked)
+        PeerMessage::Request(request)
         | PeerMessage::RequestInTerm {
-            forwarded: asked, ..
+            forwarded: request, ..
         }
         | PeerMessage::RequestWithDeadline {
-            forwarded: asked, ..
-        } => ("write", Some(asked.range), 0, 0),
+            forwarded: request, ..
+        } => ("write", Some(request.range), 0, 0),
         PeerMessage::Response { .. } => ("written", None, 0, 0),
-        PeerMessage::ReadRequest(asked) | PeerMessage::PagedReadRequest(asked) => {
-            ("read", Some(asked.range), 0, 0)
+        PeerMessage::ReadRequest(request) | PeerMessage::PagedReadRequest(request) => {
+            ("read", Some(request.range), 0, 0)
         }
         PeerMessage::ReadResponse { .. } | PeerMessage::Status { .. } => ("answer", None, 0, 0),
         PeerMessage::Map(map) => ("map", None, 0, map.version),
@@ -125,7 +129,7 @@ pub(super) fn gist(said: &PeerMessage) -> Gist {
         | PeerMessage::Quota(_)
         | PeerMessage::Waiters(_) => ("led", None, 0, 0),
     };
-    Gist {
+    MessageSummary {
         kind: KINDS.iter().position(|kind| *kind == name).unwrap_or(0),
         range,
         term,
@@ -156,53 +160,53 @@ fn index_of(message: &Message) -> Index {
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PacketView {
-    /// Its number.
+    /// The packet id.
     pub id: u64,
-    /// The machine that sent it.
-    pub from: Number,
-    /// The machine that it was sent to; 0 for a node that is gone.
-    pub to: Number,
-    /// When it was sent, in virtual milliseconds.
+    /// The sender's machine number.
+    pub from: NodeNumber,
+    /// The receiver's machine number; 0 for a node that no longer exists.
+    pub to: NodeNumber,
+    /// The virtual time at which the packet was sent.
     pub sent_ms: f64,
-    /// Messages in it, those left out here included.
+    /// The total number of messages, including those omitted from `messages`.
     pub count: usize,
-    /// Its first messages with news.
+    /// The first few messages other than heartbeats.
     pub messages: Vec<MessageView>,
 }
 
 /// A message, decoded for display.
 #[derive(Clone, Debug, Serialize)]
 pub struct MessageView {
-    /// One of the message kinds.
+    /// A name from [`message_kinds`](super::message_kinds).
     pub kind: &'static str,
-    /// Its range; none if it is about the whole node. The meta range is 4294967295.
+    /// The range, or `None` for a node-level message. The meta range is 4294967295.
     pub range: Option<RangeId>,
-    /// Its sender's term there.
+    /// The sender's term in the range.
     pub term: Term,
-    /// Its fields: name and value.
+    /// The name and value of each field.
     pub fields: Vec<(&'static str, String)>,
 }
 
-/// A message in full.
-pub(super) fn view(said: &PeerMessage) -> MessageView {
-    let Gist {
+/// Decodes a message in full.
+pub(super) fn view(peer_message: &PeerMessage) -> MessageView {
+    let MessageSummary {
         kind, range, term, ..
-    } = gist(said);
-    let fields = match said {
+    } = summary_of(peer_message);
+    let fields = match peer_message {
         PeerMessage::Replica(message) => fields_of(message),
-        PeerMessage::Request(asked)
+        PeerMessage::Request(request)
         | PeerMessage::RequestInTerm {
-            forwarded: asked, ..
+            forwarded: request, ..
         }
         | PeerMessage::RequestWithDeadline {
-            forwarded: asked, ..
+            forwarded: request, ..
         } => vec![
-            ("command", command_of(&asked.payload)),
-            ("atLeast", asked.min_replicas.to_string()),
+            ("command", command_of(&request.payload)),
+            ("atLeast", request.min_replicas.to_string()),
         ],
-        PeerMessage::ReadRequest(asked) | PeerMessage::PagedReadRequest(asked) => vec![
-            ("command", command_of(&asked.payload)),
-            ("level", format!("{:?}", asked.level)),
+        PeerMessage::ReadRequest(request) | PeerMessage::PagedReadRequest(request) => vec![
+            ("command", command_of(&request.payload)),
+            ("level", format!("{:?}", request.level)),
         ],
         PeerMessage::Response { outcome, .. } | PeerMessage::ReadResponse { outcome, .. } => {
             vec![("outcome", format!("{outcome:?}"))]
@@ -241,13 +245,13 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
             ("handover", handover.to_string()),
         ],
         Body::VoteResponse {
-            request_term: asked,
-            is_pre_vote: pre,
+            request_term: election_term,
+            is_pre_vote,
             granted,
             flagged,
         } => vec![
-            ("asked", asked.to_string()),
-            ("preVote", pre.to_string()),
+            ("asked", election_term.to_string()),
+            ("preVote", is_pre_vote.to_string()),
             ("granted", granted.to_string()),
             ("mayHaveForgotten", flagged.to_string()),
         ],
@@ -275,15 +279,9 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
         ],
         Body::PartStored { next, .. } => vec![("next", next.to_string())],
         Body::Committed { upto } => vec![("commit", upto.to_string())],
-        Body::ReadIndexRequest {
-            min_replicas: at_least,
-            ..
-        }
-        | Body::ConfirmingIndexRequest {
-            min_replicas: at_least,
-            ..
-        } => {
-            vec![("atLeast", at_least.to_string())]
+        Body::ReadIndexRequest { min_replicas, .. }
+        | Body::ConfirmingIndexRequest { min_replicas, .. } => {
+            vec![("atLeast", min_replicas.to_string())]
         }
         Body::ReadIndexResponse { index, .. } => vec![("index", format!("{index:?}"))],
         Body::Removed { at } => vec![("at", at.to_string())],
@@ -293,29 +291,27 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
         Body::ScrubResponse { at, digest } => {
             vec![("at", at.to_string()), ("digest", format!("{digest:016x}"))]
         }
-        Body::Probe {
-            forwarded: passed_on,
-        } => vec![("passedOn", passed_on.to_string())],
+        Body::Probe { forwarded } => vec![("passedOn", forwarded.to_string())],
         Body::Clock { time_ms, .. } => vec![("timeMs", time_ms.to_string())],
         Body::Handover | Body::HandoverDeclined | Body::Destroyed => Vec::new(),
     }
 }
 
 fn text_of(entry: &Entry) -> String {
-    let what = match &entry.content {
+    let content = match &entry.content {
         Content::Empty => "no-op".to_owned(),
         Content::Command(payload) => command_of(payload),
         Content::Configuration(_) => "configuration change".to_owned(),
     };
-    format!("{} {what}", entry.id())
+    format!("{} {content}", entry.id())
 }
 
-/// A payload as the words that a client sent.
+/// Formats a payload as the command that the client sent.
 fn command_of(payload: &[u8]) -> String {
     let Some(command) = command_in(&Bytes::copy_from_slice(payload)) else {
         return format!("{} bytes", payload.len());
     };
-    let words = command.to_args();
-    let texts = words.iter().map(|word| String::from_utf8_lossy(word));
+    let args = command.to_args();
+    let texts = args.iter().map(|arg| String::from_utf8_lossy(arg));
     texts.collect::<Vec<_>>().join(" ")
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::action::{Action, Number};
+use super::action::{Action, NodeNumber};
 use super::clients::{Clients, NoScripts};
-use super::events::{Events, Kind, Row, row_of};
+use super::events::{Kind, Row, TraceBuffer, row_of};
+use super::execute::NetworkFaults;
 use super::leaderships::Leaderships;
 use super::membership::CHECK_INTERVAL_US;
-use super::operate::NetworkFaults;
 use super::options::RingOptions;
-use super::record::Record;
+use super::recorder::Recorder;
 use super::script::Script;
 use super::traffic::Traffic;
 use crate::cluster::{Cluster, Controller, is_strong};
@@ -21,11 +21,10 @@ use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::Result;
 use trilith_store::sorted::SortedSet;
 
-/// How far [`Ring::advance_to_event`] advances at most.
+/// The maximum time by which [`Ring::advance_to_event`] advances.
 const MAX_QUIET_US: u64 = 10_000_000;
 
-/// A scheduled event.
-pub(crate) enum Due {
+pub(crate) enum ScheduledEvent {
     /// The packet with this id arrives.
     Arrival(u64),
     /// The load with this serial number sends its next request.
@@ -34,31 +33,31 @@ pub(crate) enum Due {
     Membership,
 }
 
-/// A cluster of real nodes that is driven from outside. See the [module](super).
+/// A simulated cluster of real nodes that the caller controls interactively. The [module](super) has an example.
 pub struct Ring {
     pub(super) options: RingOptions,
     pub(super) quorum: Quorum,
-    /// Every quorum so far has promised that no write is lost and no read is stale.
-    pub(super) has_promised: bool,
-    /// The actions that went beyond that promise.
-    pub(super) paid: Option<String>,
+    /// Whether every quorum so far has ruled out lost writes and stale reads.
+    pub(super) has_guarantees: bool,
+    /// The warning for the first action that went beyond the quorum's guarantees.
+    pub(super) accepted_risk: Option<String>,
     pub(super) cluster: Cluster<Self>,
     pub(super) network_faults: NetworkFaults,
     pub(super) traffic: Traffic,
     pub(super) clients: Clients,
-    pub(super) record: Record,
+    pub(super) recorder: Recorder,
     /// Ranges that were recovered or have elected a leader since a check last found all their replicas equal.
     pub(super) unverified_ranges: SortedSet<RangeId>,
     pub(super) leaderships: Leaderships,
-    pub(super) events: Events,
-    pub(super) steps: Vec<(u64, Action)>,
+    pub(super) events: TraceBuffer,
+    pub(super) actions: Vec<(u64, Action)>,
 }
 
 impl Ring {
-    /// Opens a ring: its nodes have founded their cluster, and there were no requests yet.
+    /// Opens a ring whose nodes have bootstrapped their cluster and received no requests yet.
     ///
     /// # Errors
-    /// `Invalid` if the options make no sense.
+    /// `Invalid` if the options are invalid.
     pub fn open(options: RingOptions) -> Result<Self> {
         options.check()?;
         let mut cluster = Cluster::new(options.seed, options.driver(), Invariants::new(false));
@@ -67,19 +66,19 @@ impl Ring {
         for node in cluster.machines.iter().flat_map(|machine| &machine.node) {
             node.set_service(Arc::new(NoScripts));
         }
-        cluster.schedule_after(CHECK_INTERVAL_US, Due::Membership);
+        cluster.schedule_after(CHECK_INTERVAL_US, ScheduledEvent::Membership);
         let mut ring = Self {
             quorum: options.quorum,
-            has_promised: is_strong(options.quorum),
-            paid: None,
+            has_guarantees: is_strong(options.quorum),
+            accepted_risk: None,
             network_faults: NetworkFaults::default(),
             traffic: Traffic::default(),
             clients,
-            record: Record::default(),
+            recorder: Recorder::default(),
             unverified_ranges: SortedSet::new(),
             leaderships: Leaderships::new(&map, |node| cluster.number_of(node)),
-            events: Events::default(),
-            steps: Vec::new(),
+            events: TraceBuffer::default(),
+            actions: Vec::new(),
             options,
             cluster,
         };
@@ -87,13 +86,13 @@ impl Ring {
         Ok(ring)
     }
 
-    /// Repeats the run that a script describes.
+    /// Replays the run that a script describes.
     ///
     /// # Errors
     /// `Invalid` if an action of the script is not possible.
     pub fn replay(script: &Script) -> Result<Self> {
         let mut ring = Self::open(script.options.clone())?;
-        for (at_us, action) in &script.steps {
+        for (at_us, action) in &script.actions {
             ring.run_until(*at_us);
             ring.act(action.clone())?;
         }
@@ -101,38 +100,38 @@ impl Ring {
         Ok(ring)
     }
 
-    /// The options it was opened with, and every action until now.
+    /// Returns a script with the ring's options and all actions so far.
     pub fn script(&self) -> Script {
         Script {
             options: self.options.clone(),
-            steps: self.steps.clone(),
+            actions: self.actions.clone(),
             end_us: self.cluster.now_us,
         }
     }
 
-    /// Virtual microseconds since it was opened.
+    /// The virtual time since the ring was opened.
     pub fn now_us(&self) -> u64 {
         self.cluster.now_us
     }
 
-    /// Equal for equal runs, on any platform: a hash of every packet, request and reply, and of their times.
+    /// Returns a hash of every packet, request and reply, and their times. Equal runs have equal hashes on any platform.
     pub fn trace_hash(&self) -> String {
         self.cluster.digest.to_hex()
     }
 
-    /// Lets this much virtual time pass.
+    /// Advances virtual time.
     pub fn advance(&mut self, by_us: u64) {
         self.run_until(self.cluster.now_us.saturating_add(by_us));
     }
 
-    /// Lets time pass until the next event, even if that is only the tick of a node's clock.
+    /// Advances to the next event, which may be only a node's timer tick.
     pub fn step(&mut self) {
         if let Some(at_us) = self.cluster.next_event_us() {
             self.run_until(at_us);
         }
     }
 
-    /// Lets time pass until there is a new row in the trace, ten virtual seconds at most.
+    /// Advances until a row is added to the trace, by at most ten virtual seconds.
     pub fn advance_to_event(&mut self) {
         let (before, until_us) = (self.events.count, self.cluster.now_us + MAX_QUIET_US);
         while self.events.count == before && self.cluster.now_us < until_us {
@@ -141,8 +140,8 @@ impl Ring {
         }
     }
 
-    /// The trace since the last call, [`COLUMNS`](super::COLUMNS) numbers a row, and how many rows had to be dropped
-    /// before it.
+    /// Returns the trace since the last call, with [`COLUMNS`](super::COLUMNS) numbers per row, and the number of rows
+    /// dropped before it.
     pub fn take_events(&mut self) -> (Vec<f64>, u64) {
         self.events.take()
     }
@@ -152,10 +151,10 @@ impl Ring {
         self.events.add(self.cluster.now_us, kind, row);
     }
 
-    /// Records an event of a whole machine in the trace and in the trace hash.
-    pub(super) fn trace_node(&mut self, kind: Kind, node: Number) {
-        let words = [self.cluster.now_us, kind as u64, u64::from(node)];
-        self.cluster.digest.add_all(words);
+    /// Records a machine-level event in the trace and in the trace hash.
+    pub(super) fn trace_node(&mut self, kind: Kind, node: NodeNumber) {
+        let fields = [self.cluster.now_us, kind as u64, u64::from(node)];
+        self.cluster.digest.add_all(fields);
         self.trace(
             kind,
             Row {
@@ -169,12 +168,12 @@ impl Ring {
         let machine = &self.cluster.machines[index];
         let (node, id) = (machine.number, machine.id);
         let number_of = |id| self.cluster.number_of(id);
-        self.leaderships.saw(node, range, event, number_of);
+        self.leaderships.on_event(node, range, event, number_of);
         if let Some((kind, row)) = row_of(range, event, number_of) {
             self.trace(kind, Row { node, ..row });
         }
         if let Some(id) = id {
-            self.cluster.invariants.saw(id, range, event, |_| None);
+            self.cluster.invariants.on_event(id, range, event, |_| None);
         }
         if matches!(event, Event::Elected { .. } | Event::Recovered { .. }) {
             self.unverified_ranges.insert(range);
@@ -183,7 +182,7 @@ impl Ring {
 }
 
 impl Controller for Ring {
-    type Event = Due;
+    type Event = ScheduledEvent;
 
     const TICK_US: u64 = 1;
     const OBSERVES_REPLICAS: bool = false;
@@ -193,11 +192,11 @@ impl Controller for Ring {
         &mut self.cluster
     }
 
-    fn handle_event(&mut self, event: Due) {
+    fn handle_event(&mut self, event: ScheduledEvent) {
         match event {
-            Due::Arrival(id) => self.deliver_packet(id),
-            Due::Load(serial) => self.send_load_request(serial),
-            Due::Membership => self.check_membership(),
+            ScheduledEvent::Arrival(id) => self.deliver_packet(id),
+            ScheduledEvent::Load(serial) => self.send_load_request(serial),
+            ScheduledEvent::Membership => self.check_membership(),
         }
     }
 
@@ -212,16 +211,16 @@ impl Controller for Ring {
             }
             Output::Started(Err(error)) => {
                 let violation = format!("node {number} failed to start: {error}");
-                self.cluster.invariants.violate(violation);
+                self.cluster.invariants.add_violation(violation);
                 self.trace_node(Kind::Failed, number);
             }
-            Output::Answered(id, reply) => self.receive_reply(id, reply),
+            Output::Replied(id, reply) => self.receive_reply(id, reply),
             Output::Proposed(id, result) => match self.cluster.proposals.complete(id, result) {
-                Some(true) => self.trace_node(Kind::Done, 0),
+                Some(true) => self.trace_node(Kind::ProposalAccepted, 0),
                 Some(false) => self.trace_node(Kind::Failed, 0),
                 None => {}
             },
-            // The rest is reported only with `OBSERVES_REPLICAS`.
+            // The other outputs are reported only with `OBSERVES_REPLICAS`.
             _ => {}
         }
     }
@@ -229,7 +228,8 @@ impl Controller for Ring {
 
 impl Cluster<Ring> {
     /// Returns the number of a node's machine, or 0 if the node's disk is lost.
-    pub(super) fn number_of(&self, node: NodeId) -> Number {
-        self.index_of(node).map_or(0, |index| index as Number + 1)
+    pub(super) fn number_of(&self, node: NodeId) -> NodeNumber {
+        self.index_of(node)
+            .map_or(0, |index| index as NodeNumber + 1)
     }
 }

@@ -1,12 +1,12 @@
-//! A run, written down: the ring's options, the actions with their times, and when it ended. It is one line that fits
-//! into a link, or a file with a line for each action:
+//! The text format of a recorded run: the ring's options, the timed actions and the end time. A script is either one line
+//! that fits into a URL, or a file with one action per line:
 //!
 //! ```text
 //! trilith-ring 1; nodes=5 quorum=3,2,2 seed=42; 0 load 20 200 uniform 0 16; 1500250 kill 2; 4000000 end
 //! ```
 //!
-//! Parts end with a semicolon or with the line. The first names the format and its version, the second has the options
-//! that differ from the defaults ([`RingOptions`]), each further one a time in virtual microseconds and an [`Action`].
+//! Parts end at a semicolon or a line break. The first names the format and its version, and the second lists the
+//! [`RingOptions`] that differ from the defaults. Each further part is a time in virtual microseconds and an [`Action`].
 //! `end` comes last. A line that begins with `#` is a comment.
 
 use std::fmt;
@@ -16,12 +16,11 @@ use super::action::Action;
 use super::options::{RingOptions, invalid};
 use trilith_store::{Error, Result};
 
-const HEAD: &str = "trilith-ring 1";
+const HEADER: &str = "trilith-ring 1";
 
-/// The longest text that is accepted.
-const MAX_TEXT_BYTES: usize = 4 << 20;
+const MAX_SCRIPT_BYTES: usize = 4 << 20;
 
-/// See the module.
+/// A recorded run, which [`Ring::replay`](super::Ring::replay) reproduces.
 ///
 /// ```
 /// use trilith_sim::live::{Ring, Script};
@@ -32,18 +31,18 @@ const MAX_TEXT_BYTES: usize = 4 << 20;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Script {
-    /// The ring's options, its seed included.
+    /// The ring's options, including the seed.
     pub options: RingOptions,
-    /// The actions, each with its virtual microsecond, in order of time.
-    pub steps: Vec<(u64, Action)>,
-    /// When it ends, in virtual microseconds.
+    /// The actions in chronological order, each with its time in virtual microseconds.
+    pub actions: Vec<(u64, Action)>,
+    /// The virtual time at which the run ends.
     pub end_us: u64,
 }
 
 impl fmt::Display for Script {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{HEAD}; {}", self.options)?;
-        for (at_us, action) in &self.steps {
+        write!(f, "{HEADER}; {}", self.options)?;
+        for (at_us, action) in &self.actions {
             write!(f, "; {at_us} {action}")?;
         }
         write!(f, "; {} end", self.end_us)
@@ -54,17 +53,17 @@ impl FromStr for Script {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let wrong = |detail: String| invalid("reading a script", detail);
-        if text.len() > MAX_TEXT_BYTES {
-            return Err(wrong(format!("script exceeds {MAX_TEXT_BYTES} bytes")));
+        let error = |detail: String| invalid("reading a script", detail);
+        if text.len() > MAX_SCRIPT_BYTES {
+            return Err(error(format!("script exceeds {MAX_SCRIPT_BYTES} bytes")));
         }
         let lines = text
             .lines()
             .filter(|line| !line.trim_start().starts_with('#'));
         let parts = lines.flat_map(|line| line.split(';')).map(str::trim);
         let mut parts = parts.filter(|part| !part.is_empty());
-        if parts.next() != Some(HEAD) {
-            return Err(wrong(format!("script must start with {HEAD:?}")));
+        if parts.next() != Some(HEADER) {
+            return Err(error(format!("script must start with {HEADER:?}")));
         }
         let mut parts = parts.peekable();
         let options = parts.next_if(|part| part.contains('='));
@@ -74,24 +73,24 @@ impl FromStr for Script {
         };
         let mut has_ended = false;
         for part in parts {
-            let split = part.split_once(' ').and_then(|(at, what)| {
+            let split = part.split_once(' ').and_then(|(at, action)| {
                 let at_us: u64 = at.parse().ok()?;
-                Some((at_us, what))
+                Some((at_us, action))
             });
-            let (at_us, what) = split.ok_or_else(|| {
-                wrong(format!(
+            let (at_us, action) = split.ok_or_else(|| {
+                error(format!(
                     "step {part:?} must be a time in microseconds followed by an action"
                 ))
             })?;
             if has_ended || at_us < script.end_us {
-                return Err(wrong(format!(
+                return Err(error(format!(
                     "step {part:?} is out of time order or follows the end"
                 )));
             }
             script.end_us = at_us;
-            match what.trim() {
+            match action.trim() {
                 "end" => has_ended = true,
-                what => script.steps.push((at_us, what.parse()?)),
+                action => script.actions.push((at_us, action.parse()?)),
             }
         }
         Ok(script)
@@ -108,21 +107,21 @@ mod tests {
         9 drop 100; 10 drop 0 2; 11 skew 2 -500; 12 add; 13 drain 6; 14 quorum 3 1 1; 15 load 0; 20 end";
 
     #[test]
-    fn a_script_reads_back_as_it_was_written() {
+    fn a_script_round_trips_through_text() {
         let script: Script = LINE.parse().unwrap();
-        assert_eq!(script.steps.len(), 20);
+        assert_eq!(script.actions.len(), 20);
         assert_eq!(script.to_string(), LINE);
         let lines = LINE.replace("; ", "\n");
-        let read: Script = format!("# a remark\n{lines}\n").parse().unwrap();
-        assert_eq!(read, script);
+        let parsed: Script = format!("# a remark\n{lines}\n").parse().unwrap();
+        assert_eq!(parsed, script);
     }
 
     #[test]
-    fn what_is_no_script_is_an_error_that_names_the_place() {
-        let refused = |text: &str| text.parse::<Script>().unwrap_err().to_string();
-        assert!(refused("").contains("must start"));
-        assert!(refused("trilith-ring 2; seed=1").contains("must start"));
-        for (text, named) in [
+    fn parse_errors_quote_the_invalid_part() {
+        let error_of = |text: &str| text.parse::<Script>().unwrap_err().to_string();
+        assert!(error_of("").contains("must start"));
+        assert!(error_of("trilith-ring 2; seed=1").contains("must start"));
+        for (text, expected) in [
             ("seed=x", "seed=x"),
             ("nodes=2 quorum=3,2,2", "needs 3 nodes"),
             ("nodes=99", "got 99"),
@@ -136,8 +135,11 @@ mod tests {
             ("seed=1; 5 heal; 4 heal", "4 heal"),
             ("seed=1; 5 end; 6 heal", "6 heal"),
         ] {
-            let said = refused(&format!("trilith-ring 1; {text}"));
-            assert!(said.contains(named), "{said} does not name {named}");
+            let error = error_of(&format!("trilith-ring 1; {text}"));
+            assert!(
+                error.contains(expected),
+                "{error} does not contain {expected}"
+            );
         }
     }
 }

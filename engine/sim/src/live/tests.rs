@@ -7,36 +7,36 @@ fn ring(options: &str) -> Ring {
     Ring::open(options.parse().unwrap()).unwrap()
 }
 
-/// Carries out actions at their times, in virtual milliseconds from now.
-fn play(ring: &mut Ring, steps: &[(u64, &str)]) {
+/// Executes actions at the given times, in virtual milliseconds from now.
+fn play(ring: &mut Ring, actions: &[(u64, &str)]) {
     let since_us = ring.now_us();
-    for (at_ms, action) in steps {
+    for (at_ms, action) in actions {
         ring.run_until(since_us + at_ms * 1_000);
         ring.act(action.parse().unwrap()).unwrap();
     }
 }
 
-fn is_green(ring: &mut Ring) -> Verdict {
+fn assert_consistent(ring: &mut Ring) -> Verdict {
     let verdict = ring.check();
     assert!(verdict.green, "{}\n{verdict:#?}", ring.script());
     assert_eq!(verdict.linearizable, Some(true));
     verdict
 }
 
-fn settle(ring: &mut Ring) {
+fn await_healthy(ring: &mut Ring) {
     for _ in 0..600 {
-        if ring.is_whole() {
+        if ring.is_healthy() {
             return;
         }
         ring.advance(100_000);
     }
-    panic!("it is never whole again: {}", ring.script());
+    panic!("the cluster did not recover: {}", ring.script());
 }
 
 #[test]
 fn a_ring_serves_through_any_node() {
     let mut ring = ring("nodes=5 seed=1");
-    settle(&mut ring);
+    await_healthy(&mut ring);
     for node in 1..=5 {
         play(
             &mut ring,
@@ -51,20 +51,20 @@ fn a_ring_serves_through_any_node() {
         );
     }
     ring.advance(200_000);
-    let answers = ring.take_answers();
-    assert_eq!(answers.len(), 10);
-    let all = (1..=5).map(|node| trilith_redis::command::Reply::text(format!("v{node}")));
-    let all = trilith_redis::command::Reply::Array(all.collect());
+    let replies = ring.take_replies();
+    assert_eq!(replies.len(), 10);
+    let expected = (1..=5).map(|node| trilith_redis::command::Reply::text(format!("v{node}")));
+    let expected = trilith_redis::command::Reply::Array(expected.collect());
     assert!(
-        answers[5..].iter().all(|answer| answer.reply == all),
-        "{answers:?}"
+        replies[5..].iter().all(|reply| reply.reply == expected),
+        "{replies:?}"
     );
-    let verdict = is_green(&mut ring);
-    assert_eq!((verdict.acknowledged, verdict.answered), (5, 5));
+    let verdict = assert_consistent(&mut ring);
+    assert_eq!((verdict.acknowledged, verdict.completed_reads), (5, 5));
 }
 
 #[test]
-fn a_killed_leader_costs_a_moment_and_no_acknowledged_write() {
+fn killing_a_leader_loses_no_acknowledged_write() {
     let mut ring = ring("nodes=5 seed=2");
     ring.advance(1_500_000);
     play(
@@ -78,14 +78,14 @@ fn a_killed_leader_costs_a_moment_and_no_acknowledged_write() {
             (7_000, "load 0"),
         ],
     );
-    settle(&mut ring);
-    let verdict = is_green(&mut ring);
+    await_healthy(&mut ring);
+    let verdict = assert_consistent(&mut ring);
     assert!(verdict.acknowledged > 500, "{verdict:#?}");
     assert_eq!(verdict.lost + verdict.stale, 0);
 }
 
 #[test]
-fn a_partition_stops_the_smaller_side_and_nothing_is_lost() {
+fn partitions_and_network_faults_lose_no_writes() {
     let mut ring = ring("nodes=5 seed=3");
     ring.advance(1_500_000);
     play(
@@ -104,23 +104,27 @@ fn a_partition_stops_the_smaller_side_and_nothing_is_lost() {
             (9_000, "load 0"),
         ],
     );
-    settle(&mut ring);
-    assert!(is_green(&mut ring).acknowledged > 200);
+    await_healthy(&mut ring);
+    assert!(assert_consistent(&mut ring).acknowledged > 200);
 }
 
 #[test]
-fn nodes_come_and_go_and_a_lost_disk_is_made_anew() {
+fn nodes_can_be_added_wiped_and_drained() {
     let mut ring = ring("nodes=4 seed=4");
     ring.advance(1_500_000);
     play(&mut ring, &[(0, "load 50 40 uniform 20 16"), (500, "add")]);
-    settle(&mut ring);
-    let held = |ring: &Ring, number| {
+    await_healthy(&mut ring);
+    let replica_count = |ring: &Ring, number| {
         let running = ring.inspect(number).unwrap().running.unwrap();
         running.ranges.len()
     };
-    assert!((150..=156).contains(&held(&ring, 5)), "{}", held(&ring, 5));
+    assert!(
+        (150..=156).contains(&replica_count(&ring, 5)),
+        "{}",
+        replica_count(&ring, 5)
+    );
     play(&mut ring, &[(0, "wipe 2")]);
-    settle(&mut ring);
+    await_healthy(&mut ring);
     play(&mut ring, &[(0, "drain 1")]);
     for _ in 0..600 {
         ring.advance(100_000);
@@ -130,44 +134,43 @@ fn nodes_come_and_go_and_a_lost_disk_is_made_anew() {
     }
     assert_eq!(ring.inspect(1).unwrap().state, "gone");
     play(&mut ring, &[(0, "quorum 3 3 1"), (2_000, "load 0")]);
-    settle(&mut ring);
-    let copies = ring.inspect(3).unwrap().running.unwrap().ranges;
+    await_healthy(&mut ring);
+    let replicas = ring.inspect(3).unwrap().running.unwrap().ranges;
     assert!(
-        copies
+        replicas
             .iter()
-            .filter(|copy| copy.range < 256)
-            .all(|copy| copy.quorum == [3, 3, 1])
+            .filter(|replica| replica.range < 256)
+            .all(|replica| replica.quorum == [3, 3, 1])
     );
-    assert!(is_green(&mut ring).acknowledged > 100);
+    assert!(assert_consistent(&mut ring).acknowledged > 100);
     assert!(ring.act("kill 1".parse().unwrap()).is_err());
 }
 
-/// With W = 1 the leader acknowledges alone; it is cut off before the others have heard of the write.
+/// With W = 1 the leader acknowledges without replication, and the partition keeps the write from the followers.
 #[test]
-fn at_3_1_1_a_leader_that_is_cut_off_loses_what_it_acknowledged() {
+fn a_partitioned_leader_loses_acknowledged_writes_at_3_1_1() {
     let mut ring = ring("nodes=3 quorum=3,1,1 seed=5");
-    // By then the first leaders have handed over to the preferred ones.
+    // By then the initial leaders have handed over to the preferred leaders.
     ring.advance(4_000_000);
     play(&mut ring, &[(0, "ask 1 0/0 SET user:001 first")]);
     ring.advance(200_000);
     let range = trilith_redis::slot::range_of_slot(trilith_redis::slot::slot_of(b"user:001"));
-    let master = ring.leaderships.all()[usize::from(range)].leader;
-    let other = master % 3 + 1;
+    let leader = ring.leaderships.all()[usize::from(range)].leader;
+    let other = leader % 3 + 1;
     play(
         &mut ring,
         &[
-            (0, &format!("partition {master}")),
-            (50, &format!("ask {master} 0/0 SET user:001 lost")),
+            (0, &format!("partition {leader}")),
+            (50, &format!("ask {leader} 0/0 SET user:001 lost")),
             (2_500, &format!("ask {other} 0/0 GET user:001")),
             (2_600, "heal"),
         ],
     );
-    // The old leader hears that it was replaced, and leads again later: until then no replica's state is known to be
-    // the range's.
+    // The old leader steps down, and later leads again. Until then, no replica's state is known to be authoritative.
     ring.advance(1_000_000);
-    settle(&mut ring);
+    await_healthy(&mut ring);
     let verdict = ring.check();
-    assert!(!verdict.promises && !verdict.green, "{verdict:#?}");
+    assert!(!verdict.has_guarantees && !verdict.green, "{verdict:#?}");
     assert_eq!((verdict.lost, verdict.stale), (1, 1), "{verdict:#?}");
     assert_eq!(verdict.lost_writes[0].value, "lost");
     assert!(
@@ -179,23 +182,23 @@ fn at_3_1_1_a_leader_that_is_cut_off_loses_what_it_acknowledged() {
 }
 
 #[test]
-fn a_script_does_again_what_was_done_however_often_one_looks() {
+fn a_replay_matches_the_run_despite_inspections() {
     let mut ring = ring("nodes=5 seed=6");
-    let mut looks = 0;
-    let mut pass = |ring: &mut Ring, ms: u64| {
+    let mut inspections = 0;
+    let mut run_for = |ring: &mut Ring, ms: u64| {
         for _ in 0..ms / 17 {
             ring.advance(17_003);
-            looks += 1;
-            ring.frame(looks % 2 == 0);
+            inspections += 1;
+            ring.frame(inspections % 2 == 0);
             ring.take_events();
-            if looks % 9 == 0 {
+            if inspections % 9 == 0 {
                 ring.check();
-                ring.inspect(1 + looks % 5).unwrap();
-                ring.is_whole();
+                ring.inspect(1 + inspections % 5).unwrap();
+                ring.is_healthy();
             }
         }
     };
-    pass(&mut ring, 700);
+    run_for(&mut ring, 700);
     for action in [
         "load 60 30 hot 30 24",
         "kill 3",
@@ -211,12 +214,12 @@ fn a_script_does_again_what_was_done_however_often_one_looks() {
         "ask 2 3/3 GET a%20key",
     ] {
         ring.act(action.parse().unwrap()).unwrap();
-        pass(&mut ring, 400);
+        run_for(&mut ring, 400);
     }
     let script = ring.script();
-    let again = Ring::replay(&script.to_string().parse().unwrap()).unwrap();
-    assert_eq!(again.trace_hash(), ring.trace_hash());
-    assert_eq!(again.script(), script);
+    let replayed = Ring::replay(&script.to_string().parse().unwrap()).unwrap();
+    assert_eq!(replayed.trace_hash(), ring.trace_hash());
+    assert_eq!(replayed.script(), script);
     let other = Script {
         options: RingOptions {
             seed: 7,
@@ -231,11 +234,11 @@ fn a_script_does_again_what_was_done_however_often_one_looks() {
 }
 
 #[test]
-fn what_cannot_be_done_is_an_error_and_changes_nothing() {
+fn an_invalid_action_fails_and_changes_nothing() {
     let mut ring = ring("nodes=3 seed=8");
     ring.advance(1_000_000);
     let script = ring.script();
-    for (action, named) in [
+    for (action, expected) in [
         ("kill 9", "node 9 does not exist"),
         ("kill 0", "node 0 does not exist"),
         ("resume 1", "not paused"),
@@ -253,19 +256,19 @@ fn what_cannot_be_done_is_an_error_and_changes_nothing() {
         ("load 5 0 uniform 0 1", "keys must be at least 1"),
     ] {
         let error = ring.act(action.parse().unwrap()).unwrap_err().to_string();
-        assert!(error.contains(named), "{action}: {error}");
+        assert!(error.contains(expected), "{action}: {error}");
     }
     assert_eq!(ring.script(), script);
     ring.act("kill 2".parse().unwrap()).unwrap();
-    for (action, named) in [("kill 2", "already down"), ("pause 2", "not running")] {
+    for (action, expected) in [("kill 2", "already down"), ("pause 2", "not running")] {
         let error = ring.act(action.parse().unwrap()).unwrap_err().to_string();
-        assert!(error.contains(named), "{action}: {error}");
+        assert!(error.contains(expected), "{action}: {error}");
     }
     assert!(ring.inspect(4).is_err());
 }
 
 #[test]
-fn a_request_to_a_dead_node_is_refused_and_one_that_loses_its_node_is_unknown() {
+fn a_killed_node_refuses_new_writes_and_leaves_pending_ones_unknown() {
     let mut ring = ring("nodes=3 seed=9");
     ring.advance(1_500_000);
     play(
@@ -276,16 +279,16 @@ fn a_request_to_a_dead_node_is_refused_and_one_that_loses_its_node_is_unknown() 
             (1, "ask 2 0/0 SET k w"),
         ],
     );
-    let answers = ring.take_answers();
-    let text = |place: usize| format!("{:?}", answers[place].reply);
-    assert!(text(0).contains("UNKNOWN"), "{answers:?}");
-    assert!(text(1).contains("REFUSED"), "{answers:?}");
-    let verdict = is_green(&mut ring);
-    assert_eq!((verdict.unknown, verdict.refused), (1, 1));
+    let replies = ring.take_replies();
+    let text = |index: usize| format!("{:?}", replies[index].reply);
+    assert!(text(0).contains("UNKNOWN"), "{replies:?}");
+    assert!(text(1).contains("REFUSED"), "{replies:?}");
+    let verdict = assert_consistent(&mut ring);
+    assert_eq!((verdict.unknown, verdict.rejected), (1, 1));
 }
 
 #[test]
-fn filling_freezes_flushes_and_merges() {
+fn a_bulk_load_is_flushed_to_sstables_and_archived() {
     let mut ring = ring("nodes=3 seed=10 memtable=8192 archive=yes");
     ring.advance(1_500_000);
     play(&mut ring, &[(0, "load 2000 3000 sequence 0 100")]);
@@ -298,18 +301,18 @@ fn filling_freezes_flushes_and_merges() {
     assert!(running.hash_table.used > 0 && running.log.appended_bytes > 0);
     let archive = running.archive.unwrap();
     assert!(archive.tail.contains("user:"), "{archive:?}");
-    is_green(&mut ring);
+    assert_consistent(&mut ring);
     play(&mut ring, &[(0, "ask 1 0/0 EXPLAIN GET user:007")]);
     ring.advance(200_000);
-    let answer = format!("{:?}", ring.take_answers());
+    let reply = format!("{:?}", ring.take_replies());
     assert!(
-        answer.contains("ring position") && answer.contains("found, 100 bytes"),
-        "{answer}"
+        reply.contains("ring position") && reply.contains("found, 100 bytes"),
+        "{reply}"
     );
 }
 
 #[test]
-fn a_message_under_way_can_be_seen_and_read() {
+fn a_packet_in_flight_can_be_inspected() {
     let mut ring = ring("nodes=3 seed=11");
     ring.advance(1_500_000);
     play(
@@ -320,8 +323,8 @@ fn a_message_under_way_can_be_seen_and_read() {
     for _ in 0..200 {
         ring.advance(1_000);
         let frame = ring.frame(false);
-        let (nodes, arcs, packets) = (frame[2] as usize, frame[3] as usize, frame[4] as usize);
-        let from = 16 + nodes * 8 + arcs * 4;
+        let (nodes, ranges, packets) = (frame[2] as usize, frame[3] as usize, frame[4] as usize);
+        let from = 16 + nodes * 8 + ranges * 4;
         assert_eq!(frame.len(), from + packets * 8 + frame[5] as usize * 4);
         let mut rows = frame[from..from + packets * 8].chunks(8);
         let appended = rows.find(|row| message_kinds()[row[3] as usize] == "append");
@@ -331,17 +334,17 @@ fn a_message_under_way_can_be_seen_and_read() {
             break;
         }
     }
-    let packet = seen.expect("an append is under way");
+    let packet = seen.expect("an append is in flight");
     assert!(
         format!("{packet:?}").contains("SET user:001 Alex"),
         "{packet:?}"
     );
 }
 
-/// The leader steps down, as no follower has answered it for an election's time, and learns from its successor what has
-/// become of the writes that it had appended.
+/// The leader steps down because no follower has responded within the election timeout. It then gets the outcomes of the
+/// writes that it had appended from its successor.
 #[test]
-fn followers_that_stand_still_while_a_node_joins_leave_no_write_unknown() {
+fn pausing_followers_during_a_join_leaves_no_write_unknown() {
     let mut ring = ring("nodes=3 seed=12");
     ring.advance(1_500_000);
     play(
@@ -356,31 +359,31 @@ fn followers_that_stand_still_while_a_node_joins_leave_no_write_unknown() {
             (2_500, "load 0"),
         ],
     );
-    settle(&mut ring);
+    await_healthy(&mut ring);
     ring.advance(5_000_000);
-    let verdict = is_green(&mut ring);
-    assert_eq!((verdict.unknown, verdict.refused), (0, 0), "{verdict:#?}");
+    let verdict = assert_consistent(&mut ring);
+    assert_eq!((verdict.unknown, verdict.rejected), (0, 0), "{verdict:#?}");
 }
 
-/// A random action that quorums of 3, 2 and 2 promise to survive.
-fn anything(ring: &Ring, dice: &mut trilith_store::random::Random) -> String {
-    let node = 1 + dice.below(ring.cluster.machines.len() as u64);
-    match dice.below(16) {
+/// Returns a random action that N = 3, W = 2 and R = 2 are guaranteed to tolerate.
+fn random_action(ring: &Ring, rng: &mut trilith_store::random::Random) -> String {
+    let node = 1 + rng.below(ring.cluster.machines.len() as u64);
+    match rng.below(16) {
         0 | 1 => format!("kill {node}"),
         2 => format!("kill {node} power"),
         3..=5 => format!("restart {node}"),
         6 => format!("pause {node}"),
         7 | 8 => format!("resume {node}"),
-        // Losing a second disk would be beyond the promise.
-        9 if ring.is_whole() => format!("wipe {node}"),
+        // Losing a second disk would exceed the guarantees.
+        9 if ring.is_healthy() => format!("wipe {node}"),
         10 => format!("partition {node}"),
         11 => "heal".into(),
-        12 => format!("delay {} {node}", dice.below(100)),
-        13 => format!("drop {} {node}", dice.below(300)),
-        14 => format!("skew {node} {}", dice.below(120_000) as i64 - 60_000),
+        12 => format!("delay {} {node}", rng.below(100)),
+        13 => format!("drop {} {node}", rng.below(300)),
+        14 => format!("skew {node} {}", rng.below(120_000) as i64 - 60_000),
         15 if ring.cluster.machines.len() < 7 => "add".into(),
-        _ if dice.coin_flip() => format!("drain {node}"),
-        _ => ["quorum 3 2 2", "quorum 3 3 1"][dice.index(2)].into(),
+        _ if rng.coin_flip() => format!("drain {node}"),
+        _ => ["quorum 3 2 2", "quorum 3 3 1"][rng.index(2)].into(),
     }
 }
 
@@ -392,26 +395,26 @@ proptest::proptest! {
     })]
 
     #[test]
-    fn whatever_is_done_to_it_a_ring_that_promises_stays_green(seed in 0_u64..1_000_000) {
+    fn strong_quorums_stay_consistent_under_random_actions(seed in 0_u64..1_000_000) {
         let mut ring = ring(&format!("nodes=5 seed={seed}"));
-        let mut dice = trilith_store::random::Random::new(seed ^ 0x9a9e);
+        let mut rng = trilith_store::random::Random::new(seed ^ 0x9a9e);
         ring.advance(1_000_000);
         play(&mut ring, &[(0, "load 60 30 uniform 40 16")]);
         for _ in 0..24 {
-            ring.advance(50_000 + dice.below(900_000));
-            // An action that is not possible is refused.
-            let _ = ring.act(anything(&ring, &mut dice).parse().unwrap());
-            is_green(&mut ring);
+            ring.advance(50_000 + rng.below(900_000));
+            // Impossible actions are rejected, which is fine here.
+            let _ = ring.act(random_action(&ring, &mut rng).parse().unwrap());
+            assert_consistent(&mut ring);
         }
         play(&mut ring, &[(0, "heal"), (0, "load 0")]);
-        is_green(&mut ring);
+        assert_consistent(&mut ring);
     }
 }
 
 #[test]
-fn a_pop_waits_in_the_database_that_was_selected() {
+fn a_blocking_pop_uses_the_selected_database() {
     let mut ring = ring("nodes=3 seed=1");
-    settle(&mut ring);
+    await_healthy(&mut ring);
     play(
         &mut ring,
         &[
@@ -422,20 +425,17 @@ fn a_pop_waits_in_the_database_that_was_selected() {
         ],
     );
     ring.advance(200_000);
-    let mut answers = ring.take_answers();
-    answers.sort_by_key(|answer| answer.id);
-    let replies = answers
+    let mut replies = ring.take_replies();
+    replies.sort_by_key(|reply| reply.id);
+    let texts = replies
         .iter()
-        .map(|answer| trilith_redis::command::testing::format_reply(&answer.reply));
-    assert_eq!(
-        replies.collect::<Vec<_>>(),
-        [":1", "+OK", "[$k $one]", ":1"]
-    );
+        .map(|reply| trilith_redis::command::testing::format_reply(&reply.reply));
+    assert_eq!(texts.collect::<Vec<_>>(), [":1", "+OK", "[$k $one]", ":1"]);
     assert!(ring.act("ask 1 0/0 SELECT 16".parse().unwrap()).is_err());
 }
 
 #[test]
-fn scripts_are_refused_with_the_reason() {
-    let refused = ring("nodes=3").act("ask 1 0/0 EVAL return 0".parse().unwrap());
-    assert!(refused.unwrap_err().to_string().contains("has no Lua"));
+fn scripts_are_rejected_with_the_reason() {
+    let result = ring("nodes=3").act("ask 1 0/0 EVAL return 0".parse().unwrap());
+    assert!(result.unwrap_err().to_string().contains("has no Lua"));
 }

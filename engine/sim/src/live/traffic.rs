@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use super::action::Number;
+use super::action::NodeNumber;
 use super::events::{Kind, Row};
-use super::packets::{Gist, MAX_MESSAGES, PacketView, Reported, gist, view};
-use super::ring::{Due, Ring};
+use super::packets::{HeartbeatFilter, MAX_MESSAGES, MessageSummary, PacketView, summary_of, view};
+use super::ring::{Ring, ScheduledEvent};
 use crate::network::Arrival;
 use trilith_cluster::ring::mux::{Packet, PeerMessage};
 use trilith_store::sorted::SortedMap;
@@ -13,28 +13,27 @@ use trilith_store::sorted::SortedMap;
 /// The number of packets kept for [`Ring::packet`].
 const MAX_RECENT_PACKETS: usize = 2_000;
 
-/// A packet in flight.
-pub(super) struct Flight {
-    pub(super) from: Number,
-    pub(super) to: Number,
+pub(super) struct InFlightPacket {
+    pub(super) from: NodeNumber,
+    pub(super) to: NodeNumber,
     pub(super) sent_us: u64,
     pub(super) arrival: Arrival,
-    /// Its most important message, or `None` if it carries only heartbeats.
-    pub(super) news: Option<Gist>,
+    /// The packet's most important message, or `None` if it carries only heartbeats.
+    pub(super) main_message: Option<MessageSummary>,
 }
 
-/// See the module.
+/// The packets in flight, and the recent packets that [`Ring::packet`] returns.
 #[derive(Default)]
 pub(super) struct Traffic {
-    pub(super) flights: SortedMap<u64, Flight>,
+    pub(super) in_flight: SortedMap<u64, InFlightPacket>,
     last_id: u64,
-    /// Messages are stored apart from the view, and formatted only on demand.
+    /// Messages are stored separately from the view, and formatted only on demand.
     recent: VecDeque<(PacketView, Vec<PeerMessage>)>,
-    reported: Reported,
+    heartbeat_filter: HeartbeatFilter,
 }
 
 impl Ring {
-    /// The contents of a recent packet that had news.
+    /// Returns the contents of a recent packet, unless it carried only heartbeats.
     pub fn packet(&self, id: u64) -> Option<PacketView> {
         let mut recent = self.traffic.recent.iter();
         let (packet, messages) = recent.rfind(|(packet, _)| packet.id == id)?;
@@ -48,7 +47,10 @@ impl Ring {
         let (sent_us, cluster) = (self.cluster.now_us, &mut self.cluster);
         cluster.digest.add_packet(sent_us, &packet);
         let (from, to) = (cluster.machines[index].number, cluster.number_of(packet.to));
-        let summaries = self.traffic.reported.news(index, &packet);
+        let summaries = self
+            .traffic
+            .heartbeat_filter
+            .significant_messages(index, &packet);
         self.traffic.last_id += 1;
         let id = self.traffic.last_id;
         if !summaries.is_empty() {
@@ -62,25 +64,26 @@ impl Ring {
         for summary in summaries.iter().take(MAX_MESSAGES) {
             self.trace(Kind::Sent, packet_row(from, to, id, summary, arrives_us));
         }
-        // The most important message is the first about a range, or else the first.
-        let about_range = summaries.iter().find(|summary| summary.range.is_some());
-        let news = about_range.or(summaries.first()).copied();
+        // The most important message is the first that concerns a range, or else the first.
+        let range_message = summaries.iter().find(|summary| summary.range.is_some());
+        let main_message = range_message.or(summaries.first()).copied();
         if let Some(arrival) = arrival {
-            let flight = Flight {
+            let flight = InFlightPacket {
                 from,
                 to,
                 sent_us,
                 arrival,
-                news,
+                main_message,
             };
-            self.traffic.flights.insert(id, flight);
-            self.cluster.schedule_at(arrives_us, Due::Arrival(id));
-        } else if let Some(news) = &news {
-            self.trace(Kind::Dropped, packet_row(from, to, id, news, 0));
+            self.traffic.in_flight.insert(id, flight);
+            self.cluster
+                .schedule_at(arrives_us, ScheduledEvent::Arrival(id));
+        } else if let Some(main_message) = &main_message {
+            self.trace(Kind::Dropped, packet_row(from, to, id, main_message, 0));
         }
     }
 
-    fn keep_packet(&mut self, id: u64, from: Number, to: Number, packet: &Packet) {
+    fn keep_packet(&mut self, id: u64, from: NodeNumber, to: NodeNumber, packet: &Packet) {
         let header = PacketView {
             id,
             from,
@@ -92,7 +95,7 @@ impl Ring {
         let messages = packet
             .messages
             .iter()
-            .filter(|message| gist(message).kind > 0);
+            .filter(|message| summary_of(message).kind > 0);
         let recent = &mut self.traffic.recent;
         if recent.len() >= MAX_RECENT_PACKETS {
             recent.pop_front();
@@ -101,7 +104,7 @@ impl Ring {
     }
 
     pub(super) fn deliver_packet(&mut self, id: u64) {
-        let Some(flight) = self.traffic.flights.remove(&id) else {
+        let Some(flight) = self.traffic.in_flight.remove(&id) else {
             return;
         };
         let machine = &mut self.cluster.machines[flight.arrival.to];
@@ -111,13 +114,19 @@ impl Ring {
         } else {
             (Kind::Dropped, flight.from, flight.to, 0)
         };
-        if let Some(news) = &flight.news {
-            self.trace(kind, packet_row(node, peer, id, news, time_us));
+        if let Some(main_message) = &flight.main_message {
+            self.trace(kind, packet_row(node, peer, id, main_message, time_us));
         }
     }
 }
 
-fn packet_row(node: Number, peer: Number, id: u64, message: &Gist, time_us: u64) -> Row {
+fn packet_row(
+    node: NodeNumber,
+    peer: NodeNumber,
+    id: u64,
+    message: &MessageSummary,
+    time_us: u64,
+) -> Row {
     Row {
         node,
         peer,
@@ -126,6 +135,6 @@ fn packet_row(node: Number, peer: Number, id: u64, message: &Gist, time_us: u64)
         index: message.index,
         id,
         detail: message.kind as f64,
-        more: time_us as f64 / 1e3,
+        detail2: time_us as f64 / 1e3,
     }
 }

@@ -1,12 +1,12 @@
-//! The checkers' verdict on the run so far, at any moment and without disturbing the run.
+//! Runs the checkers on the history so far, at any time and without affecting the run.
 
 use serde::Serialize;
 
-use super::action::Number;
+use super::action::NodeNumber;
 use super::leaderships::Leaderships;
-use super::record::Slot;
+use super::recorder::SlotHistory;
 use super::ring::Ring;
-use crate::checkers::{Key, Op, OpId, Value, Verdict as Order, durability, linearizable};
+use crate::checkers::{Key, Op, OpId, Value, Verdict as Linearizability, durability, linearizable};
 use crate::machine::Machine;
 use crate::requests::Decoder;
 use trilith_cluster::ring::driver::RangeStatus;
@@ -15,48 +15,52 @@ use trilith_redis::command::Command;
 use trilith_redis::slot::range_of_slot;
 use trilith_store::sorted::SortedMap;
 
-/// Choices that the search for an order may make for one slot.
-const BUDGET: u64 = 200_000;
-/// Lost writes and stale reads that are listed.
+/// The maximum number of choices that the linearizability search may make for one slot.
+const SEARCH_BUDGET: u64 = 200_000;
+/// The maximum number of findings of each kind that a verdict lists.
 const MAX_LISTED: usize = 20;
 
-/// See the module.
+/// The result of [`Ring::check`].
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verdict {
-    /// When, in virtual milliseconds.
+    /// The virtual time of the check.
     pub at_ms: f64,
-    /// Whether N, W and R promised, all the time, that no write is lost and no read is stale.
-    pub promises: bool,
-    /// The accepted actions that go beyond that promise ([`Ring::price`]), if any.
-    pub paid: Option<String>,
+    /// Whether N, W and R have ruled out lost writes and stale reads throughout the run.
+    #[serde(rename = "promises")]
+    pub has_guarantees: bool,
+    /// The warning ([`Ring::risk_of`]) for the first action that went beyond the guarantees, if any.
+    #[serde(rename = "paid")]
+    pub accepted_risk: Option<String>,
     /// Whether no write was lost, no read was stale, and the history is linearizable.
     pub green: bool,
-    /// Whether the history is linearizable; none if the search took too long.
+    /// Whether the history is linearizable; `None` if the search exceeded its budget.
     pub linearizable: Option<bool>,
-    /// Requests of clients.
+    /// The total number of client requests.
     pub operations: u64,
-    /// Of these, writes that were acknowledged.
+    /// Acknowledged writes.
     pub acknowledged: u64,
-    /// Reads that were answered.
-    pub answered: u64,
-    /// Requests that were refused: they had no effect.
-    pub refused: u64,
-    /// Writes whose outcome their clients do not know.
+    /// Successful reads.
+    #[serde(rename = "answered")]
+    pub completed_reads: u64,
+    /// Requests that were rejected and had no effect.
+    #[serde(rename = "refused")]
+    pub rejected: u64,
+    /// Writes with an unknown outcome.
     pub unknown: u64,
-    /// Requests that wait for an answer.
+    /// Requests that await a reply.
     pub open: u64,
-    /// Acknowledged writes that are gone.
+    /// Acknowledged writes that were lost.
     pub lost: u64,
     /// Stale reads.
     pub stale: u64,
-    /// The first of the lost writes.
+    /// Details of the first lost writes.
     pub lost_writes: Vec<Finding>,
-    /// The first of the stale reads.
+    /// Details of the first stale reads.
     pub stale_reads: Vec<Finding>,
-    /// Other violations, in words.
+    /// Descriptions of other violations.
     pub violations: Vec<String>,
-    /// Slots that were written to by commands which are not judged.
+    /// Slots excluded from the checks, because a command that the checkers do not model wrote to them.
     pub left_out: u64,
 }
 
@@ -64,42 +68,45 @@ pub struct Verdict {
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Finding {
-    /// The key.
+    /// The affected key.
     pub key: String,
-    /// Its range.
+    /// The range of the key.
     pub range: RangeId,
-    /// The node that answered.
-    pub node: Number,
-    /// When the client asked, in virtual milliseconds.
-    pub asked_ms: f64,
-    /// When the answer came, in virtual milliseconds.
-    pub answered_ms: f64,
-    /// What was written, or read.
+    /// The node that replied.
+    pub node: NodeNumber,
+    /// The virtual time at which the request was sent.
+    #[serde(rename = "askedMs")]
+    pub sent_ms: f64,
+    /// The virtual time at which the reply arrived.
+    #[serde(rename = "answeredMs")]
+    pub replied_ms: f64,
+    /// The value that was written or read.
     pub value: String,
-    /// What should have been read, or is there instead.
+    /// For a stale read, the expected value. For a lost write, the key's current value.
     pub instead: String,
-    /// The finding in a sentence.
+    /// A one-sentence description.
     pub text: String,
 }
 
-/// What the last check found in a slot.
+/// The results of the last check of a slot.
 #[derive(Default)]
 pub(super) struct Findings {
-    order: Option<Order>,
+    linearizability: Option<Linearizability>,
     stale: Vec<Finding>,
-    /// Lost for good, by operation.
+    /// Permanently lost writes, by operation.
     lost: SortedMap<OpId, Finding>,
-    /// Lost as things stand: a replica that is away may still have it.
+    /// Writes that are currently missing, but that an unavailable replica may still have.
     missing: Vec<Finding>,
 }
 
 impl Ring {
-    /// Judges the run so far. Changes nothing about it.
+    /// Checks the run so far, without affecting it.
     pub fn check(&mut self) -> Verdict {
         self.find_lost_writes();
-        for (&number, slot) in &mut self.record.slots {
+        for (&number, slot) in &mut self.recorder.slots {
             if std::mem::take(&mut slot.is_dirty) {
-                slot.findings.order = Some(linearizable::check(&slot.history, BUDGET));
+                slot.findings.linearizability =
+                    Some(linearizable::check(&slot.history, SEARCH_BUDGET));
                 let stale = durability::stale_reads(&slot.history);
                 let stale = stale.iter().map(|read| stale_read(slot, number, read));
                 slot.findings.stale = stale.collect();
@@ -112,34 +119,34 @@ impl Ring {
         let counts = self.clients.counts;
         let mut verdict = Verdict {
             at_ms: self.cluster.now_us as f64 / 1000.0,
-            promises: self.has_promised && self.paid.is_none(),
-            paid: self.paid.clone(),
+            has_guarantees: self.has_guarantees && self.accepted_risk.is_none(),
+            accepted_risk: self.accepted_risk.clone(),
             linearizable: Some(true),
-            operations: counts.asked,
-            acknowledged: counts.acknowledged,
-            answered: counts.answered,
-            refused: counts.refused,
+            operations: counts.sent,
+            acknowledged: counts.acknowledged_writes,
+            completed_reads: counts.completed_reads,
+            rejected: counts.rejected,
             unknown: counts.unknown,
             open: self.clients.requests.open.len() as u64,
             violations: self.cluster.invariants.violations().to_vec(),
             ..Verdict::default()
         };
-        for slot in self.record.slots.values() {
+        for slot in self.recorder.slots.values() {
             verdict.left_out += u64::from(slot.is_excluded);
-            let found = &slot.findings;
-            let lost = found.lost.values().chain(&found.missing);
+            let findings = &slot.findings;
+            let lost = findings.lost.values().chain(&findings.missing);
             verdict.lost += lost.clone().count() as u64;
-            verdict.stale += found.stale.len() as u64;
-            take(&mut verdict.lost_writes, lost);
-            take(&mut verdict.stale_reads, found.stale.iter());
-            match &found.order {
-                Some(Order::Violation(violation)) => {
+            verdict.stale += findings.stale.len() as u64;
+            append_capped(&mut verdict.lost_writes, lost);
+            append_capped(&mut verdict.stale_reads, findings.stale.iter());
+            match &findings.linearizability {
+                Some(Linearizability::Violation(violation)) => {
                     verdict.linearizable = Some(false);
                     if verdict.violations.len() < MAX_LISTED {
                         verdict.violations.push(violation.to_string());
                     }
                 }
-                Some(Order::Undecided) if verdict.linearizable == Some(true) => {
+                Some(Linearizability::Undecided) if verdict.linearizable == Some(true) => {
                     verdict.linearizable = None;
                 }
                 _ => {}
@@ -149,7 +156,7 @@ impl Ring {
         verdict
     }
 
-    /// Looks for lost writes in the ranges whose leader has changed.
+    /// Checks for lost writes in the ranges whose leader has changed.
     fn find_lost_writes(&mut self) {
         if self.unverified_ranges.is_empty() {
             return;
@@ -168,7 +175,7 @@ impl Ring {
             let Some((leader, is_final)) = established_leader(replicas, &self.leaderships) else {
                 return true;
             };
-            for (&number, slot) in &mut self.record.slots {
+            for (&number, slot) in &mut self.recorder.slots {
                 if RangeId::from(range_of_slot(number)) == range && !slot.is_excluded {
                     check_durability(slot, number, leader, is_final);
                 }
@@ -178,7 +185,7 @@ impl Ring {
     }
 }
 
-/// Returns the machine whose state is that of the range, and whether all replicas have that state.
+/// Returns the leader whose state is authoritative for the range, and whether all replicas have that state.
 ///
 /// A leader qualifies if every running replica follows it, if these include enough voters to rule out a newer leader,
 /// and if it has applied an entry of its own term.
@@ -200,25 +207,25 @@ fn established_leader<'a>(
     }
     let quorum = Quorum::new(leader.n, leader.w, leader.r).ok()?;
     let is_established = voters >= usize::from(quorum.confirm())
-        && leader.applied >= leaderships.began_at(leader.range, leader.term);
+        && leader.applied >= leaderships.term_start(leader.range, leader.term);
     is_established.then_some((machine, are_equal && voters == leader.voters.len()))
 }
 
 /// Compares a slot's history with the leader's state. Unless `is_final`, a missing write may still reappear.
-fn check_durability(slot: &mut Slot, number: u16, leader: &Machine, is_final: bool) {
-    let mut last = SortedMap::new();
+fn check_durability(slot: &mut SlotHistory, number: u16, leader: &Machine, is_final: bool) {
+    let mut current_values = SortedMap::new();
     for (key, name) in (0..).zip(&slot.keys.strings) {
         let reply = leader.read(&Command::Get(name.clone()));
         if let Some(value) = reply.and_then(|reply| slot.values.decode_get(key, &reply)) {
-            last.insert(key, value);
+            current_values.insert(key, value);
         }
     }
     slot.findings.missing.clear();
-    for write in durability::lost_writes(&slot.history, &last) {
+    for write in durability::lost_writes(&slot.history, &current_values) {
         if slot.findings.lost.contains_key(&write.op) {
             continue;
         }
-        let finding = lost_write(slot, number, &write, last.get(&write.key));
+        let finding = lost_write(slot, number, &write, current_values.get(&write.key));
         if is_final {
             slot.findings.lost.insert(write.op, finding);
         } else {
@@ -227,62 +234,62 @@ fn check_durability(slot: &mut Slot, number: u16, leader: &Machine, is_final: bo
     }
 }
 
-/// Takes findings up to the number that is listed.
-fn take<'a>(into: &mut Vec<Finding>, from: impl Iterator<Item = &'a Finding>) {
-    let room = MAX_LISTED.saturating_sub(into.len());
-    into.extend(from.take(room).cloned());
+/// Appends findings to a list, up to a length of [`MAX_LISTED`].
+fn append_capped<'a>(into: &mut Vec<Finding>, from: impl Iterator<Item = &'a Finding>) {
+    let remaining = MAX_LISTED.saturating_sub(into.len());
+    into.extend(from.take(remaining).cloned());
 }
 
-fn finding(slot: &Slot, number: u16, op: OpId, key: Key) -> Finding {
+fn new_finding(slot: &SlotHistory, number: u16, op: OpId, key: Key) -> Finding {
     let operation = slot.history.operations().get(op);
-    let of = |us: Option<u64>| us.map_or(0.0, |us| us as f64 / 1000.0);
+    let to_ms = |us: Option<u64>| us.map_or(0.0, |us| us as f64 / 1000.0);
     Finding {
         key: slot.keys.text(key.into()),
         range: RangeId::from(range_of_slot(number)),
         node: operation.map_or(0, |operation| operation.client),
-        asked_ms: of(operation.map(|operation| operation.invoked_at)),
-        answered_ms: of(operation.and_then(|operation| operation.returned_at)),
+        sent_ms: to_ms(operation.map(|operation| operation.invoked_at)),
+        replied_ms: to_ms(operation.and_then(|operation| operation.returned_at)),
         ..Finding::default()
     }
 }
 
 fn lost_write(
-    slot: &Slot,
+    slot: &SlotHistory,
     number: u16,
     write: &durability::LostWrite,
-    last: Option<&Option<Value>>,
+    current: Option<&Option<Value>>,
 ) -> Finding {
-    let mut found = finding(slot, number, write.op, write.key);
-    found.value = value_text(slot, write.wrote.as_ref());
-    found.instead = value_text(slot, last.and_then(Option::as_ref));
-    let what = match write.wrote {
-        Some(_) => format!("SET {} {}", found.key, found.value),
-        None => format!("DEL {}", found.key),
+    let mut finding = new_finding(slot, number, write.op, write.key);
+    finding.value = value_text(slot, write.wrote.as_ref());
+    finding.instead = value_text(slot, current.and_then(Option::as_ref));
+    let command = match write.wrote {
+        Some(_) => format!("SET {} {}", finding.key, finding.value),
+        None => format!("DEL {}", finding.key),
     };
-    found.text = format!(
-        "{what} was acknowledged by node {} at {:.1} ms but is lost: {} now holds {}",
-        found.node, found.answered_ms, found.key, found.instead
+    finding.text = format!(
+        "{command} was acknowledged by node {} at {:.1} ms but is lost: {} now holds {}",
+        finding.node, finding.replied_ms, finding.key, finding.instead
     );
-    found
+    finding
 }
 
-fn stale_read(slot: &Slot, number: u16, read: &durability::StaleRead) -> Finding {
-    let mut found = finding(slot, number, read.op, read.key);
-    found.value = value_text(slot, read.saw.as_ref());
+fn stale_read(slot: &SlotHistory, number: u16, read: &durability::StaleRead) -> Finding {
+    let mut finding = new_finding(slot, number, read.op, read.key);
+    finding.value = value_text(slot, read.observed.as_ref());
     let missed = slot.history.operations().get(read.missed);
-    found.instead = missed.map_or_else(String::new, |missed| match &missed.op {
+    finding.instead = missed.map_or_else(String::new, |missed| match &missed.op {
         Op::Set(_, value) => slot.values.text(*value),
         Op::Delete(_) => "nothing".to_owned(),
         _ => "a newer value that another client had read".to_owned(),
     });
-    found.text = format!(
+    finding.text = format!(
         "GET {} on node {} at {:.1} ms is stale: it returned {}, but before the read began the key held {}",
-        found.key, found.node, found.answered_ms, found.value, found.instead
+        finding.key, finding.node, finding.replied_ms, finding.value, finding.instead
     );
-    found
+    finding
 }
 
-fn value_text(slot: &Slot, value: Option<&Value>) -> String {
+fn value_text(slot: &SlotHistory, value: Option<&Value>) -> String {
     match value {
         Some(Value::Register(number)) => slot.values.text(*number),
         _ => "nothing".to_owned(),

@@ -1,4 +1,4 @@
-//! Lists as queues, and locks that scripts take. Every other run has them too, and checks them.
+//! Lists used as queues, and locks acquired by scripts. Most other runs include and check these workloads too.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn only_queues(seed: u64, faults: &[FaultKind]) -> Setup {
 #[test]
 fn packed_and_large_queues_deliver_while_their_ranges_move() {
     for seed in [1, 2] {
-        let report = keeps_its_promise(only_queues(
+        let report = assert_guarantees(only_queues(
             seed,
             &[FaultKind::Members, FaultKind::DiskSwap],
         ));
@@ -23,15 +23,15 @@ fn packed_and_large_queues_deliver_while_their_ranges_move() {
 }
 
 #[test]
-fn a_broken_wake_up_is_noticed() {
-    keeps_its_promise(only_queues(1, &[]));
+fn a_missed_wake_up_is_detected() {
+    assert_guarantees(only_queues(1, &[]));
     let broken = |seed| {
         run(Setup {
-            mutation: mutation_named("skip-wake-up"),
+            mutation: parse_mutation_name("skip-wake-up"),
             ..only_queues(seed, &[])
         })
     };
-    let is_stuck = |what: &String| what.ends_with("although an element is available");
+    let is_stuck = |violation: &String| violation.ends_with("although an element is available");
     assert!((1..=10).any(|seed| broken(seed).violations.iter().any(is_stuck)));
 }
 
@@ -43,16 +43,16 @@ fn scripts_are_atomic_in_a_cluster_and_across_the_ranges_of_one_node() {
         FaultKind::Partition,
         FaultKind::Delay,
     ];
-    // A node that is the whole cluster runs scripts only while it owns all 256 ranges.
-    for (nodes, arcs, row) in [(5, 8, (3, 2, 2)), (1, 256, (1, 1, 1))] {
+    // A single node runs scripts only while it owns all 256 ranges.
+    for (nodes, range_count, quorum) in [(5, 8, (3, 2, 2)), (1, 256, (1, 1, 1))] {
         for seed in [1, 2] {
-            let report = keeps_its_promise(Setup {
+            let report = assert_guarantees(Setup {
                 nodes,
-                arcs,
+                range_count,
                 clients: 0,
                 queues: 0,
                 locks: 8,
-                ..setup(seed, row, &faults)
+                ..setup(seed, quorum, &faults)
             });
             assert!(report.locked > 10, "{report:#?}");
         }

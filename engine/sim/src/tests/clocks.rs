@@ -1,37 +1,37 @@
-//! Steps of the clocks by minutes to years, both ways: of a lone node, of a minority and of a majority.
+//! Clock steps of minutes to years in either direction, on a single node, a minority and a majority.
 
 use super::*;
 
-/// Steps in quick succession, each of which most clients' keys live to see.
-fn stepping(seed: u64, nodes: usize, row: (u8, u8, u8)) -> Setup {
+/// Returns a setup with clock steps in quick succession, so that most of the clients' keys are live during each.
+fn with_clock_steps(seed: u64, nodes: usize, quorum: (u8, u8, u8)) -> Setup {
     let step = |number: u64| Fault {
         at_ms: 1_500 + number * 2_000,
-        for_ms: 1_000,
+        duration_ms: 1_000,
         kind: FaultKind::ClockStep,
         seed: seed * 100 + number,
     };
     Setup {
         nodes,
-        millis: 9_500,
+        duration_ms: 9_500,
         queues: 0,
         locks: 0,
         schedule: Some((0..4).map(step).collect()),
-        ..setup(seed, row, &[])
+        ..setup(seed, quorum, &[])
     }
 }
 
 #[test]
 fn keys_expire_by_the_clock_of_the_majority() {
-    for (nodes, row) in [
+    for (nodes, quorum) in [
         (1, (1, 1, 1)),
         (3, (3, 2, 2)),
         (5, (3, 1, 3)),
         (5, (5, 3, 3)),
     ] {
         for seed in 1..3 {
-            let report = keeps_its_promise(stepping(seed, nodes, row));
+            let report = assert_guarantees(with_clock_steps(seed, nodes, quorum));
             assert_eq!(report.faults.get("clock-step"), Some(&4), "{report:#?}");
-            // Leaders whose clocks are off hand over, which may leave a write's outcome unknown.
+            // A leader with a skewed clock hands over, which may leave a write's outcome unknown.
             assert!(report.acknowledged + 2 >= report.operations, "{report:#?}");
         }
     }
@@ -46,42 +46,45 @@ fn clocks_step_while_nodes_crash_and_the_network_fails() {
         FaultKind::Partition,
         FaultKind::Clog,
     ];
-    for (seed, nodes, row) in [(1, 1, (1, 1, 1)), (2, 3, (3, 2, 2)), (3, 5, (3, 2, 2))] {
-        let report = keeps_its_promise(Setup {
+    for (seed, nodes, quorum) in [(1, 1, (1, 1, 1)), (2, 3, (3, 2, 2)), (3, 5, (3, 2, 2))] {
+        let report = assert_guarantees(Setup {
             nodes,
-            millis: 10_000,
-            ..setup(seed, row, &faults)
+            duration_ms: 10_000,
+            ..setup(seed, quorum, &faults)
         });
         assert!(report.faults.contains_key("clock-step"), "{report:#?}");
     }
 }
 
 #[test]
-fn each_broken_rule_of_the_clock_is_noticed() {
+fn each_clock_mutation_is_detected() {
     for (mutation, fault) in [
         ("ignore-clock-steps", "Overdue"),
         ("follow-own-clock", "Vanished"),
         ("step-back-unswept", "AliveAgain"),
     ] {
-        let is_noticed = |seed| {
+        let is_detected = |seed| {
             let report = run(Setup {
-                mutation: mutation_named(mutation),
-                ..stepping(seed, 3, (3, 2, 2))
+                mutation: parse_mutation_name(mutation),
+                ..with_clock_steps(seed, 3, (3, 2, 2))
             });
-            report.violations.iter().any(|what| what.contains(fault))
+            report
+                .violations
+                .iter()
+                .any(|violation| violation.contains(fault))
         };
-        let seed = (1..200).find(|&seed| is_noticed(seed));
+        let seed = (1..200).find(|&seed| is_detected(seed));
         println!("{mutation}: seed {seed:?}");
-        keeps_its_promise(stepping(seed.expect(mutation), 3, (3, 2, 2)));
+        assert_guarantees(with_clock_steps(seed.expect(mutation), 3, (3, 2, 2)));
     }
 }
 
 #[test]
-fn fields_expire_by_the_same_clock() {
-    for (seed, nodes, row) in [(1, 1, (1, 1, 1)), (2, 3, (3, 2, 2)), (3, 3, (3, 2, 2))] {
-        let report = keeps_its_promise(Setup {
+fn hash_fields_expire_by_the_clock_of_the_majority() {
+    for (seed, nodes, quorum) in [(1, 1, (1, 1, 1)), (2, 3, (3, 2, 2)), (3, 3, (3, 2, 2))] {
+        let report = assert_guarantees(Setup {
             field_ttls: true,
-            ..stepping(seed, nodes, row)
+            ..with_clock_steps(seed, nodes, quorum)
         });
         assert!(report.expired_fields > 0, "{report:#?}");
     }

@@ -10,9 +10,9 @@ fn only_keys_with_a_ttl_are_evicted_and_replicas_agree() {
         (2, Mode::Standalone),
         (3, Mode::Standalone),
     ] {
-        let report = keeps_its_promise(Setup {
+        let report = assert_guarantees(Setup {
             mode,
-            millis: 10_000,
+            duration_ms: 10_000,
             field_ttls: mode == Mode::Cluster,
             max_data: 2_000,
             ..setup(seed, (3, 2, 2), &FaultKind::ALL)
@@ -28,9 +28,9 @@ fn fields_of_packed_and_large_hashes_expire_on_time() {
         (2, Mode::Cluster),
         (3, Mode::Cluster),
     ] {
-        let report = keeps_its_promise(Setup {
+        let report = assert_guarantees(Setup {
             mode,
-            millis: 10_000,
+            duration_ms: 10_000,
             field_ttls: true,
             ..setup(seed, (3, 2, 2), &FaultKind::ALL)
         });

@@ -1,4 +1,4 @@
-//! Sick machines (ring rules 16 to 19). Each test forces one fault, and shows that its check fails if a rule is broken.
+//! Faulty machines (ring rules 16 to 19). Each test injects one fault, and shows that its check fails if a rule is broken.
 
 use super::*;
 use crate::cluster::Controller;
@@ -11,18 +11,18 @@ use trilith_redis::Mode;
 use trilith_store::storage::Object;
 use trilith_store::storage::faulty::CrashMode;
 
-/// Three nodes with one fault, which begins at 1.5 s. Its seed chooses its machine and its variant.
-fn with_fault(kind: FaultKind, for_ms: u64, seed: u64) -> Setup {
+/// Returns a setup of three nodes with one fault, which begins at 1.5 s. The seed chooses the fault's machine and variant.
+fn with_fault(kind: FaultKind, duration_ms: u64, seed: u64) -> Setup {
     let fault = Fault {
         at_ms: 1_500,
-        for_ms,
+        duration_ms,
         kind,
         seed,
     };
     Setup {
         nodes: 3,
-        arcs: 3,
-        millis: 3_500 + for_ms,
+        range_count: 3,
+        duration_ms: 3_500 + duration_ms,
         schedule: Some(vec![fault]),
         queues: 0,
         locks: 0,
@@ -31,15 +31,18 @@ fn with_fault(kind: FaultKind, for_ms: u64, seed: u64) -> Setup {
     }
 }
 
-/// Checks that the fault occurs and does no harm.
-fn survives(setup: &Setup) -> Report {
-    let report = keeps_its_promise(setup.clone());
+/// Asserts that the fault occurs and causes no violation.
+fn assert_survives(setup: &Setup) -> Report {
+    let report = assert_guarantees(setup.clone());
     assert_eq!(report.faults.len(), 1, "{}", setup.command_line());
     report
 }
 
 fn has_violation(report: &Report, text: &str) -> bool {
-    report.violations.iter().any(|what| what.contains(text))
+    report
+        .violations
+        .iter()
+        .any(|violation| violation.contains(text))
 }
 
 fn detects(setup: &Setup, mutation: Mutation, text: &str) -> bool {
@@ -53,11 +56,11 @@ fn detects(setup: &Setup, mutation: Mutation, text: &str) -> bool {
 
 const OVERTAKEN: &str = "took effect after a later one";
 
-/// Holds back what the other machines send to a leader, except for its voters, so that it stays the leader.
+/// Holds back the packets to a leader from all machines except its voters, so that it remains the leader.
 fn hold_forwarded_writes(mutation: Option<Mutation>) -> Report {
     let mut simulation = Simulation::new(Setup {
         nodes: 5,
-        arcs: 1,
+        range_count: 1,
         clients: 30,
         think_ms: 200,
         schedule: None,
@@ -68,11 +71,11 @@ fn hold_forwarded_writes(mutation: Option<Mutation>) -> Report {
     let cluster = &mut simulation.cluster;
     let leader = cluster.leader_of(0).unwrap();
     let voters = cluster.replicas(0).into_iter();
-    let others = !voters.map(|it| 1 << it.machine).sum::<u64>();
+    let others = !voters.map(|replica| 1 << replica.machine).sum::<u64>();
     (cluster.network).begin(LinkFault::Clog, others, 1 << leader.machine);
     simulation.run_to(13_000);
     assert_eq!(simulation.cluster.leader_of(0).unwrap().term, leader.term);
-    simulation.conclude()
+    simulation.finish()
 }
 
 #[test]
@@ -84,14 +87,14 @@ fn a_forwarded_write_that_arrives_late_is_not_appended() {
 }
 
 #[test]
-fn a_frozen_node_drops_the_writes_of_clients_that_have_hung_up() {
+fn a_frozen_node_drops_the_writes_of_disconnected_clients() {
     let setup = with_fault(FaultKind::Freeze, 9_000, 1);
-    assert!(survives(&setup).unknown > 5);
+    assert!(assert_survives(&setup).unknown > 5);
     assert!(detects(&setup, Mutation::IgnoreHangUp, OVERTAKEN));
 }
 
 #[test]
-fn writes_go_on_while_one_disk_is_stalled() {
+fn writes_continue_while_one_disk_is_stalled() {
     let stall = |seed| Setup {
         sync: [Sync::Always, Sync::EverySecond][seed as usize % 2],
         clients: 6,
@@ -104,10 +107,10 @@ fn writes_go_on_while_one_disk_is_stalled() {
         assert!(nodes.any(|node| node.stall().is_some()), "seed {seed}");
         drop(nodes);
         assert!(simulation.health.progress.checked_ms > 5_000, "seed {seed}");
-        let report = simulation.conclude();
+        let report = simulation.finish();
         assert!(report.is_clean(), "{report:#?}");
     }
-    // The check fails if a leader puts up with its disk for too long.
+    // The check fails if a leader tolerates its stalled disk for too long.
     let is_detected = |seed| {
         let mut options = driver_options(&stall(seed));
         options.health.stall_timeout *= 60;
@@ -122,17 +125,17 @@ fn a_rolled_back_directory_flags_its_replicas() {
     for (seed, mode) in [(1, Mode::Cluster), (2, Mode::Standalone)] {
         let setup = Setup {
             mode,
-            millis: 6_000,
+            duration_ms: 6_000,
             ..with_fault(FaultKind::Rollback, 50, seed)
         };
-        survives(&setup);
+        assert_survives(&setup);
         assert!(detects(&setup, Mutation::AdmitCopies, "without flagging"));
     }
 }
 
-/// Recovery takes a damaged last record for a torn write and cuts it off, although the peers have seen it synced.
+/// Recovery treats a corrupt last record as a torn write and truncates it, although the peers have seen it synced.
 #[test]
-fn a_directory_that_loses_the_end_of_its_wal_to_bit_rot_is_found_rolled_back() {
+fn a_wal_tail_lost_to_bit_rot_is_detected_as_a_rollback() {
     let mut simulation = Simulation::new(Setup {
         clients: 0,
         schedule: None,
@@ -144,17 +147,18 @@ fn a_directory_that_loses_the_end_of_its_wal_to_bit_rot_is_found_rolled_back() {
         .rfind(|(object, _)| matches!(object, Object::Segment(_)))
         .unwrap();
     assert!(disk.flip(&segment, len - 1, 0));
-    simulation.steward.rotten = Some(1);
-    simulation.kill(1, CrashMode::ProcessKilled, 100);
+    simulation.operator.corrupt_disk = Some(1);
+    simulation.kill_and_restart(1, CrashMode::ProcessKilled, 100);
     simulation.run_to(3_400);
     let node = simulation.cluster.machines[1].node.as_ref().unwrap();
     assert!(node.is_rolled_back());
-    assert_eq!(simulation.conclude().violations, [""; 0]);
+    assert_eq!(simulation.finish().violations, [""; 0]);
 }
 
-/// The replica elected itself again, in a term that the range had used since, and its followers took its log for theirs.
+/// Regression: the replica elected itself again, in a term that the range had used since, and its followers mistook its log
+/// for their own.
 #[test]
-fn a_copy_from_when_a_node_voted_alone_is_expelled() {
+fn a_directory_copied_when_its_node_was_the_sole_voter_is_expelled() {
     let mut simulation = Simulation::new(Setup {
         scenario: Scenario::Grow,
         mode: Mode::Standalone,
@@ -170,26 +174,26 @@ fn a_copy_from_when_a_node_voted_alone_is_expelled() {
     directory.map = simulation.cluster.newest_map();
     let voters = |simulation: &Simulation| {
         let leader = simulation.cluster.leader_of(0);
-        leader.map_or(0, |it| it.configuration.voters.members.len())
+        leader.map_or(0, |leader| leader.configuration.voters.members.len())
     };
-    while voters(&simulation) < 3 || simulation.is_in_place().is_err() {
+    while voters(&simulation) < 3 || simulation.check_all_placed().is_err() {
         simulation.run_to(simulation.cluster.now_ms() + 250);
     }
     simulation.growth = None;
-    simulation.kill(0, CrashMode::ProcessKilled, 2_010);
+    simulation.kill_and_restart(0, CrashMode::ProcessKilled, 2_010);
     let machine = &mut simulation.cluster.machines[0];
     (machine.disk, machine.directory) = (disk, directory);
-    let copy = (0..3_000).find_map(|_| {
+    let restored = (0..3_000).find_map(|_| {
         simulation.run_to(simulation.cluster.now_ms() + 1);
         simulation.cluster.machines[0].node.clone()
     });
     simulation.run_to(simulation.cluster.now_ms() + 100);
-    assert_eq!(copy.unwrap().expulsion(), Some(&Verdict::RolledBack));
+    assert_eq!(restored.unwrap().expulsion(), Some(&Verdict::RolledBack));
     assert!(!simulation.are_connected(0, 1) && !simulation.are_connected(0, 2));
 }
 
-/// A witness without a sighting admitted a member's new process, and then read a report of the old one. It ignored the new
-/// one's reports from then on, so it had no clock by which to forward writes there.
+/// Regression: a witness without a sighting admitted a member's new process, and then read a report from the old one. From
+/// then on it ignored the new process's reports, so it had no clock by which to forward writes to it.
 #[test]
 fn a_late_report_does_not_displace_the_process_that_was_admitted() {
     let mut simulation = Simulation::new(Setup {
@@ -200,22 +204,28 @@ fn a_late_report_does_not_displace_the_process_that_was_admitted() {
     simulation.run_to(100);
     simulation.cluster.machines[2].pause();
     simulation.run_to(4_000);
-    simulation.kill(0, CrashMode::ProcessKilled, 100);
+    simulation.kill_and_restart(0, CrashMode::ProcessKilled, 100);
     simulation.run_to(4_500);
-    let [member, witness] = [0, 2].map(|it| simulation.cluster.machines[it].node.clone().unwrap());
+    let [member, witness] =
+        [0, 2].map(|index| simulation.cluster.machines[index].node.clone().unwrap());
     let backlog = simulation.cluster.machines[2].backlog.iter();
-    let mut said = (backlog.filter(|it| it.from == member.id())).flat_map(|it| &it.messages);
-    assert!(said.any(|said| matches!(said, PeerMessage::Health(_))));
+    let mut messages =
+        (backlog.filter(|packet| packet.from == member.id())).flat_map(|packet| &packet.messages);
+    assert!(messages.any(|message| matches!(message, PeerMessage::Health(_))));
     simulation.cluster.machines[2].resume();
     simulation.dial();
     simulation.run_to(6_000);
-    let seen = witness.sightings().get(&member.id()).map(|it| it.run);
+    let seen = witness
+        .sightings()
+        .get(&member.id())
+        .map(|sighting| sighting.run);
     assert_eq!(seen, Some(member.claim().lineage.current()));
 }
 
-/// It took the copy's address for the member's, and would have admitted the copy once that had flagged its replicas.
+/// Regression: the witness mistook the copy's address for the member's, and would have admitted the copy once it had
+/// flagged its replicas.
 #[test]
-fn a_witness_without_a_map_does_not_take_a_copy_for_a_rollback() {
+fn a_witness_without_a_map_does_not_mistake_a_clone_for_a_rollback() {
     let mut simulation = Simulation::new(Setup {
         nodes: 5,
         clients: 2,
@@ -241,10 +251,10 @@ fn a_witness_without_a_map_does_not_take_a_copy_for_a_rollback() {
 fn a_clone_is_expelled_and_its_original_is_not() {
     for seed in 1..=3 {
         let setup = Setup {
-            millis: 6_000,
+            duration_ms: 6_000,
             ..with_fault(FaultKind::Clone, 50, seed)
         };
-        survives(&setup);
+        assert_survives(&setup);
         assert!(detects(&setup, Mutation::AdmitCopies, "verdict Admitted"));
     }
 }
@@ -256,7 +266,7 @@ fn an_empty_node_replaces_its_predecessor_before_it_is_ready() {
             mode,
             ..with_fault(FaultKind::Wipe, 100, 1)
         };
-        assert_eq!(survives(&setup).replaced, 1);
+        assert_eq!(assert_survives(&setup).replaced, 1);
     }
 }
 
@@ -267,5 +277,5 @@ fn a_dead_member_is_replaced_by_a_spare_and_expelled_when_it_returns() {
         clients: 3,
         ..with_fault(FaultKind::ReplaceAfter, 6_000, 1)
     };
-    assert_eq!(survives(&setup).replaced, 1);
+    assert_eq!(assert_survives(&setup).replaced, 1);
 }

@@ -3,10 +3,10 @@ mod clocks;
 #[cfg(not(target_family = "wasm"))]
 mod combined;
 mod eviction;
-mod grow;
+mod growth;
 mod health;
+mod quorums;
 mod regressions;
-mod rows;
 mod single_node;
 mod standalone;
 mod transactions;
@@ -15,12 +15,12 @@ use super::*;
 use trilith_cluster::ring::Quorum;
 use trilith_store::db::Sync;
 
-/// A short run with a row's quorums.
-fn setup(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
+/// Returns the setup of a short run with the given N, W and R.
+fn setup(seed: u64, quorum: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
     Setup {
         seed,
-        millis: 5_000,
-        quorum: Quorum::new(row.0, row.1, row.2).unwrap(),
+        duration_ms: 5_000,
+        quorum: Quorum::new(quorum.0, quorum.1, quorum.2).unwrap(),
         faults: faults.to_vec(),
         ..Setup::default()
     }
@@ -30,8 +30,8 @@ fn run(setup: Setup) -> Report {
     Simulation::new(setup).run(|_| {})
 }
 
-/// Runs, and checks everything that the row promises.
-fn keeps_its_promise(setup: Setup) -> Report {
+/// Runs a simulation, and asserts that it is linearizable and has no violations.
+fn assert_guarantees(setup: Setup) -> Report {
     let line = setup.command_line();
     let report = run(setup);
     assert!(report.is_clean(), "{line}\n{report:#?}");

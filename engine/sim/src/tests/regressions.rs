@@ -1,4 +1,4 @@
-//! Situations in which the simulator itself was once wrong. Each test forces its situation, and asserts that it occurred.
+//! Regression tests for bugs in the simulator itself. Each test forces its situation, and asserts that it occurred.
 
 use super::*;
 use crate::cluster::Controller;
@@ -6,22 +6,22 @@ use crate::replicas::ReplicaStatus;
 use trilith_store::Work;
 use trilith_store::storage::faulty::{CrashMode, Fault as DiskFault, OpKind, Plan, When};
 
-/// Without queues, locks and transactions, whose clients would change the course of these runs.
-fn setup(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
+/// Returns a setup without queues, locks and transactions, whose clients would change the course of these runs.
+fn setup(seed: u64, quorum: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
     Setup {
         queues: 0,
         locks: 0,
         transactions: 0,
-        ..super::setup(seed, row, faults)
+        ..super::setup(seed, quorum, faults)
     }
 }
 
-/// A leader had committed a write that no replica had applied yet: the replicas were equal, clients were idle, and the
-/// judge called the write lost.
+/// A leader had committed a write that no replica had applied yet. The replicas were equal and the clients idle, so the
+/// final check reported the write as lost.
 #[test]
-fn a_range_has_not_settled_before_its_last_write_can_be_read() {
+fn a_range_has_not_converged_until_its_last_write_is_applied() {
     let mut simulation = Simulation::new(setup(3, (3, 2, 2), &[]));
-    let (mut settled, mut unapplied) = (0, 0);
+    let (mut converged, mut unapplied) = (0, 0);
     for now_ms in 1_000..2_000 {
         simulation.run_to(now_ms);
         for range in simulation.ranges() {
@@ -30,52 +30,54 @@ fn a_range_has_not_settled_before_its_last_write_can_be_read() {
             let are_equal = replicas.iter().all(|replica| replica.applied == applied);
             let is_ahead = |replica: &ReplicaStatus| replica.is_leader && replica.last != applied;
             unapplied += u32::from(are_equal && replicas.iter().any(is_ahead));
-            if simulation.has_settled(range).is_ok() {
+            if simulation.check_converged(range).is_ok() {
                 let leader = simulation.cluster.leader_of(range).unwrap();
                 assert_eq!(leader.applied, leader.last, "range {range} at {now_ms} ms");
-                settled += 1;
+                converged += 1;
             }
         }
     }
-    assert!(settled > 1_000 && unapplied > 10, "{settled} {unapplied}");
+    assert!(
+        converged > 1_000 && unapplied > 10,
+        "{converged} {unapplied}"
+    );
 }
 
-/// A client heard both a reply and the loss of its connection, retried twice, and took the second reply for that of its
-/// next request.
+/// A client got both a reply and a disconnect, retried twice, and mistook the second reply for that of its next request.
 #[test]
 fn a_client_retries_once_when_its_connection_breaks() {
     let mut simulation = Simulation::new(setup(1, (3, 2, 2), &[]));
     for now_ms in (500..2_000).step_by(3) {
         simulation.run_to(now_ms);
-        for place in [0, 1, 0, 1] {
+        for index in [0, 1, 0, 1] {
             simulation
                 .clients
-                .disconnect(place, &mut simulation.cluster);
+                .disconnect(index, &mut simulation.cluster);
         }
     }
     let failures = &simulation.clients.failures;
     let broken = failures.iter().filter(|failure| failure.contains("Gone"));
     assert!(broken.count() > 5, "{failures:#?}");
-    let report = simulation.conclude();
+    let report = simulation.finish();
     assert!(report.is_clean(), "{report:#?}");
 }
 
-/// A disk was replaced while another machine was still repairing its log. That machine then crashed, so two of three
-/// replicas had lost entries, which is more than the quorums cover.
+/// A disk was replaced while another machine was still repairing its WAL. That machine then crashed, so two of three
+/// replicas had lost entries, which is more than the quorums tolerate.
 #[test]
 fn a_log_under_repair_counts_as_a_fault() {
     let mut simulation = Simulation::new(setup(1, (3, 2, 2), &[]));
     simulation.run_to(1_000);
-    assert!(simulation.is_whole());
+    assert!(simulation.is_fully_redundant());
     let machine = &simulation.cluster.machines[0];
     machine.process.starve(Work::Flush);
     let failed_sync = Plan::new().once(When::kind(OpKind::SettleSynced), DiskFault::Fail);
     machine.disk.set_plan(failed_sync);
     simulation.run_to(2_000);
-    assert!(!simulation.is_whole());
+    assert!(!simulation.is_fully_redundant());
     simulation.cluster.machines[0].unstarve();
     simulation.run_to(5_000);
-    assert!(simulation.is_whole());
+    assert!(simulation.is_fully_redundant());
 }
 
 /// After a dead node is removed from three, each range has one voter until its replacement has caught up. No quorum
@@ -93,22 +95,23 @@ fn a_range_with_one_voter_counts_as_a_fault() {
     for now_ms in 5_000..8_000 {
         simulation.run_to(now_ms);
         let cluster = &simulation.cluster;
-        let is_replaced = cluster.nodes().count() == 3 && simulation.steward.dead.is_empty();
+        let is_replaced = cluster.nodes().count() == 3 && simulation.operator.dead.is_empty();
         let ranges = simulation.ranges().into_iter();
         let mut leaders = ranges.filter_map(|range| cluster.leader_of(range));
         if is_replaced && leaders.any(|leader| leader.configuration.voters.members.len() == 1) {
-            assert!(!simulation.is_whole(), "at {now_ms} ms");
+            assert!(!simulation.is_fully_redundant(), "at {now_ms} ms");
             exposed_ms += 1;
         }
     }
     assert!(exposed_ms > 0);
-    let report = simulation.conclude();
+    let report = simulation.finish();
     assert!(report.is_clean(), "{report:#?}");
 }
 
-/// A range's only voter had restarted and was not its leader yet, so the cluster passed for whole and lost that disk.
+/// A range's only voter had restarted and was not yet its leader, so the cluster appeared fully redundant and lost that
+/// disk.
 #[test]
-fn a_cluster_is_not_whole_while_a_range_has_one_voter() {
+fn a_sole_voter_that_is_not_the_leader_counts_as_a_fault() {
     let mut simulation = Simulation::new(Setup {
         nodes: 3,
         ..setup(1, (3, 2, 2), &[])
@@ -116,9 +119,9 @@ fn a_cluster_is_not_whole_while_a_range_has_one_voter() {
     simulation.run_to(500);
     simulation.swap_disk(1, 3_000);
     simulation.run_to(3_400);
-    assert_eq!(simulation.steward.dead, []);
+    assert_eq!(simulation.operator.dead, []);
     for machine in [0, 2] {
-        simulation.kill(machine, CrashMode::ProcessKilled, 100);
+        simulation.kill_and_restart(machine, CrashMode::ProcessKilled, 100);
     }
     let mut leaderless = 0;
     for now_ms in 3_401..4_000 {
@@ -128,20 +131,21 @@ fn a_cluster_is_not_whole_while_a_range_has_one_voter() {
         if simulation.cluster.nodes().count() == 3
             && voters.any(|replica| replica.is_sole_voter() && !replica.is_leader)
         {
-            assert!(!simulation.is_whole(), "at {now_ms} ms");
+            assert!(!simulation.is_fully_redundant(), "at {now_ms} ms");
             leaderless += 1;
         }
     }
     assert!(leaderless > 0);
 }
 
-/// The scrubber had found a wrong replica, which had yet to hear of it. The cluster passed for whole and lost a second one.
+/// The scrubber had detected a corrupt replica, but not yet notified it. The cluster appeared fully redundant and lost a
+/// second one.
 #[test]
-fn a_wrong_replica_counts_as_a_fault_until_it_is_replaced() {
-    let mut unaware = 0;
+fn a_corrupt_replica_counts_as_a_fault_until_it_is_replaced() {
+    let mut not_notified = 0;
     for seed in 1..=4 {
         let mut simulation = Simulation::new(Setup {
-            arcs: 1,
+            range_count: 1,
             clients: 2,
             schedule: Some(vec![format!("state-rot@1500+50:{seed}").parse().unwrap()]),
             ..setup(1, (3, 2, 2), &[])
@@ -150,12 +154,12 @@ fn a_wrong_replica_counts_as_a_fault_until_it_is_replaced() {
             assert!(simulation.cluster.now_ms() < 15_000);
             simulation.run_until(simulation.cluster.now_us + Simulation::TICK_US);
         }
-        assert!(!simulation.is_whole());
-        // A leader knows at once that it is the wrong one.
+        assert!(!simulation.is_fully_redundant());
+        // A leader needs no notification if it is the corrupt replica itself.
         let replicas = simulation.cluster.replicas(0);
-        unaware += u32::from(!replicas.iter().any(ReplicaStatus::forgets));
+        not_notified += u32::from(!replicas.iter().any(ReplicaStatus::may_lack_data));
         simulation.run_to(simulation.cluster.now_ms() + 5_000);
-        assert!(simulation.is_whole());
+        assert!(simulation.is_fully_redundant());
     }
-    assert!(unaware > 0);
+    assert!(not_notified > 0);
 }

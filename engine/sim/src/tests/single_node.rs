@@ -10,10 +10,10 @@ use trilith_redis::command::Reply;
 
 #[test]
 fn a_single_node_owns_its_ranges_and_replies_to_reads_at_once() {
-    for (mode, arcs) in [(Mode::Standalone, 1), (Mode::Cluster, 256)] {
+    for (mode, range_count) in [(Mode::Standalone, 1), (Mode::Cluster, 256)] {
         let mut simulation = Simulation::new(Setup {
             mode,
-            arcs,
+            range_count,
             nodes: 1,
             ..setup(1, (1, 1, 1), &[])
         });
@@ -26,14 +26,14 @@ fn a_single_node_owns_its_ranges_and_replies_to_reads_at_once() {
         assert_eq!(poll_now(reading), Some(vec![Reply::Null]));
         assert_eq!(batched, 0, "{mode}");
 
-        // A replica learns of the entries on the local path only when it reclaims its range.
+        // A replica's state machine sees the entries from the local path only when it reclaims its range.
         let is_local = |range| {
             let applied = node.store().ranges().applied(range).unwrap().0;
             node.inspect(range, |replica| replica.last().index < applied.index) == Some(true)
         };
         assert!(simulation.ranges().into_iter().any(is_local), "{mode}");
 
-        let report = simulation.conclude();
+        let report = simulation.finish();
         assert!(report.is_clean(), "{report:#?}");
         assert!(report.transactions.scripts > 0, "{report:#?}");
     }

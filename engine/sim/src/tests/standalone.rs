@@ -3,19 +3,19 @@
 use super::*;
 use trilith_redis::Mode;
 
-fn standalone(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
+fn standalone(seed: u64, quorum: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
     Setup {
         mode: Mode::Standalone,
-        ..setup(seed, row, faults)
+        ..setup(seed, quorum, faults)
     }
 }
 
 #[test]
 fn every_node_serves_transactions_across_slots() {
-    for (nodes, row) in [(1, (1, 1, 1)), (3, (3, 2, 2))] {
-        let report = keeps_its_promise(Setup {
+    for (nodes, quorum) in [(1, (1, 1, 1)), (3, (3, 2, 2))] {
+        let report = assert_guarantees(Setup {
             nodes,
-            ..standalone(1, row, &[])
+            ..standalone(1, quorum, &[])
         });
         let counts = &report.transactions;
         assert!(
@@ -27,9 +27,9 @@ fn every_node_serves_transactions_across_slots() {
 }
 
 #[test]
-fn each_row_keeps_its_promise_under_all_faults() {
-    for (seed, row) in (1..).zip([(3, 2, 2), (3, 3, 1), (3, 1, 3)]) {
-        keeps_its_promise(standalone(seed, row, &FaultKind::ALL));
+fn each_quorum_keeps_its_guarantees_under_all_faults() {
+    for (seed, quorum) in (1..).zip([(3, 2, 2), (3, 3, 1), (3, 1, 3)]) {
+        assert_guarantees(standalone(seed, quorum, &FaultKind::ALL));
     }
     let report = run(standalone(4, (3, 1, 1), &FaultKind::ALL));
     assert!(report.is_clean(), "{report:#?}");
@@ -37,7 +37,7 @@ fn each_row_keeps_its_promise_under_all_faults() {
 
 #[test]
 fn a_cluster_of_one_grows_to_five() {
-    keeps_its_promise(Setup {
+    assert_guarantees(Setup {
         scenario: Scenario::Grow,
         nodes: 1,
         ..standalone(1, (3, 2, 2), &[])

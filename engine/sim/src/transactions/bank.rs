@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::client::Client;
 use super::request::{Method, Outcome, Request};
-use super::{Names, Read};
+use super::{KeyNames, ReadFinal};
 use trilith_redis::command::{Reply, parse_integer};
 use trilith_store::random::Random;
 
@@ -16,7 +16,7 @@ const ACCOUNTS: usize = 4;
 const MAX_AMOUNT: u64 = 2;
 const MAX_PIPELINE: u64 = 3;
 
-/// The change of two accounts' balances.
+/// The changes to two accounts' balances.
 type Transfer = [(usize, i64); 2];
 
 /// Accounts that one transaction may combine.
@@ -29,7 +29,7 @@ pub(super) struct Bank {
     failed_audit: Option<String>,
 }
 
-fn draw_transfer(random: &mut Random) -> Transfer {
+fn random_transfer(random: &mut Random) -> Transfer {
     let from = random.index(ACCOUNTS);
     let to = (from + 1 + random.index(ACCOUNTS - 1)) % ACCOUNTS;
     let amount = 1 + random.below(MAX_AMOUNT).cast_signed();
@@ -40,23 +40,23 @@ fn draw_transfer(random: &mut Random) -> Transfer {
 fn balances_in(reply: &Reply) -> Vec<i64> {
     match reply {
         Reply::Array(replies) => replies.iter().flat_map(balances_in).collect(),
-        Reply::Bulk(word) => Vec::from_iter(parse_integer(word)),
+        Reply::Bulk(digits) => Vec::from_iter(parse_integer(digits)),
         Reply::Null => vec![0],
         _ => Vec::new(),
     }
 }
 
 impl Bank {
-    pub(super) fn new(names: &Names) -> Self {
+    pub(super) fn new(names: &KeyNames) -> Self {
         Self {
-            accounts: std::array::from_fn(|account| names.of("account", account)),
+            accounts: std::array::from_fn(|account| names.key("account", account)),
             bounds: [(0, 0); ACCOUNTS],
             audits: 0,
             failed_audit: None,
         }
     }
 
-    /// The request for a transfer, or else for an audit.
+    /// Builds the request for a transfer, or for an audit if `transfer` is `None`.
     fn request(&self, method: Method, transfer: Option<Transfer>) -> Request {
         let add = |(account, amount)| format!("INCRBY {} {amount}", &self.accounts[account]);
         let commands = match (transfer, method) {
@@ -71,7 +71,7 @@ impl Bank {
         }
     }
 
-    /// Records a transfer before it is sent, as its client may not live to see a reply.
+    /// Records a transfer before it is sent, because the client's process may end before the reply.
     fn begin(&mut self, transfer: Transfer) {
         for (account, amount) in transfer {
             let (low, high) = &mut self.bounds[account];
@@ -99,8 +99,13 @@ impl Bank {
         }
     }
 
-    /// Audits the final state, and returns all violations. `promises`: acknowledged transfers must not be lost.
-    pub(super) fn judge(&mut self, read: Read<'_>, promises: bool) -> Vec<String> {
+    /// Audits the final state, and returns all violations. With `has_guarantees`, a lost acknowledged transfer is a
+    /// violation.
+    pub(super) fn final_checks(
+        &mut self,
+        read: ReadFinal<'_>,
+        has_guarantees: bool,
+    ) -> Vec<String> {
         let get = |name| read(&format!("GET {name}"));
         let Some(replies) = self.accounts.iter().map(get).collect() else {
             return Vec::from_iter(self.failed_audit.take());
@@ -109,7 +114,7 @@ impl Bank {
         self.audit(&balances, "the final state");
         let mut violations = Vec::from_iter(self.failed_audit.take());
         for ((name, balance), (low, high)) in self.accounts.iter().zip(balances).zip(self.bounds) {
-            if promises && !(low..=high).contains(&balance) {
+            if has_guarantees && !(low..=high).contains(&balance) {
                 violations.push(format!(
                     "wrong balance: {name} ends with {balance}, but its transfers allow only {low} to {high}"
                 ));
@@ -130,12 +135,12 @@ pub(super) async fn run(bank: &Mutex<Bank>, client: &mut Client) {
     }
     let (mut transfers, mut requests) = (Vec::new(), Vec::new());
     for _ in 0..=client.random.below(MAX_PIPELINE) {
-        let transfer = (client.random.coin_flip()).then(|| draw_transfer(&mut client.random));
+        let transfer = (client.random.coin_flip()).then(|| random_transfer(&mut client.random));
         let is_plain = transfer.is_none() && client.random.below(4) == 0;
         let method = if is_plain {
             Method::Plain
         } else {
-            client.draw_method()
+            client.random_method()
         };
         let mut bank = bank.lock();
         transfer.inspect(|&transfer| bank.begin(transfer));
@@ -160,7 +165,7 @@ fn origin(client: &Client, method: Method) -> String {
     format!("{} at {} ms", client.origin(method), client.now_us() / 1000)
 }
 
-/// Watches accounts, and reads each in a round trip of its own. `None` if a request fails.
+/// Watches accounts, and reads each in a separate round trip. Returns `None` if a request fails.
 async fn watch_and_read(client: &mut Client, keys: &[String]) -> Option<Vec<i64>> {
     client.watch(keys).await.then_some(())?;
     let mut balances = Vec::new();
@@ -178,14 +183,14 @@ async fn watch_and_read(client: &mut Client, keys: &[String]) -> Option<Vec<i64>
 
 /// Computes the new balances on the client, so only WATCH keeps it from overwriting a concurrent transfer.
 async fn transfer_watched(bank: &Mutex<Bank>, client: &mut Client) -> Option<()> {
-    let transfer = draw_transfer(&mut client.random);
+    let transfer = random_transfer(&mut client.random);
     let keys = Vec::from(transfer.map(|(account, _)| bank.lock().accounts[account].clone()));
     let balances = watch_and_read(client, &keys).await?;
     let changes = keys.iter().zip(balances).zip(transfer);
     let sets =
         changes.map(|((key, balance), (_, amount))| format!("SET {key} {}", balance + amount));
     let request = Request {
-        method: client.draw_method(),
+        method: client.random_method(),
         commands: sets.collect(),
         keys,
     };
@@ -215,13 +220,14 @@ mod tests {
     use super::*;
 
     /// The violations of a final state after one transfer of 2 from the first account to the second.
-    fn violations(outcome: &Outcome, balances: [i64; ACCOUNTS], promises: bool) -> String {
-        let mut bank = Bank::new(&Names::new(0, vec!["a".into()]));
+    fn violations(outcome: &Outcome, balances: [i64; ACCOUNTS], has_guarantees: bool) -> String {
+        let mut bank = Bank::new(&KeyNames::new(0, vec!["a".into()]));
         let transfer = [(0, -2), (1, 2)];
         bank.begin(transfer);
         bank.finish(transfer, outcome);
         let mut balances = balances.iter().map(|n| Reply::text(n.to_string()));
-        bank.judge(&mut |_| balances.next(), promises).join("; ")
+        bank.final_checks(&mut |_| balances.next(), has_guarantees)
+            .join("; ")
     }
 
     #[test]

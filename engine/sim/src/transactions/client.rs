@@ -9,24 +9,24 @@ use super::request::{Method, Outcome, Request};
 use super::session::Connection;
 use crate::TestRuntime;
 use crate::report::TransactionCounts;
-use crate::scripts::Course;
+use crate::scripts::ScriptBehaviour;
 use trilith_store::Runtime;
 use trilith_store::random::Random;
 
 /// The longest pause between two round trips, in which other clients can write.
 const MAX_PAUSE_US: u64 = 3_000;
 
-/// What all clients have seen, apart from their workloads' data.
+/// The request counts and unexpected replies of all transaction clients.
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) counts: TransactionCounts,
-    /// Requests that were answered with an error.
+    /// Requests that got an error reply.
     pub(super) failed: u64,
-    /// Replies that do not fit their requests.
+    /// Replies that are invalid for their requests.
     pub(super) violations: Vec<String>,
 }
 
-/// See the module. It runs in its node's process, so it is dropped when that ends.
+/// A transaction client. It runs in its node's process, so it is dropped when that process ends.
 pub(super) struct Client {
     pub(super) connection: Connection,
     pub(super) process: TestRuntime,
@@ -34,8 +34,8 @@ pub(super) struct Client {
     pub(super) tally: Arc<Mutex<Tally>>,
     pub(super) machine: u32,
     pub(super) sends_scripts: bool,
-    /// Whether the keys that it has read since WATCH are guaranteed to be unchanged when EXEC commits. Reads that may be
-    /// stale give no such guarantee.
+    /// Whether the keys read since WATCH are guaranteed to be unchanged when EXEC commits. Reads that may be stale give no
+    /// such guarantee.
     pub(super) trusts_reads: bool,
     pub(super) is_watching: bool,
 }
@@ -46,15 +46,15 @@ impl Client {
     }
 
     /// Chooses how to send the next transaction.
-    pub(super) fn draw_method(&mut self) -> Method {
-        let course = match self.random.below(10) {
-            0 | 1 => Course::Slow,
-            2 => Course::Killed,
-            _ => Course::Quick,
+    pub(super) fn random_method(&mut self) -> Method {
+        let behaviour = match self.random.below(10) {
+            0 | 1 => ScriptBehaviour::Slow,
+            2 => ScriptBehaviour::Killed,
+            _ => ScriptBehaviour::Quick,
         };
         match self.random.below(6) {
-            0 if self.sends_scripts => Method::ScriptInMulti(course),
-            1 | 2 if self.sends_scripts && !self.is_watching => Method::Script(course),
+            0 if self.sends_scripts => Method::ScriptInMulti(behaviour),
+            1 | 2 if self.sends_scripts && !self.is_watching => Method::Script(behaviour),
             _ => Method::Multi,
         }
     }
@@ -91,7 +91,7 @@ impl Client {
             pipeline.extend(request.encode());
             last_indexes.push(pipeline.len() - 1);
         }
-        // They stay unknown if the process ends before it replies.
+        // The requests remain counted as unknown if the process ends before it replies.
         self.tally.lock().counts.unknown += requests.len() as u64;
         let replies = self.connection.serve(pipeline).await;
         let mut tally = self.tally.lock();

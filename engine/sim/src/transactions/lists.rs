@@ -6,12 +6,12 @@ use parking_lot::Mutex;
 
 use super::client::Client;
 use super::request::{Method, Outcome, Request};
-use super::{Names, Read};
+use super::{KeyNames, ReadFinal};
 use crate::apps::numbers_in;
-use crate::checkers::overtaking::Doubt;
+use crate::checkers::overtaking::UnknownCause;
 use crate::checkers::serializable::{self, Access, Anomaly, Status, Transaction, TransactionId};
 use crate::checkers::{self, History, Key, Op, Reply, Value};
-use crate::judge::late_writes;
+use crate::verify::late_writes;
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
 
@@ -24,8 +24,8 @@ const MAX_PIPELINE: u64 = 4;
 
 /// Lists that one transaction may combine, and their history.
 pub(super) struct Lists {
-    names: Names,
-    /// The keys in use, each with the number of appends that were drawn for it.
+    names: KeyNames,
+    /// The keys in use, each with the number of appends generated for it.
     live: [(Key, u32); LIVE_KEYS],
     next_key: Key,
     last_element: u64,
@@ -36,7 +36,7 @@ pub(super) struct Lists {
 struct Draft {
     method: Method,
     accesses: Vec<Access>,
-    /// Earlier reads of watched keys, which must still hold when it commits.
+    /// Earlier reads of watched keys, which must still hold at commit.
     watched_reads: Vec<Access>,
 }
 
@@ -51,7 +51,7 @@ impl Draft {
 }
 
 impl Lists {
-    pub(super) fn new(names: Names) -> Self {
+    pub(super) fn new(names: KeyNames) -> Self {
         Self {
             names,
             live: std::array::from_fn(|key| (key as Key, 0)),
@@ -62,7 +62,7 @@ impl Lists {
     }
 
     fn name(&self, key: Key) -> String {
-        self.names.of("k", key as usize)
+        self.names.key("k", key as usize)
     }
 
     fn command(&self, access: &Access) -> String {
@@ -72,7 +72,7 @@ impl Lists {
         }
     }
 
-    fn draw_access(&mut self, appends: bool, random: &mut Random) -> Access {
+    fn random_access(&mut self, appends: bool, random: &mut Random) -> Access {
         let (key, count) = &mut self.live[random.index(LIVE_KEYS)];
         if !appends {
             return Access::Read(*key, Vec::new());
@@ -86,14 +86,15 @@ impl Lists {
         Access::Append(*key, self.last_element)
     }
 
-    fn draw(&mut self, method: Method, random: &mut Random) -> Draft {
+    fn random_draft(&mut self, method: Method, random: &mut Random) -> Draft {
         let len = match method {
             Method::Plain => 1,
             _ => 2 + random.below(MAX_ACCESSES - 1),
         };
-        // Transactions that only read are not logged, and so take another path.
+        // Read-only transactions are not logged, and so take another path.
         let may_append = random.below(4) > 0;
-        let accesses = (0..len).map(|_| self.draw_access(may_append && random.coin_flip(), random));
+        let accesses =
+            (0..len).map(|_| self.random_access(may_append && random.coin_flip(), random));
         Draft::new(method, accesses.collect())
     }
 
@@ -106,7 +107,7 @@ impl Lists {
         }
     }
 
-    /// Records transactions before they are sent, as their client may not live to see a reply.
+    /// Records transactions before they are sent, because the client's process may end before the reply.
     fn begin(&mut self, drafts: &[Draft], client: &Client) -> Range<TransactionId> {
         let first = self.history.len();
         for draft in drafts {
@@ -125,7 +126,7 @@ impl Lists {
     }
 
     /// Runs the checker, after adding a read of all lists in the final state.
-    pub(super) fn judge(&mut self, read: Read<'_>, now_us: u64) -> Vec<Anomaly> {
+    pub(super) fn final_checks(&mut self, read: ReadFinal<'_>, now_us: u64) -> Vec<Anomaly> {
         let accesses = (0..self.next_key).filter_map(|key| {
             let reply = read(&self.command(&Access::Read(key, Vec::new())))?;
             Some(Access::Read(key, numbers_in(&reply)))
@@ -142,28 +143,31 @@ impl Lists {
         serializable::check(&self.history)
     }
 
-    /// Describes the transactions that were answered `UNKNOWN`, and follow a later one in the final state. Call this after
-    /// [`judge`](Self::judge).
+    /// Describes the transactions that got an `UNKNOWN` reply, and follow a later one in the final state. Call this after
+    /// [`final_checks`](Self::final_checks).
     pub(super) fn late_writes(&self, since_us: u64) -> Vec<String> {
-        let (mut history, mut doubts) = (History::new(), SortedMap::new());
+        let (mut history, mut unknown_writes) = (History::new(), SortedMap::new());
         let Some((last, transactions)) = self.history.split_last() else {
             return Vec::new();
         };
-        // The checker needs calls and replies in the order of time.
+        // The checker needs calls and replies in chronological order.
         let mut replies: Vec<(u64, TransactionId)> = Vec::new();
         for (id, transaction) in transactions.iter().enumerate() {
-            for (end_us, id) in replies.extract_if(.., |it| it.0 < transaction.start_us) {
+            for (end_us, id) in replies.extract_if(.., |reply| reply.0 < transaction.start_us) {
                 history.finish(id, checkers::Outcome::Unknown, end_us);
             }
-            let appends = transaction.accesses.iter().filter_map(|it| match *it {
-                Access::Append(key, element) => Some(Op::Append(key, element)),
-                Access::Read(..) => None,
-            });
+            let appends = transaction
+                .accesses
+                .iter()
+                .filter_map(|access| match *access {
+                    Access::Append(key, element) => Some(Op::Append(key, element)),
+                    Access::Read(..) => None,
+                });
             history.invoke(0, 0, Op::Multi(appends.collect()), transaction.start_us);
-            // One whose process has ended has had no reply.
+            // A transaction whose process has ended got no reply.
             if transaction.status == Status::Unknown && transaction.end_us > transaction.start_us {
                 replies.push((transaction.end_us, id));
-                doubts.insert(id, Doubt::Answered);
+                unknown_writes.insert(id, UnknownCause::RepliedUnknown);
             }
         }
         for access in &last.accesses {
@@ -173,7 +177,7 @@ impl Lists {
                 history.finish(read, checkers::Outcome::Ok(list), last.end_us);
             }
         }
-        late_writes(&history, &doubts, since_us, false)
+        late_writes(&history, &unknown_writes, since_us, false)
     }
 }
 
@@ -183,23 +187,23 @@ pub(super) async fn run(lists: &Mutex<Lists>, client: &mut Client) {
         return run_watched(lists, client).await;
     }
     let len = 1 + client.random.below(MAX_PIPELINE);
-    let draw = |_| {
+    let generate = |_| {
         let is_plain = client.random.below(4) == 0;
         let method = if is_plain {
             Method::Plain
         } else {
-            client.draw_method()
+            client.random_method()
         };
-        lists.lock().draw(method, &mut client.random)
+        lists.lock().random_draft(method, &mut client.random)
     };
-    let drafts = (0..len).map(draw).collect();
+    let drafts = (0..len).map(generate).collect();
     send(lists, client, drafts).await;
 }
 
 async fn run_watched(lists: &Mutex<Lists>, client: &mut Client) {
     let len = 1 + client.random.below(2);
-    let draw = |_| lists.lock().draw_access(false, &mut client.random);
-    let reads: Vec<Access> = (0..len).map(draw).collect();
+    let generate = |_| lists.lock().random_access(false, &mut client.random);
+    let reads: Vec<Access> = (0..len).map(generate).collect();
     let name = |read: &Access| lists.lock().name(read.key());
     if !client.watch(&Vec::from_iter(reads.iter().map(name))).await {
         return;
@@ -210,7 +214,9 @@ async fn run_watched(lists: &Mutex<Lists>, client: &mut Client) {
         results.extend(send(lists, client, vec![Draft::new(Method::Plain, vec![read])]).await);
     }
     client.pause().await;
-    let mut draft = lists.lock().draw(client.draw_method(), &mut client.random);
+    let mut draft = lists
+        .lock()
+        .random_draft(client.random_method(), &mut client.random);
     if client.trusts_reads {
         draft.watched_reads = results;
     }

@@ -1,4 +1,4 @@
-//! Clients that run multi-key transactions through real sessions, at any node: by MULTI, with WATCH, and as scripts.
+//! Clients that run multi-key transactions through real sessions, on any node: with MULTI, with WATCH, and as scripts.
 //!
 //! The keys form independent groups, each with [`lists`] and a [`bank`]. Connections arrive at random, whether or not
 //! earlier ones have ended, so a node that does not reply holds up no others.
@@ -16,13 +16,13 @@ use parking_lot::Mutex;
 
 use super::checkers::serializable::AnomalyKind;
 use super::cluster::Cluster;
-use super::judge::read_replicas;
 use super::keys::Keys;
 use super::report::TransactionCounts;
 use super::requests::range_of;
 use super::scripts::ScriptHost;
 use super::setup::{Scenario, Setup};
 use super::simulation::{Event, Simulation};
+use super::verify::read_replicas;
 use super::workload::parse_line;
 use trilith_cluster::ring::RangeId;
 use trilith_redis::Mode;
@@ -40,40 +40,40 @@ use session::Connection;
 const START_US: u64 = 200_000;
 /// The longest pause between two bursts of connections to a group.
 const MAX_PAUSE_US: u64 = 200_000;
-/// The most connections in a burst. They all run the same workload, so that they conflict.
+/// The maximum number of connections in a burst. They all run the same workload, so that they conflict.
 const MAX_BURST: u64 = 4;
-/// The most open connections of a group.
+/// The maximum number of open connections per group.
 const MAX_CONNECTIONS: usize = 48;
 
 /// Runs a command on the final state, if its range has a leader.
-type Read<'a> = &'a mut dyn FnMut(&str) -> Option<Reply>;
+type ReadFinal<'a> = &'a mut dyn FnMut(&str) -> Option<Reply>;
 
-/// The names of a group's keys.
-struct Names {
+/// Generates the key names of a group.
+struct KeyNames {
     group: usize,
-    /// The hash tags, which keys take in turn.
+    /// The hash tags, which are assigned to keys round-robin.
     tags: Vec<String>,
 }
 
-impl Names {
+impl KeyNames {
     fn new(group: usize, tags: Vec<String>) -> Self {
         Self { group, tags }
     }
 
-    fn of(&self, kind: &str, number: usize) -> String {
+    fn key(&self, kind: &str, number: usize) -> String {
         let tag = &self.tags[number % self.tags.len()];
         format!("{{{tag}}}group-{}:{kind}{number}", self.group)
     }
 }
 
-/// Each open connection holds a reference to its group.
+/// An independent set of keys with its own workloads. Each open connection holds a reference to its group.
 struct Group {
     range: RangeId,
     lists: Mutex<Lists>,
     bank: Mutex<Bank>,
 }
 
-/// See the module.
+/// The transaction workload: its key groups, session hubs and results.
 pub(super) struct Transactions {
     groups: Vec<Arc<Group>>,
     /// The hub of each machine's latest process.
@@ -82,7 +82,7 @@ pub(super) struct Transactions {
     now_us: Arc<AtomicU64>,
     tally: Arc<Mutex<Tally>>,
     random: Random,
-    promises: bool,
+    has_guarantees: bool,
     has_all_ranges: bool,
     has_ended: bool,
 }
@@ -90,15 +90,15 @@ pub(super) struct Transactions {
 impl Transactions {
     pub(super) fn new(setup: &Setup, keys: &Keys, cluster: &mut Cluster<Simulation>) -> Self {
         let has_all_ranges = setup.ranges() == setup.mode.range_count().into();
-        let is_alone = setup.nodes == 1 && setup.scenario == Scenario::Storm;
-        let spans_slots = setup.mode == Mode::Standalone || (is_alone && has_all_ranges);
+        let is_single_node = setup.nodes == 1 && setup.scenario == Scenario::Storm;
+        let spans_slots = setup.mode == Mode::Standalone || (is_single_node && has_all_ranges);
         let group = |number: usize| {
             let slot = &keys.slots[number % keys.slots.len()];
             let tags = match spans_slots {
                 true => ["a", "b", "c"].map(String::from).into(),
                 false => vec![slot.tag.clone()],
             };
-            let names = Names::new(number, tags);
+            let names = KeyNames::new(number, tags);
             cluster.schedule_after(START_US, Event::Transactions(number));
             Arc::new(Group {
                 range: slot.range,
@@ -112,7 +112,7 @@ impl Transactions {
             now_us: Arc::default(),
             tally: Arc::default(),
             random: Random::new(setup.seed ^ 0x7a5c),
-            promises: setup.promises(),
+            has_guarantees: setup.has_guarantees(),
             has_all_ranges,
             has_ended: false,
         };
@@ -120,7 +120,7 @@ impl Transactions {
         transactions
     }
 
-    /// Gives a node that has just started its hub, and lets it run the scripts of other nodes.
+    /// Creates the hub of a node that has just started, and enables it to run scripts forwarded by other nodes.
     pub(super) fn attach(&mut self, index: usize, cluster: &Cluster<Simulation>) {
         if let Some(node) = &cluster.machines[index].node {
             let process = cluster.machines[index].process.clone();
@@ -130,18 +130,18 @@ impl Transactions {
         }
     }
 
-    /// How many requests were answered with an error.
+    /// Returns the number of requests that got an error reply.
     pub(super) fn failed(&self) -> u64 {
         self.tally.lock().failed
     }
 
     /// Stops opening connections.
-    pub(super) fn end(&mut self) {
+    pub(super) fn stop(&mut self) {
         self.has_ended = true;
     }
 
     /// Opens a burst of connections for a group, and schedules the next.
-    pub(super) fn step(&mut self, number: usize, cluster: &mut Cluster<Simulation>) {
+    pub(super) fn open_burst(&mut self, number: usize, cluster: &mut Cluster<Simulation>) {
         if self.has_ended {
             return;
         }
@@ -149,7 +149,7 @@ impl Transactions {
         let uses_bank = self.random.below(3) == 0;
         let leader = cluster.leader_of(self.groups[number].range);
         for _ in 0..=self.random.below(MAX_BURST) {
-            // Some clients know the leader, as cluster-aware ones do.
+            // Some clients connect to the leader, as cluster-aware clients do.
             let index = match &leader {
                 Some(leader) if self.random.below(3) == 0 => leader.machine,
                 _ => self.random.index(cluster.machines.len()),
@@ -168,14 +168,14 @@ impl Transactions {
         cluster: &Cluster<Simulation>,
     ) {
         let (group, machine) = (&self.groups[number], &cluster.machines[index]);
-        let has_room = Arc::strong_count(group) <= MAX_CONNECTIONS;
+        let has_capacity = Arc::strong_count(group) <= MAX_CONNECTIONS;
         let hub = self.hubs.get(&index);
-        let Some(hub) = hub.filter(|_| has_room && machine.accepts_clients()) else {
+        let Some(hub) = hub.filter(|_| has_capacity && machine.accepts_clients()) else {
             return;
         };
         machine.spawn(|node| {
             let group = Arc::clone(group);
-            // A node that is the whole cluster runs scripts only if all ranges of its mode exist.
+            // A single node runs scripts only if all ranges of its mode exist.
             let members = node.view().map.as_ref().map(|map| map.members.len());
             let mut client = Client {
                 sends_scripts: self.has_all_ranges || members != Some(1),
@@ -184,7 +184,7 @@ impl Transactions {
                 random: self.random.fork(),
                 tally: Arc::clone(&self.tally),
                 machine: machine.number,
-                trusts_reads: self.promises,
+                trusts_reads: self.has_guarantees,
                 is_watching: false,
             };
             async move {
@@ -196,8 +196,8 @@ impl Transactions {
         });
     }
 
-    /// Whether all connections have ended.
-    pub(super) fn are_idle(&self) -> Result<(), String> {
+    /// Checks that all connections have ended.
+    pub(super) fn check_idle(&self) -> Result<(), String> {
         let mut groups = self.groups.iter();
         match groups.position(|group| Arc::strong_count(group) > 1) {
             Some(number) => Err(format!(
@@ -208,11 +208,11 @@ impl Transactions {
     }
 
     fn is_violation(&self, kind: AnomalyKind) -> bool {
-        self.promises || kind.breaks_atomicity()
+        self.has_guarantees || kind.breaks_atomicity()
     }
 
     /// Runs the checks, and compares the keys on all replicas.
-    pub(super) fn judge(
+    pub(super) fn final_checks(
         &self,
         cluster: &mut Cluster<Simulation>,
         deadlines_since_us: u64,
@@ -230,17 +230,19 @@ impl Transactions {
         };
         for (number, group) in self.groups.iter().enumerate() {
             let (mut lists, mut bank) = (group.lists.lock(), group.bank.lock());
-            let mut anomalies = lists.judge(&mut read, now_us);
+            let mut anomalies = lists.final_checks(&mut read, now_us);
             counts.anomalies += anomalies.len() as u64;
             anomalies.retain(|anomaly| self.is_violation(anomaly.kind));
-            let found = anomalies.iter().map(|one| one.describe(&lists.history));
+            let found = anomalies
+                .iter()
+                .map(|anomaly| anomaly.describe(&lists.history));
             let found = found.chain(lists.late_writes(deadlines_since_us));
-            let found = found.chain(bank.judge(&mut read, self.promises));
+            let found = found.chain(bank.final_checks(&mut read, self.has_guarantees));
             violations.extend(found.map(|text| format!("transaction group {number}: {text}")));
             counts.audits += bank.audits;
         }
         for violation in violations {
-            cluster.invariants.violate(violation);
+            cluster.invariants.add_violation(violation);
         }
         counts
     }

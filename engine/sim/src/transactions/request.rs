@@ -1,23 +1,23 @@
-//! The ways of sending commands as one transaction, and the meaning of the replies.
+//! The methods of sending commands as one transaction, and the decoding of the replies.
 
 use std::fmt;
 
 use bytes::Bytes;
 
 use crate::requests::is_unknown;
-use crate::scripts::{Course, KILLED, Program, to_words};
+use crate::scripts::{KILLED, Program, ScriptBehaviour, to_args};
 use crate::workload::split_line;
 use trilith_redis::command::Reply;
 
-/// How commands are made atomic.
+/// The mechanism that makes a request's commands atomic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
-    /// There is only one command.
+    /// A single command.
     Plain,
     Multi,
-    Script(Course),
+    Script(ScriptBehaviour),
     /// MULTI, with all commands but the first in a script.
-    ScriptInMulti(Course),
+    ScriptInMulti(ScriptBehaviour),
 }
 
 impl fmt::Display for Method {
@@ -25,8 +25,8 @@ impl fmt::Display for Method {
         match self {
             Self::Plain => f.write_str("command"),
             Self::Multi => f.write_str("MULTI"),
-            Self::Script(course) => write!(f, "{} script", course.name()),
-            Self::ScriptInMulti(course) => write!(f, "{} script in MULTI", course.name()),
+            Self::Script(behaviour) => write!(f, "{} script", behaviour.name()),
+            Self::ScriptInMulti(behaviour) => write!(f, "{} script in MULTI", behaviour.name()),
         }
     }
 }
@@ -34,11 +34,11 @@ impl fmt::Display for Method {
 /// The result of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Outcome {
-    /// With a reply for each command.
+    /// The request committed, with one reply per command.
     Committed(Vec<Reply>),
     /// A watched key had changed, or the script was killed. Nothing was written.
     Aborted,
-    /// The node could not serve it. Nothing was written.
+    /// The node could not serve the request. Nothing was written.
     Rejected(Reply),
     Unknown,
 }
@@ -60,23 +60,24 @@ impl Request {
         }
     }
 
-    /// What the client sends. The reply to the last one decides the outcome.
+    /// Returns the commands to send. The reply to the last one determines the outcome.
     pub(super) fn encode(&self) -> Vec<Vec<Bytes>> {
         let lines = |lines: &[String]| lines.iter().map(|line| split_line(line)).collect();
-        let script = |course, lines| vec![to_words(Program::Commands, &self.keys, course, lines)];
+        let script =
+            |behaviour, lines| vec![to_args(Program::Commands, &self.keys, behaviour, lines)];
         let queued: Vec<Vec<Bytes>> = match self.method {
             Method::Plain => return lines(&self.commands),
-            Method::Script(course) => return script(course, &self.commands),
+            Method::Script(behaviour) => return script(behaviour, &self.commands),
             Method::Multi => lines(&self.commands),
-            Method::ScriptInMulti(course) => {
+            Method::ScriptInMulti(behaviour) => {
                 let (first, rest) = self.commands.split_at(self.commands.len().min(1));
-                [lines(first), script(course, rest)].concat()
+                [lines(first), script(behaviour, rest)].concat()
             }
         };
         [vec![split_line("MULTI")], queued, vec![split_line("EXEC")]].concat()
     }
 
-    /// Interprets the last reply. `None` if it does not fit the request.
+    /// Interprets the last reply. Returns `None` if it is invalid for the request.
     pub(super) fn decode(&self, reply: &Reply) -> Option<Outcome> {
         let replies = match (self.method, reply) {
             _ if is_unknown(reply) => return Some(Outcome::Unknown),
@@ -90,7 +91,7 @@ impl Request {
             },
             _ => return None,
         };
-        let fits = replies.len() == self.commands.len() && !replies.iter().any(Reply::is_error);
-        fits.then_some(Outcome::Committed(replies))
+        let is_valid = replies.len() == self.commands.len() && !replies.iter().any(Reply::is_error);
+        is_valid.then_some(Outcome::Committed(replies))
     }
 }

@@ -1,5 +1,5 @@
-//! Connects sessions to a node's driver, as the server's connections do. No other module of the simulator knows how
-//! the two work together.
+//! Connects sessions to a node's driver, as the server's connections do. No other module of the simulator depends on how
+//! the two interact.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::TestRuntime;
 use crate::dispatch;
-use crate::scripts::from_words;
+use crate::scripts::from_args;
 use crate::wire::Node;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::table::find;
@@ -32,7 +32,7 @@ const SETTINGS: Settings = Settings {
 };
 const UNSUPPORTED: Reply = Reply::error("ERR the simulator does not support this command");
 
-/// The runtime cannot be a session's host, as it is not `Send` on wasm32.
+/// The host of a session hub. The runtime cannot serve as one, because it is not `Send` on wasm32.
 #[derive(Debug)]
 struct VirtualHost {
     now_us: Arc<AtomicU64>,
@@ -60,16 +60,16 @@ pub(super) fn attach(node: &Node, now_us: Arc<AtomicU64>, random: Random) -> Arc
     let host = Box::new(VirtualHost { now_us, random });
     let hub = Hub::new(host, default_user_rules(b""), SETTINGS);
     hub.set_users(UsersStatus::Current, 0, Users::new());
-    // Only keyspace notifications depend on who leads, and they are off.
+    // Only keyspace notifications depend on leadership, and they are disabled.
     let (_, notifier) = KeyEvents::new(&hub, node.mode(), |_| false);
     node.add_listener(notifier);
     hub
 }
 
-/// The reply to a request, or what it waits for.
-enum Slot {
-    Known(Reply),
-    Store,
+/// The reply to a request, or a placeholder until its batch has run.
+enum ReplySlot {
+    Ready(Reply),
+    FromStore,
     Transaction(PendingExec<()>),
 }
 
@@ -81,7 +81,7 @@ pub(super) struct Connection {
     client: Client,
     /// Commands that have not been passed to the driver yet, and the requests that have no reply yet.
     batch: Vec<Command>,
-    slots: Vec<Slot>,
+    slots: Vec<ReplySlot>,
     replies: Vec<Reply>,
     /// Whether some command of the batch was sent while keys were watched.
     has_watched: bool,
@@ -104,47 +104,51 @@ impl Connection {
 
     /// Serves requests that arrive together, and returns a reply for each.
     pub(super) async fn serve(&mut self, pipeline: Vec<Vec<Bytes>>) -> Vec<Reply> {
-        for mut words in pipeline {
-            let slot = self.request(&mut words).await;
+        for mut args in pipeline {
+            let slot = self.handle_request(&mut args).await;
             self.slots.push(slot);
         }
         self.finish_batch().await;
         take(&mut self.replies)
     }
 
-    async fn request(&mut self, words: &mut [Bytes]) -> Slot {
-        let id = find(&words[0]).map(|spec| CommandId::new(spec, words));
+    async fn handle_request(&mut self, args: &mut [Bytes]) -> ReplySlot {
+        let id = find(&args[0]).map(|spec| CommandId::new(spec, args));
         if self.client.is_in_multi() {
-            return match self.client.enqueue(id, words, 0, |_| None) {
-                EnqueueResult::Queued(reply) => Slot::Known(reply),
-                EnqueueResult::Rejected(reply) => Slot::Known(self.client.reject(id, reply)),
-                EnqueueResult::Immediate(session) => self.answer(session, words).await,
+            return match self.client.enqueue(id, args, 0, |_| None) {
+                EnqueueResult::Queued(reply) => ReplySlot::Ready(reply),
+                EnqueueResult::Rejected(reply) => ReplySlot::Ready(self.client.reject(id, reply)),
+                EnqueueResult::Immediate(session) => {
+                    self.handle_session_command(session, args).await
+                }
             };
         }
-        let command = match parse(words) {
+        let command = match parse(args) {
             Ok(Parsed::Store(command)) => Ok(command),
-            Ok(Parsed::Session(Session::Eval)) => self.script(words),
-            Ok(Parsed::Session(session)) => return self.answer(session, words).await,
+            Ok(Parsed::Session(Session::Eval)) => self.script(args),
+            Ok(Parsed::Session(session)) => {
+                return self.handle_session_command(session, args).await;
+            }
             Err(reply) => Err(reply),
         };
-        command.map_or_else(Slot::Known, |command| {
+        command.map_or_else(ReplySlot::Ready, |command| {
             self.batch.push(command);
-            Slot::Store
+            ReplySlot::FromStore
         })
     }
 
-    fn script(&self, words: &[Bytes]) -> Result<Command, Reply> {
-        let script = from_words(words, &self.process);
+    fn script(&self, args: &[Bytes]) -> Result<Command, Reply> {
+        let script = from_args(args, &self.process);
         script.map(Command::script).ok_or(UNSUPPORTED)
     }
 
-    async fn answer(&mut self, session: Session, words: &mut [Bytes]) -> Slot {
-        let HostAction::Transaction = self.client.handle(session, words) else {
-            return Slot::Known(UNSUPPORTED);
+    async fn handle_session_command(&mut self, session: Session, args: &mut [Bytes]) -> ReplySlot {
+        let HostAction::Transaction = self.client.handle(session, args) else {
+            return ReplySlot::Ready(UNSUPPORTED);
         };
-        match self.client.transact(session, words) {
-            Action::Reply(reply) => Slot::Known(reply),
-            Action::Watch(command) => Slot::Known(self.watch(command).await),
+        match self.client.transact(session, args) {
+            Action::Reply(reply) => ReplySlot::Ready(reply),
+            Action::Watch(command) => ReplySlot::Ready(self.watch(command).await),
             Action::Exec(exec) => self.exec(exec),
         }
     }
@@ -158,11 +162,11 @@ impl Connection {
         self.client.add_watches(watches)
     }
 
-    fn exec(&mut self, exec: Exec) -> Slot {
+    fn exec(&mut self, exec: Exec) -> ReplySlot {
         let mut plan = exec.plan();
         while let Some(step) = plan.next_action(&self.client) {
             match step {
-                PlanAction::Script(words) => match self.script(&words) {
+                PlanAction::Script(args) => match self.script(&args) {
                     Ok(command) => plan.add_script(command, ()),
                     Err(reply) => plan.add_reply(reply),
                 },
@@ -171,32 +175,32 @@ impl Connection {
             }
         }
         let (Some(transaction), pending) = plan.finish() else {
-            return Slot::Known(Reply::Array(Vec::new()));
+            return ReplySlot::Ready(Reply::Array(Vec::new()));
         };
         self.batch.push(Command::Exec(transaction.into()));
-        Slot::Transaction(pending)
+        ReplySlot::Transaction(pending)
     }
 
     async fn finish_batch(&mut self) {
         let batch = take(&mut self.batch);
-        let mut how = Consistency::default();
+        let mut consistency = Consistency::default();
         if std::mem::replace(&mut self.has_watched, self.client.has_watches()) {
-            how = how.strong();
+            consistency = consistency.strong();
         }
-        let replies = dispatch::execute(&self.node, batch, how).await;
+        let replies = dispatch::execute(&self.node, batch, consistency).await;
         let mut replies = replies.into_iter();
         for slot in take(&mut self.slots) {
             let mut next = || replies.next().unwrap_or(NO_REPLY);
             let reply = match slot {
-                Slot::Known(reply) => reply,
-                Slot::Store => next(),
-                Slot::Transaction(pending) => self.conclude(pending, next()),
+                ReplySlot::Ready(reply) => reply,
+                ReplySlot::FromStore => next(),
+                ReplySlot::Transaction(pending) => self.finish_transaction(pending, next()),
             };
             self.replies.push(reply);
         }
     }
 
-    fn conclude(&mut self, pending: PendingExec<()>, reply: Reply) -> Reply {
+    fn finish_transaction(&mut self, pending: PendingExec<()>, reply: Reply) -> Reply {
         let reply_of = |(_, outcome)| match outcome {
             Outcome::Reply(reply) | Outcome::Script((), reply) => reply,
             Outcome::Deferred(..) => UNSUPPORTED,

@@ -1,8 +1,8 @@
-//! Finds acknowledged writes that are missing in the end, and stale reads: each is listed where the
-//! quorums allow it, and there must be none where they rule it out.
+//! Finds lost acknowledged writes and stale reads. They are reported if the quorum settings allow them, and are violations
+//! otherwise.
 //!
-//! Only certain errors are reported. A write that another may have replaced is not called lost, and a
-//! list or counter that may have been removed is not judged.
+//! Only definite errors are reported. A write that may have been overwritten does not count as lost, and a list or counter
+//! that may have been deleted is not checked.
 
 mod stale;
 #[cfg(test)]
@@ -11,40 +11,39 @@ mod tests;
 use super::history::{History, Key, NEVER, Op, OpId, Reply, Value};
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold_by_key};
 
-/// An acknowledged write that is gone.
+/// An acknowledged write that is missing from the final state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostWrite {
     /// The operation that was acknowledged.
     pub op: OpId,
-    /// The key it wrote.
+    /// The key that was written.
     pub key: Key,
-    /// What it wrote: a register's value, a list's element, or the count in its reply; none for a
-    /// deletion.
+    /// The register value, the list element, or the count that an increment returned; `None` for a deletion.
     pub wrote: Option<Value>,
 }
 
-/// A read that misses something acknowledged, or read by another client, before it began.
+/// A read that misses a write that was acknowledged, or observed by another read, before the read began.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StaleRead {
-    /// The read.
+    /// The ID of the stale read.
     pub op: OpId,
-    /// The key it read.
+    /// The key that was read.
     pub key: Key,
-    /// What it returned.
-    pub saw: Option<Value>,
-    /// The write that it missed, or the earlier read that returned more.
+    /// The value that the read returned.
+    pub observed: Option<Value>,
+    /// The missed write, or the earlier read that returned a newer value.
     pub missed: OpId,
 }
 
-/// What is known of one key.
+/// The operations on one key, by kind.
 #[derive(Default)]
-struct Writes<'a> {
-    /// Registers: whole writes, deletions among them.
+struct KeyHistory<'a> {
+    /// Writes that replace the whole value, including deletions.
     puts: Vec<Put>,
     appends: Vec<(OpId, u64)>,
     increments: Vec<(OpId, i64)>,
     reads: Vec<(OpId, Option<&'a Value>)>,
-    /// Calls and latest ends of what may have removed the key.
+    /// The invocation event and `effective_by` event of each operation that may have deleted the key.
     removals: Vec<(u64, u64)>,
 }
 
@@ -52,51 +51,53 @@ struct Put {
     op: OpId,
     value: Option<u64>,
     invoked: u64,
-    /// The event by which it took effect; [`NEVER`] if the outcome is unknown.
-    by: u64,
+    /// The event by which the write took effect; [`NEVER`] if the outcome is unknown.
+    effective_by: u64,
     acknowledged: bool,
 }
 
-/// Acknowledged writes that the final state has lost.
+/// Returns the acknowledged writes that are missing from the final state.
 ///
-/// `last` has the final value of each key that was read after all faults were healed and all operations
-/// had ended; keys that are not in it are not judged. Only for histories in which no key expires.
-pub fn lost_writes(history: &History, last: &SortedMap<Key, Option<Value>>) -> Vec<LostWrite> {
+/// `final_state` has the value of each key that was read after all faults were healed and all operations had ended. Other
+/// keys are not checked. Valid only for histories in which no key expires.
+pub fn lost_writes(
+    history: &History,
+    final_state: &SortedMap<Key, Option<Value>>,
+) -> Vec<LostWrite> {
     let mut lost = Vec::new();
-    for (key, writes) in gather(history) {
-        let Some(value) = last.get(&key) else {
+    for (key, key_history) in group_by_key(history) {
+        let Some(value) = final_state.get(&key) else {
             continue;
         };
-        let mut name = |op, wrote| lost.push(LostWrite { op, key, wrote });
-        for put in writes.lost_puts(value.as_ref()) {
-            name(put.op, put.value.map(Value::Register));
+        let mut report = |op, wrote| lost.push(LostWrite { op, key, wrote });
+        for put in key_history.lost_puts(value.as_ref()) {
+            report(put.op, put.value.map(Value::Register));
         }
-        for (op, element) in writes.lost_appends(history, value.as_ref()) {
-            name(op, Some(Value::List(vec![element])));
+        for (op, element) in key_history.lost_appends(history, value.as_ref()) {
+            report(op, Some(Value::List(vec![element])));
         }
-        for (op, count) in writes.lost_increments(value.as_ref()) {
-            name(op, Some(Value::Counter(count)));
+        for (op, count) in key_history.lost_increments(value.as_ref()) {
+            report(op, Some(Value::Counter(count)));
         }
     }
     sort_cold_by_key(&mut lost, |lost| (lost.op, lost.key));
     lost
 }
 
-/// Stale reads. Weak reads are judged like the others: leave them out of the history where that
-/// matters.
+/// Returns the stale reads. Weak reads are checked like any other, so omit them from the history if they may be stale.
 pub fn stale_reads(history: &History) -> Vec<StaleRead> {
     let mut stale = Vec::new();
-    for (key, writes) in gather(history) {
+    for (key, key_history) in group_by_key(history) {
         let mut missed = Vec::new();
-        writes.stale_registers(history, &mut missed);
-        if writes.removals.is_empty() {
-            writes.stale_counters(history, &mut missed);
-            writes.stale_lists(history, &mut missed);
+        key_history.stale_registers(history, &mut missed);
+        if key_history.removals.is_empty() {
+            key_history.stale_counters(history, &mut missed);
+            key_history.stale_lists(history, &mut missed);
         }
-        stale.extend(missed.into_iter().map(|(op, saw, missed)| StaleRead {
+        stale.extend(missed.into_iter().map(|(op, observed, missed)| StaleRead {
             op,
             key,
-            saw: saw.cloned(),
+            observed: observed.cloned(),
             missed,
         }));
     }
@@ -104,8 +105,8 @@ pub fn stale_reads(history: &History) -> Vec<StaleRead> {
     stale
 }
 
-fn gather(history: &History) -> SortedMap<Key, Writes<'_>> {
-    let mut keys: SortedMap<Key, Writes<'_>> = SortedMap::new();
+fn group_by_key(history: &History) -> SortedMap<Key, KeyHistory<'_>> {
+    let mut keys: SortedMap<Key, KeyHistory<'_>> = SortedMap::new();
     let mut scans = Vec::new();
     for leaf in history.leaves() {
         let op = &history.operations()[leaf.id];
@@ -115,7 +116,7 @@ fn gather(history: &History) -> SortedMap<Key, Writes<'_>> {
                 op: leaf.id,
                 value,
                 invoked: op.invoked,
-                by: op.effective_by(),
+                effective_by: op.effective_by(),
                 acknowledged,
             });
         };
@@ -130,16 +131,16 @@ fn gather(history: &History) -> SortedMap<Key, Writes<'_>> {
                 keys.entry(*key).or_default().removals.push(window);
             }
             (Op::Append(key, element), Some(_)) => {
-                let writes = keys.entry(*key).or_default();
-                writes.appends.push((leaf.id, *element));
+                let key_history = keys.entry(*key).or_default();
+                key_history.appends.push((leaf.id, *element));
             }
             (Op::Incr(key), Some(Reply::Count(count))) => {
-                let writes = keys.entry(*key).or_default();
-                writes.increments.push((leaf.id, *count));
+                let key_history = keys.entry(*key).or_default();
+                key_history.increments.push((leaf.id, *count));
             }
             (Op::Get(key), Some(Reply::Value(value))) => {
-                let writes = keys.entry(*key).or_default();
-                writes.reads.push((leaf.id, value.as_ref()));
+                let key_history = keys.entry(*key).or_default();
+                key_history.reads.push((leaf.id, value.as_ref()));
             }
             (Op::Scan, Some(Reply::Scan(values))) => scans.push((leaf.id, values)),
             _ => {}
@@ -148,9 +149,9 @@ fn gather(history: &History) -> SortedMap<Key, Writes<'_>> {
     let slots: Vec<(Key, u16)> = slots_of(history);
     for (id, values) in scans {
         let slot = history.operations()[id].slot;
-        for (key, _) in slots.iter().filter(|(_, of)| *of == slot) {
-            let writes = keys.entry(*key).or_default();
-            writes.reads.push((id, values.get(key)));
+        for (key, _) in slots.iter().filter(|(_, key_slot)| *key_slot == slot) {
+            let key_history = keys.entry(*key).or_default();
+            key_history.reads.push((id, values.get(key)));
         }
     }
     keys
@@ -176,27 +177,29 @@ fn as_register(value: Option<&Value>) -> Option<u64> {
     }
 }
 
-impl Writes<'_> {
-    /// The latest event by which a write of `value` that was called before `event` took effect: zero
-    /// for the initial state, none if no operation wrote it.
+impl KeyHistory<'_> {
+    /// Returns the latest `effective_by` among the writes of `value` invoked before `event`: zero for the initial state,
+    /// and `None` if no operation wrote the value.
     fn written_by(&self, value: Option<u64>, event: u64) -> Option<u64> {
         let writers = self
             .puts
             .iter()
             .filter(|put| put.value == value && put.invoked < event);
-        let start = value.is_none().then_some(0);
-        writers.map(|put| put.by).max().max(start)
+        let initial = value.is_none().then_some(0);
+        writers.map(|put| put.effective_by).max().max(initial)
     }
 
-    fn lost_puts(&self, last: Option<&Value>) -> Vec<&Put> {
-        // A value that no operation wrote has no time: every acknowledged write counts as lost.
-        let by = self.written_by(as_register(last), NEVER).unwrap_or(0);
-        let later = |put: &&Put| put.acknowledged && put.invoked > by;
-        self.puts.iter().filter(later).collect()
+    fn lost_puts(&self, final_value: Option<&Value>) -> Vec<&Put> {
+        // If no operation wrote the final value, every acknowledged write counts as lost.
+        let effective_by = self
+            .written_by(as_register(final_value), NEVER)
+            .unwrap_or(0);
+        let is_later = |put: &&Put| put.acknowledged && put.invoked > effective_by;
+        self.puts.iter().filter(is_later).collect()
     }
 
-    fn lost_appends(&self, history: &History, last: Option<&Value>) -> Vec<(OpId, u64)> {
-        let present: SortedSet<u64> = match last {
+    fn lost_appends(&self, history: &History, final_value: Option<&Value>) -> Vec<(OpId, u64)> {
+        let present: SortedSet<u64> = match final_value {
             Some(Value::List(list)) => list.iter().copied().collect(),
             _ => SortedSet::new(),
         };
@@ -206,25 +209,27 @@ impl Writes<'_> {
         self.appends.iter().filter(is_lost).copied().collect()
     }
 
-    /// Whether the key may have been removed after `op` was called.
+    /// Whether the key may have been deleted after `op` was invoked.
     fn removed_since(&self, history: &History, op: OpId) -> bool {
         let since = history.operations()[op].invoked;
-        self.removals.iter().any(|&(_, by)| by > since)
+        self.removals
+            .iter()
+            .any(|&(_, effective_by)| effective_by > since)
     }
 
-    /// Increments whose reply is above the final count, and those whose reply was given again later.
-    fn lost_increments(&self, last: Option<&Value>) -> Vec<(OpId, i64)> {
+    /// Returns the increments whose reply exceeds the final count, or was returned again by a later increment.
+    fn lost_increments(&self, final_value: Option<&Value>) -> Vec<(OpId, i64)> {
         if !self.removals.is_empty() {
             return Vec::new();
         }
-        let last = match last {
+        let final_count = match final_value {
             Some(Value::Counter(count)) => *count,
             _ => 0,
         };
-        let mut told = SortedSet::new();
+        let mut seen_counts = SortedSet::new();
         let backwards = self.increments.iter().rev();
         let mut lost: Vec<_> = backwards
-            .filter(|&&(_, count)| !told.insert(count) || count > last)
+            .filter(|&&(_, count)| !seen_counts.insert(count) || count > final_count)
             .copied()
             .collect();
         lost.reverse();

@@ -1,14 +1,18 @@
-//! Stale reads, for each type of key.
+//! Stale read detection for registers, counters and lists.
 
 use super::super::history::{History, NEVER, OpId, Value};
-use super::{Put, Writes, as_register};
+use super::{KeyHistory, Put, as_register};
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold};
 
-/// A read, what it saw, and what it missed.
-pub(super) type Missed<'a> = (OpId, Option<&'a Value>, OpId);
+/// A stale read, the value that it returned, and the operation that it missed.
+pub(super) type RawStaleRead<'a> = (OpId, Option<&'a Value>, OpId);
 
-impl Writes<'_> {
-    pub(super) fn stale_registers<'a>(&'a self, history: &History, stale: &mut Vec<Missed<'a>>) {
+impl KeyHistory<'_> {
+    pub(super) fn stale_registers<'a>(
+        &'a self,
+        history: &History,
+        stale: &mut Vec<RawStaleRead<'a>>,
+    ) {
         let ops = history.operations();
         let mut writers: SortedMap<Option<u64>, Vec<&Put>> = SortedMap::new();
         for put in &self.puts {
@@ -17,47 +21,51 @@ impl Writes<'_> {
         let mut first_read: SortedMap<u64, u64> = SortedMap::new();
         for (id, value) in &self.reads {
             if let Some(value) = as_register(*value) {
-                let by = first_read.entry(value).or_insert(NEVER);
-                *by = ops[*id].returned.min(*by);
+                let earliest = first_read.entry(value).or_insert(NEVER);
+                *earliest = ops[*id].returned.min(*earliest);
             }
         }
-        // The event by which each write was known to be done, and the latest call among the writes
-        // known by then.
-        let mut known: Vec<(u64, u64, OpId)> = Vec::new();
+        // For each write, the event by which it had certainly taken effect, and the latest invocation among the writes that
+        // had taken effect by then.
+        let mut completed: Vec<(u64, u64, OpId)> = Vec::new();
         for put in &self.puts {
-            // If a value was written twice, a read does not tell by which operation.
-            let only = put.value.filter(|_| writers[&put.value].len() == 1);
-            let read = only.and_then(|value| first_read.get(&value).copied());
-            let by = read.map_or(put.by, |read| read.min(put.by));
-            if by != NEVER {
-                known.push((by, put.invoked, put.op));
+            // If a value was written twice, a read does not identify the writer.
+            let unique_value = put.value.filter(|_| writers[&put.value].len() == 1);
+            let read = unique_value.and_then(|value| first_read.get(&value).copied());
+            let effective_by = read.map_or(put.effective_by, |read| read.min(put.effective_by));
+            if effective_by != NEVER {
+                completed.push((effective_by, put.invoked, put.op));
             }
         }
-        sort_cold(&mut known, Ord::cmp);
-        carry_the_most(&mut known);
+        sort_cold(&mut completed, Ord::cmp);
+        prefix_max(&mut completed);
         for &(id, value) in &self.reads {
             if !matches!(value, None | Some(Value::Register(_))) {
                 continue;
             }
             let (from, to) = (ops[id].invoked, ops[id].returned);
-            let before = known.partition_point(|&(by, ..)| by < from);
-            let Some(&(_, newer, missed)) = known[..before].last() else {
+            let before = completed.partition_point(|&(effective_by, ..)| effective_by < from);
+            let Some(&(_, newer_invoked, missed)) = completed[..before].last() else {
                 continue;
             };
             let seen = as_register(value);
-            let of_seen = writers.get(&seen).map_or(&[][..], Vec::as_slice);
-            let by = of_seen
+            let seen_writers = writers.get(&seen).map_or(&[][..], Vec::as_slice);
+            let effective_by = seen_writers
                 .iter()
                 .filter(|put| put.invoked < to)
-                .map(|put| put.by);
-            let by = by.max().max(seen.is_none().then_some(0));
-            if by.is_some_and(|by| by < newer) {
+                .map(|put| put.effective_by);
+            let effective_by = effective_by.max().max(seen.is_none().then_some(0));
+            if effective_by.is_some_and(|effective_by| effective_by < newer_invoked) {
                 stale.push((id, value, missed));
             }
         }
     }
 
-    pub(super) fn stale_counters<'a>(&'a self, history: &History, stale: &mut Vec<Missed<'a>>) {
+    pub(super) fn stale_counters<'a>(
+        &'a self,
+        history: &History,
+        stale: &mut Vec<RawStaleRead<'a>>,
+    ) {
         let count = |value: Option<&Value>| match value {
             Some(Value::Counter(count)) => Some(*count),
             None => Some(0),
@@ -68,51 +76,52 @@ impl Writes<'_> {
             .iter()
             .filter_map(|(id, value)| Some((*id, count(*value)?)));
         let ops = history.operations();
-        let told = self.increments.iter().copied().chain(reads);
-        let mut told: Vec<_> = told
+        let observed = self.increments.iter().copied().chain(reads);
+        let mut observed: Vec<_> = observed
             .map(|(id, count)| (ops[id].returned, count, id))
             .collect();
-        sort_cold(&mut told, Ord::cmp);
-        carry_the_most(&mut told);
+        sort_cold(&mut observed, Ord::cmp);
+        prefix_max(&mut observed);
         for &(id, value) in &self.reads {
-            let before = told.partition_point(|&(at, ..)| at < ops[id].invoked);
-            if let (Some(seen), Some(&(_, most, missed))) = (count(value), told[..before].last())
-                && seen < most
+            let before = observed.partition_point(|&(at, ..)| at < ops[id].invoked);
+            if let (Some(seen), Some(&(_, max_count, missed))) =
+                (count(value), observed[..before].last())
+                && seen < max_count
             {
                 stale.push((id, value, missed));
             }
         }
     }
 
-    pub(super) fn stale_lists<'a>(&'a self, history: &History, stale: &mut Vec<Missed<'a>>) {
+    pub(super) fn stale_lists<'a>(&'a self, history: &History, stale: &mut Vec<RawStaleRead<'a>>) {
         let ops = history.operations();
-        // When each element was first known to be there, and from which operation.
-        let mut known: SortedMap<u64, (u64, OpId)> = SortedMap::new();
-        let mut note = |element, id: OpId| {
-            let first = known.entry(element).or_insert((NEVER, id));
+        // For each element, the first event that proved its presence, and the operation that did so.
+        let mut first_seen: SortedMap<u64, (u64, OpId)> = SortedMap::new();
+        let mut record = |element, id: OpId| {
+            let first = first_seen.entry(element).or_insert((NEVER, id));
             *first = (*first).min((ops[id].returned, id));
         };
         self.appends
             .iter()
-            .for_each(|&(id, element)| note(element, id));
+            .for_each(|&(id, element)| record(element, id));
         for (id, value) in &self.reads {
             if let Some(Value::List(list)) = value {
-                list.iter().for_each(|&element| note(element, *id));
+                list.iter().for_each(|&element| record(element, *id));
             }
         }
-        let mut known: Vec<_> = known
+        let mut first_seen: Vec<_> = first_seen
             .into_iter()
-            .map(|(of, (at, id))| (at, of, id))
+            .map(|(element, (at, id))| (at, element, id))
             .collect();
-        sort_cold(&mut known, Ord::cmp);
+        sort_cold(&mut first_seen, Ord::cmp);
         for &(id, value) in &self.reads {
             let seen: SortedSet<u64> = match value {
                 Some(Value::List(list)) => list.iter().copied().collect(),
                 None => SortedSet::new(),
                 Some(_) => continue,
             };
-            let before = known.partition_point(|&(at, ..)| at < ops[id].invoked);
-            let missed = known[..before]
+            let before = first_seen.partition_point(|&(at, ..)| at < ops[id].invoked);
+            let missed = first_seen[..before]
                 .iter()
                 .find(|(_, element, _)| !seen.contains(element));
             if let Some(&(_, _, missed)) = missed {
@@ -122,13 +131,13 @@ impl Writes<'_> {
     }
 }
 
-/// Replaces each entry's second field, in order of events, by the greatest so far, with the operation
-/// that it belongs to.
-fn carry_the_most<T: Copy + PartialOrd>(entries: &mut [(u64, T, OpId)]) {
-    for place in 1..entries.len() {
-        let (_, most, of) = entries[place - 1];
-        if most >= entries[place].1 {
-            (entries[place].1, entries[place].2) = (most, of);
+/// Replaces each entry's second field with the running maximum, and its third with the operation that has that maximum. The
+/// entries are in event order.
+fn prefix_max<T: Copy + PartialOrd>(entries: &mut [(u64, T, OpId)]) {
+    for i in 1..entries.len() {
+        let (_, max, op) = entries[i - 1];
+        if max >= entries[i].1 {
+            (entries[i].1, entries[i].2) = (max, op);
         }
     }
 }

@@ -1,32 +1,32 @@
-//! The clock by which keys should expire: virtual time, and the steps that a majority of the machines has made.
+//! The reference clock for expiry: virtual time, plus the clock steps that a majority of the machines has made.
 
-/// A step of the clock.
+/// A step of the wall clock.
 #[derive(Clone, Copy, Debug)]
-pub struct Step {
-    /// When it was made, in microseconds of virtual time.
+pub struct ClockStep {
+    /// The virtual time of the step.
     pub at_us: u64,
-    /// When every range has to have followed it, give or take the tolerance.
-    pub followed_us: u64,
-    /// How far the clock is ahead of virtual time from then on.
+    /// The virtual time by which every range must have adopted the step, within the tolerance.
+    pub adopted_by_us: u64,
+    /// The clock's offset from virtual time after the step.
     pub offset_us: i64,
 }
 
-/// See the module.
+/// The expected time of the ranges' clocks, as a function of virtual time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock<'a> {
-    /// The steps, in order.
-    pub steps: &'a [Step],
-    /// How far a range's clock may be off, delays of ticks included; `u64::MAX` if nothing is known of the time.
+    /// The clock steps, in chronological order.
+    pub steps: &'a [ClockStep],
+    /// The maximum error of a range's clock, including delayed ticks; `u64::MAX` if it is unbounded.
     pub tolerance_us: u64,
 }
 
 impl Clock<'_> {
-    /// The earliest and the latest time that a range's clock may show between two moments of virtual time.
-    pub(super) fn between(&self, from_us: u64, to_us: u64) -> (i128, i128) {
-        let is_followed =
-            |step: &&Step| step.followed_us.saturating_add(self.tolerance_us) < from_us;
-        let followed = self.steps.iter().take_while(is_followed).count();
-        let (before, after) = self.steps.split_at(followed);
+    /// Returns the minimum and maximum reading of a range's clock during an interval of virtual time.
+    pub(super) fn bounds(&self, from_us: u64, to_us: u64) -> (i128, i128) {
+        let is_adopted =
+            |step: &&ClockStep| step.adopted_by_us.saturating_add(self.tolerance_us) < from_us;
+        let adopted = self.steps.iter().take_while(is_adopted).count();
+        let (before, after) = self.steps.split_at(adopted);
         let first_us = before.last().map_or(0, |step| step.offset_us);
         let (min_us, max_us) = (after.iter().take_while(|step| step.at_us <= to_us))
             .fold((first_us, first_us), |(min_us, max_us), step| {
@@ -38,7 +38,7 @@ impl Clock<'_> {
         )
     }
 
-    /// Whether one time is later than another, beyond the tolerance.
+    /// Whether `time_us` is later than `than_us` by more than the tolerance.
     pub(super) fn is_later(&self, time_us: i128, than_us: i128) -> bool {
         time_us > than_us + i128::from(self.tolerance_us)
     }

@@ -1,104 +1,104 @@
-//! Keys with a time to live: once read as gone they stay gone, and they expire about when they should.
+//! Checks keys with a TTL: an expired key never reappears, and keys expire close to their deadline.
 //!
-//! Only keys that are ever written with a time to live are judged, and only by single reads and writes.
-//! That an expired key stays gone follows from the order of operations alone. The time of expiry
-//! depends on the ring's clocks, which may be skewed and stepped: the caller says by how much, and when.
+//! Only keys that are ever written with a TTL are checked, and only against reads outside transactions. That an expired key
+//! stays absent follows from the order of operations alone. The expiry time depends on the cluster's clocks, which may be
+//! skewed and stepped, so the caller supplies the tolerance and the clock steps.
 
 mod clock;
 #[cfg(test)]
 mod tests;
 
-pub use clock::{Clock, Step};
+pub use clock::{Clock, ClockStep};
 
 use super::history::{History, Key, NEVER, Op, OpId, Reply, Ttl, Value};
 use trilith_store::sorted::{SortedMap, sort_cold};
 
-/// A fault of a key that expires.
+/// A violation of TTL semantics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// A read found the key gone, a later one found it alive, and no write can have come between.
+pub enum ExpiryViolation {
+    /// A read found the key absent and a later read found it present, although no write can have happened in between.
     AliveAgain {
-        /// The key.
+        /// The key that reappeared.
         key: Key,
-        /// The read that found it gone.
+        /// The read that found the key absent.
         gone: OpId,
-        /// The read that found it alive.
+        /// The later read that found the key present.
         alive: OpId,
     },
     /// A read returned a value long past its deadline.
     Overdue {
-        /// The key.
+        /// The key that should have expired.
         key: Key,
-        /// The write of the value.
+        /// The write that set the value and its TTL.
         write: OpId,
-        /// The read.
+        /// The read that returned the expired value.
         alive: OpId,
     },
-    /// A read found nothing long before the deadline of what was written.
+    /// A read found the key absent long before its deadline.
     Vanished {
-        /// The key.
+        /// The key that expired early.
         key: Key,
-        /// The write.
+        /// The write whose value should have been returned.
         write: OpId,
-        /// The read.
+        /// The read that found the key absent.
         gone: OpId,
     },
 }
 
 struct Write {
     op: OpId,
-    /// None, if it removes the key.
+    /// `None` for a deletion.
     value: Option<u64>,
     invoked: u64,
-    /// The event by which it took effect; [`NEVER`] if that is unknown and no read saw it.
-    by: u64,
-    /// Time to live in microseconds; none if it does not expire.
-    life_us: Option<u64>,
+    /// The event by which the write took effect; [`NEVER`] if its outcome is unknown and no read observed it.
+    effective_by: u64,
+    /// `None` if the value does not expire.
+    ttl_us: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
-enum Sight {
-    Gone,
-    Alive(Option<u64>),
+enum Observation {
+    Absent,
+    Present(Option<u64>),
 }
 
 #[derive(Default)]
-struct Track {
-    expires: bool,
+struct KeyHistory {
+    has_ttl: bool,
     writes: Vec<Write>,
-    reads: Vec<(OpId, Sight)>,
+    reads: Vec<(OpId, Observation)>,
 }
 
-/// Finds faults. With a tolerance of `u64::MAX` only [`Fault::AliveAgain`] is looked for.
-pub fn check(history: &History, clock: Clock<'_>) -> Vec<Fault> {
-    let mut faults = Vec::new();
-    for (key, mut track) in gather(history) {
-        if track.expires {
-            track.credit_reads(history);
-            track.find_alive_again(history, key, &mut faults);
-            track.find_mistimed(history, key, clock, &mut faults);
+/// Returns the TTL violations. With a tolerance of `u64::MAX`, only [`ExpiryViolation::AliveAgain`] is checked.
+pub fn check(history: &History, clock: Clock<'_>) -> Vec<ExpiryViolation> {
+    let mut violations = Vec::new();
+    for (key, mut key_history) in group_by_key(history) {
+        if key_history.has_ttl {
+            key_history.bound_writes_by_reads(history);
+            key_history.find_resurrections(history, key, &mut violations);
+            key_history.find_mistimed(history, key, clock, &mut violations);
         }
     }
-    faults
+    violations
 }
 
-fn gather(history: &History) -> SortedMap<Key, Track> {
-    let mut tracks: SortedMap<Key, Track> = SortedMap::new();
+fn group_by_key(history: &History) -> SortedMap<Key, KeyHistory> {
+    let mut histories: SortedMap<Key, KeyHistory> = SortedMap::new();
     for leaf in history.leaves() {
         let op = &history.operations()[leaf.id];
-        let mut write = |key: &Key, value, life_us| {
-            tracks.entry(*key).or_default().writes.push(Write {
+        let mut write = |key: &Key, value, ttl_us| {
+            histories.entry(*key).or_default().writes.push(Write {
                 op: leaf.id,
                 value,
                 invoked: op.invoked,
-                by: op.effective_by(),
-                life_us,
+                effective_by: op.effective_by(),
+                ttl_us,
             });
         };
-        let (key, sight) = match (leaf.op, leaf.reply) {
+        let (key, observation) = match (leaf.op, leaf.reply) {
             (Op::SetWithTtl { key, value, ttl_ms }, _) => {
                 write(key, Some(*value), Some(ttl_ms.saturating_mul(1000)));
-                tracks.entry(*key).or_default().expires = true;
+                histories.entry(*key).or_default().has_ttl = true;
                 continue;
             }
             (Op::Cas { .. }, Some(Reply::Swapped(false))) => continue,
@@ -106,84 +106,95 @@ fn gather(history: &History) -> SortedMap<Key, Track> {
                 write(key, Some(*value), None);
                 continue;
             }
-            (Op::Delete(key), Some(Reply::Existed(false))) => (key, Sight::Gone),
+            (Op::Delete(key), Some(Reply::Existed(false))) => (key, Observation::Absent),
             (Op::Delete(key), _) => {
                 write(key, None, None);
                 continue;
             }
-            (Op::Get(key), Some(Reply::Value(None))) => (key, Sight::Gone),
+            (Op::Get(key), Some(Reply::Value(None))) => (key, Observation::Absent),
             (Op::Get(key), Some(Reply::Value(Some(Value::Register(value))))) => {
-                (key, Sight::Alive(Some(*value)))
+                (key, Observation::Present(Some(*value)))
             }
-            (Op::Ttl(key), Some(Reply::Ttl(Ttl::Missing))) => (key, Sight::Gone),
-            (Op::Ttl(key), Some(Reply::Ttl(_))) => (key, Sight::Alive(None)),
+            (Op::Ttl(key), Some(Reply::Ttl(Ttl::Missing))) => (key, Observation::Absent),
+            (Op::Ttl(key), Some(Reply::Ttl(_))) => (key, Observation::Present(None)),
             _ => continue,
         };
-        // Within a transaction, its own earlier writes come between: its reads are not judged.
+        // Reads inside a transaction are not checked, because they also see its own earlier writes.
         if !matches!(op.op, Op::Multi(_) | Op::Exec { .. }) {
-            tracks.entry(*key).or_default().reads.push((leaf.id, sight));
+            histories
+                .entry(*key)
+                .or_default()
+                .reads
+                .push((leaf.id, observation));
         }
     }
-    tracks
+    histories
 }
 
-impl Track {
-    /// A write that was seen took effect before the read returned, even if its outcome is unknown.
-    fn credit_reads(&mut self, history: &History) {
+impl KeyHistory {
+    /// Tightens `effective_by`: a write that a read observed took effect before that read returned, even if its outcome is
+    /// unknown.
+    fn bound_writes_by_reads(&mut self, history: &History) {
         let mut writers: SortedMap<u64, usize> = SortedMap::new();
         for value in self.writes.iter().filter_map(|write| write.value) {
             *writers.entry(value).or_default() += 1;
         }
-        let mut seen_by: SortedMap<u64, u64> = SortedMap::new();
-        for &(id, sight) in &self.reads {
-            if let Sight::Alive(Some(value)) = sight
+        let mut first_read: SortedMap<u64, u64> = SortedMap::new();
+        for &(id, observation) in &self.reads {
+            if let Observation::Present(Some(value)) = observation
                 && writers.get(&value) == Some(&1)
             {
-                let by = seen_by.entry(value).or_insert(NEVER);
-                *by = history.operations()[id].returned.min(*by);
+                let earliest = first_read.entry(value).or_insert(NEVER);
+                *earliest = history.operations()[id].returned.min(*earliest);
             }
         }
         for write in &mut self.writes {
-            let seen = write.value.and_then(|value| seen_by.get(&value));
-            write.by = seen.map_or(write.by, |&seen| write.by.min(seen));
+            let seen = write.value.and_then(|value| first_read.get(&value));
+            write.effective_by =
+                seen.map_or(write.effective_by, |&seen| write.effective_by.min(seen));
         }
     }
 
-    fn find_alive_again(&self, history: &History, key: Key, faults: &mut Vec<Fault>) {
+    fn find_resurrections(
+        &self,
+        history: &History,
+        key: Key,
+        violations: &mut Vec<ExpiryViolation>,
+    ) {
         let ops = history.operations();
-        // By return: of the reads so far that found the key gone, the one that was called last.
-        let mut gone: Vec<(u64, u64, OpId)> = Vec::new();
-        for &(id, sight) in &self.reads {
-            if matches!(sight, Sight::Gone) {
-                gone.push((ops[id].returned, ops[id].invoked, id));
+        // Sorted by return. Each entry names the last invoked of the reads so far that found the key absent.
+        let mut absent_reads: Vec<(u64, u64, OpId)> = Vec::new();
+        for &(id, observation) in &self.reads {
+            if matches!(observation, Observation::Absent) {
+                absent_reads.push((ops[id].returned, ops[id].invoked, id));
             }
         }
-        sort_cold(&mut gone, Ord::cmp);
-        for place in 1..gone.len() {
-            let (_, invoked, id) = gone[place - 1];
-            if invoked > gone[place].1 {
-                (gone[place].1, gone[place].2) = (invoked, id);
+        sort_cold(&mut absent_reads, Ord::cmp);
+        for i in 1..absent_reads.len() {
+            let (_, invoked, id) = absent_reads[i - 1];
+            if invoked > absent_reads[i].1 {
+                (absent_reads[i].1, absent_reads[i].2) = (invoked, id);
             }
         }
-        for &(id, sight) in &self.reads {
-            let Sight::Alive(value) = sight else {
+        for &(id, observation) in &self.reads {
+            let Observation::Present(value) = observation else {
                 continue;
             };
-            let before = gone.partition_point(|&(returned, ..)| returned < ops[id].invoked);
-            let Some(&(_, gone_from, gone)) = gone[..before].last() else {
+            let before = absent_reads.partition_point(|&(returned, ..)| returned < ops[id].invoked);
+            let Some(&(_, absent_invoked, gone)) = absent_reads[..before].last() else {
                 continue;
             };
-            let may_have_left_it = |write: &&Write| {
+            let may_be_source = |write: &&Write| {
                 let same = value.is_none_or(|value| write.value == Some(value));
                 same && write.value.is_some() && write.invoked < ops[id].returned
             };
-            let writers = self.writes.iter().filter(may_have_left_it);
+            let writers = self.writes.iter().filter(may_be_source);
             if writers
-                .map(|write| write.by)
+                .map(|write| write.effective_by)
                 .max()
-                .is_some_and(|by| by < gone_from)
+                .is_some_and(|effective_by| effective_by < absent_invoked)
             {
-                faults.push(Fault::AliveAgain {
+                violations.push(ExpiryViolation::AliveAgain {
                     key,
                     gone,
                     alive: id,
@@ -197,43 +208,43 @@ impl Track {
         history: &History,
         key: Key,
         clock: Clock<'_>,
-        faults: &mut Vec<Fault>,
+        violations: &mut Vec<ExpiryViolation>,
     ) {
         let ops = history.operations();
-        for &(id, sight) in &self.reads {
+        for &(id, observation) in &self.reads {
             let read = &ops[id];
-            match sight {
-                Sight::Alive(None) => {}
-                Sight::Alive(Some(value)) => {
-                    // Each write of the value must have ended, and its time to live must be over.
+            match observation {
+                Observation::Present(None) => {}
+                Observation::Present(Some(value)) => {
+                    // Every write of the value must have returned, and its TTL must have elapsed.
                     let mut writers = self
                         .writes
                         .iter()
                         .filter(|write| write.value == Some(value));
-                    let over = |write: &Write| {
+                    let has_expired = |write: &Write| {
                         let end = ops[write.op].reply().and(ops[write.op].returned_at);
-                        end.zip(write.life_us).is_some_and(|(end, life)| {
-                            let (_, written) = clock.between(ops[write.op].invoked_at, end);
+                        end.zip(write.ttl_us).is_some_and(|(end, ttl_us)| {
+                            let (_, written) = clock.bounds(ops[write.op].invoked_at, end);
                             let until = read.returned_at.unwrap_or(u64::MAX);
-                            let (now, _) = clock.between(read.invoked_at, until);
-                            clock.is_later(now, written + i128::from(life))
+                            let (now, _) = clock.bounds(read.invoked_at, until);
+                            clock.is_later(now, written + i128::from(ttl_us))
                         })
                     };
                     if let Some(first) = writers.next()
-                        && over(first)
-                        && writers.all(over)
+                        && has_expired(first)
+                        && writers.all(has_expired)
                     {
                         let write = first.op;
-                        faults.push(Fault::Overdue {
+                        violations.push(ExpiryViolation::Overdue {
                             key,
                             write,
                             alive: id,
                         });
                     }
                 }
-                Sight::Gone => {
-                    if let Some(write) = self.still_due(history, id, clock) {
-                        faults.push(Fault::Vanished {
+                Observation::Absent => {
+                    if let Some(write) = self.unexpired_write(history, id, clock) {
+                        violations.push(ExpiryViolation::Vanished {
                             key,
                             write,
                             gone: id,
@@ -244,23 +255,33 @@ impl Track {
         }
     }
 
-    /// A write that the read `gone` should have returned.
-    fn still_due(&self, history: &History, gone: OpId, clock: Clock<'_>) -> Option<OpId> {
+    /// Returns an unexpired write whose value the read `absent_read` should have returned.
+    fn unexpired_write(
+        &self,
+        history: &History,
+        absent_read: OpId,
+        clock: Clock<'_>,
+    ) -> Option<OpId> {
         let ops = history.operations();
-        let read = &ops[gone];
-        let known = self.writes.iter().filter(|write| write.by < read.invoked);
-        // Any other write comes too late to matter, or is judged itself.
-        let last = known.max_by_key(|write| write.invoked)?;
+        let read = &ops[absent_read];
+        let completed = self
+            .writes
+            .iter()
+            .filter(|write| write.effective_by < read.invoked);
+        // Any other write is too late to matter, or is checked separately.
+        let last = completed.max_by_key(|write| write.invoked)?;
         let replaced = self.writes.iter().any(|write| {
-            write.op != last.op && write.by > last.invoked && write.invoked < read.returned
+            write.op != last.op
+                && write.effective_by > last.invoked
+                && write.invoked < read.returned
         });
-        // From the write to the read: a key that has expired at any moment stays gone.
+        // Consider the whole interval from the write to the read, because a key that expired at any moment stays absent.
         let began = ops[last.op].invoked_at;
-        let (written, _) = clock.between(began, ops[last.op].returned_at.unwrap_or(u64::MAX));
-        let (_, latest) = clock.between(began, read.returned_at?);
-        let life = last.life_us.unwrap_or(u64::MAX);
-        let due =
-            clock.tolerance_us != u64::MAX && clock.is_later(written + i128::from(life), latest);
-        (last.value.is_some() && !replaced && due).then_some(last.op)
+        let (written, _) = clock.bounds(began, ops[last.op].returned_at.unwrap_or(u64::MAX));
+        let (_, latest) = clock.bounds(began, read.returned_at?);
+        let ttl_us = last.ttl_us.unwrap_or(u64::MAX);
+        let is_unexpired =
+            clock.tolerance_us != u64::MAX && clock.is_later(written + i128::from(ttl_us), latest);
+        (last.value.is_some() && !replaced && is_unexpired).then_some(last.op)
     }
 }

@@ -2,7 +2,7 @@ use super::super::history::Outcome;
 use super::super::testing::{get, history, ok, set, unknown};
 use super::*;
 
-type Line = (u64, Option<u64>, Op, Outcome);
+type Row = (u64, Option<u64>, Op, Outcome);
 
 const MS: u64 = 1000;
 
@@ -15,171 +15,174 @@ fn expiring(value: u64) -> Op {
     }
 }
 
-/// Written in the first millisecond, to live for ten.
-fn written() -> Line {
+/// A write in the first millisecond, with a TTL of 10 ms.
+fn initial_write() -> Row {
     ok(0, MS, expiring(5), Reply::Done)
 }
 
-fn ttl(from: u64, to: u64, left: Ttl) -> Line {
+fn ttl(from: u64, to: u64, left: Ttl) -> Row {
     ok(from, to, Op::Ttl(0), Reply::Ttl(left))
 }
 
-fn steady(tolerance_us: u64) -> Clock<'static> {
+fn steady_clock(tolerance_us: u64) -> Clock<'static> {
     Clock {
         steps: &[],
         tolerance_us,
     }
 }
 
-fn faults(lines: Vec<Line>) -> Vec<Fault> {
-    check(&history(lines), steady(MS))
+fn violations(rows: Vec<Row>) -> Vec<ExpiryViolation> {
+    check(&history(rows), steady_clock(MS))
 }
 
-fn alive_again(lines: Vec<Line>) -> Vec<(OpId, OpId)> {
-    let faults = check(&history(lines), steady(u64::MAX));
-    let ops = |fault| match fault {
-        Fault::AliveAgain {
+fn resurrections(rows: Vec<Row>) -> Vec<(OpId, OpId)> {
+    let violations = check(&history(rows), steady_clock(u64::MAX));
+    let ops = |violation| match violation {
+        ExpiryViolation::AliveAgain {
             key: 0,
             gone,
             alive,
         } => (gone, alive),
         other => panic!("{other:?}"),
     };
-    faults.into_iter().map(ops).collect()
+    violations.into_iter().map(ops).collect()
 }
 
 #[test]
-fn a_key_that_expires_in_time_is_right() {
-    let lines = vec![
-        written(),
+fn timely_expiry_is_accepted() {
+    let rows = vec![
+        initial_write(),
         get(5 * MS, 6 * MS, 0, Some(5)),
         ttl(6 * MS, 7 * MS, Ttl::LeftMs(4)),
         get(12 * MS, 13 * MS, 0, None),
         ttl(14 * MS, 15 * MS, Ttl::Missing),
     ];
-    assert_eq!(faults(lines), []);
+    assert_eq!(violations(rows), []);
 }
 
 #[test]
-fn a_key_seen_gone_is_not_seen_alive_again() {
-    let lines = |again| vec![written(), get(20 * MS, 21 * MS, 0, None), again];
+fn an_expired_key_must_not_reappear() {
+    let rows = |later_read| vec![initial_write(), get(20 * MS, 21 * MS, 0, None), later_read];
     assert_eq!(
-        alive_again(lines(get(22 * MS, 23 * MS, 0, Some(5)))),
+        resurrections(rows(get(22 * MS, 23 * MS, 0, Some(5)))),
         [(1, 2)]
     );
     assert_eq!(
-        alive_again(lines(ttl(22 * MS, 23 * MS, Ttl::LeftMs(1)))),
+        resurrections(rows(ttl(22 * MS, 23 * MS, Ttl::LeftMs(1)))),
         [(1, 2)]
     );
     let concurrent = get(20 * MS, 23 * MS, 0, Some(5));
-    assert_eq!(alive_again(lines(concurrent)), []);
+    assert_eq!(resurrections(rows(concurrent)), []);
 }
 
 #[test]
-fn a_new_write_makes_it_alive_but_not_with_the_old_value() {
-    let lines = |value| {
+fn a_new_write_recreates_the_key_only_with_the_new_value() {
+    let rows = |value| {
         vec![
-            written(),
+            initial_write(),
             get(20 * MS, 21 * MS, 0, None),
             ok(22 * MS, 23 * MS, expiring(6), Reply::Done),
             get(24 * MS, 25 * MS, 0, Some(value)),
         ]
     };
-    assert_eq!(alive_again(lines(6)), []);
-    assert_eq!(alive_again(lines(5)), [(1, 3)]);
+    assert_eq!(resurrections(rows(6)), []);
+    assert_eq!(resurrections(rows(5)), [(1, 3)]);
 }
 
 #[test]
-fn a_write_of_unknown_outcome_may_come_late_but_only_once() {
+fn a_write_with_unknown_outcome_may_apply_late_but_only_once() {
     let late = vec![
         unknown(0, expiring(5)),
         get(2, 3, 0, None),
         get(4, 5, 0, Some(5)),
     ];
-    assert_eq!(alive_again(late.clone()), []);
+    assert_eq!(resurrections(late.clone()), []);
     let twice = [late, vec![get(6, 7, 0, None), get(8, 9, 0, Some(5))]].concat();
-    assert_eq!(alive_again(twice), [(3, 4)]);
+    assert_eq!(resurrections(twice), [(3, 4)]);
 }
 
 #[test]
-fn a_refused_write_does_not_make_it_alive() {
-    let refused = (22, Some(23), expiring(6), Outcome::Failed);
-    let lines = vec![
+fn a_rejected_write_does_not_recreate_the_key() {
+    let rejected = (22, Some(23), expiring(6), Outcome::Failed);
+    let rows = vec![
         ok(0, 1, expiring(5), Reply::Done),
         get(20, 21, 0, None),
-        refused,
+        rejected,
         ttl(24, 25, Ttl::LeftMs(1)),
     ];
-    assert_eq!(alive_again(lines), [(1, 3)]);
+    assert_eq!(resurrections(rows), [(1, 3)]);
 }
 
 #[test]
 fn a_value_long_past_its_deadline_is_overdue() {
-    let lines = |at| vec![written(), get(at, at + 1, 0, Some(5))];
-    assert_eq!(faults(lines(12 * MS)), []);
-    let overdue = Fault::Overdue {
+    let rows = |at| vec![initial_write(), get(at, at + 1, 0, Some(5))];
+    assert_eq!(violations(rows(12 * MS)), []);
+    let overdue = ExpiryViolation::Overdue {
         key: 0,
         write: 0,
         alive: 1,
     };
-    assert_eq!(faults(lines(12 * MS + 1)), [overdue]);
-    let doubtful = vec![unknown(0, expiring(5)), get(90 * MS, 91 * MS, 0, Some(5))];
-    assert_eq!(faults(doubtful), []);
+    assert_eq!(violations(rows(12 * MS + 1)), [overdue]);
+    let with_unknown = vec![unknown(0, expiring(5)), get(90 * MS, 91 * MS, 0, Some(5))];
+    assert_eq!(violations(with_unknown), []);
 }
 
 #[test]
-fn a_value_gone_long_before_its_deadline_has_vanished() {
-    let lines = |at| vec![written(), get(at - 1, at, 0, None)];
-    assert_eq!(faults(lines(9 * MS)), []);
-    let vanished = Fault::Vanished {
+fn premature_expiry_is_reported_as_vanished() {
+    let rows = |at| vec![initial_write(), get(at - 1, at, 0, None)];
+    assert_eq!(violations(rows(9 * MS)), []);
+    let vanished = ExpiryViolation::Vanished {
         key: 0,
         write: 0,
         gone: 1,
     };
-    assert_eq!(faults(lines(9 * MS - 1)), [vanished]);
-    let open = vec![
+    assert_eq!(violations(rows(9 * MS - 1)), [vanished]);
+    let concurrent = vec![
         ok(0, 9 * MS, expiring(5), Reply::Done),
         get(MS, 2 * MS, 0, None),
     ];
-    assert_eq!(faults(open), []);
+    assert_eq!(violations(concurrent), []);
     let removed = |from| {
         vec![
-            written(),
+            initial_write(),
             ok(from, 4 * MS, Op::Delete(0), Reply::Existed(true)),
         ]
     };
     let read = get(5 * MS, 6 * MS, 0, None);
-    assert_eq!(faults([removed(3 * MS), vec![read.clone()]].concat()), []);
-    assert_eq!(faults([removed(0), vec![read]].concat()), []);
+    assert_eq!(
+        violations([removed(3 * MS), vec![read.clone()]].concat()),
+        []
+    );
+    assert_eq!(violations([removed(0), vec![read]].concat()), []);
 }
 
 #[test]
-fn a_value_set_to_stay_does_not_expire() {
-    let lines = vec![
-        written(),
+fn a_value_overwritten_without_a_ttl_must_not_expire() {
+    let rows = vec![
+        initial_write(),
         set(2 * MS, 3 * MS, 0, 6),
         get(50 * MS, 51 * MS, 0, None),
     ];
-    let vanished = Fault::Vanished {
+    let vanished = ExpiryViolation::Vanished {
         key: 0,
         write: 1,
         gone: 2,
     };
-    assert_eq!(faults(lines), [vanished]);
+    assert_eq!(violations(rows), [vanished]);
 }
 
 #[test]
-fn keys_without_a_time_to_live_are_not_judged_here() {
-    let lines = vec![set(0, 1, 0, 5), get(2, 3, 0, None), get(4, 5, 0, Some(5))];
-    assert_eq!(faults(lines), []);
+fn keys_without_a_ttl_are_not_checked() {
+    let rows = vec![set(0, 1, 0, 5), get(2, 3, 0, None), get(4, 5, 0, Some(5))];
+    assert_eq!(violations(rows), []);
 }
 
 #[test]
-fn deadlines_are_judged_by_the_clock_after_its_steps() {
-    let count = |at_us, offset_us, read: Line| {
-        let steps = &[Step {
+fn deadlines_account_for_clock_steps() {
+    let count = |at_us, offset_us, read: Row| {
+        let steps = &[ClockStep {
             at_us,
-            followed_us: at_us,
+            adopted_by_us: at_us,
             offset_us,
         }];
         let write = ok(10 * MS, 11 * MS, expiring(5), Reply::Done);
@@ -187,7 +190,7 @@ fn deadlines_are_judged_by_the_clock_after_its_steps() {
             &history(vec![write, read]),
             Clock {
                 steps,
-                ..steady(MS)
+                ..steady_clock(MS)
             },
         )
         .len()
@@ -197,12 +200,12 @@ fn deadlines_are_judged_by_the_clock_after_its_steps() {
         ok(at_ms * MS, at_ms * MS + 1, Op::Get(0), reply)
     };
     let hour_us = 3_600_000_000;
-    // A step before the write changes nothing.
+    // A clock step before the write changes nothing.
     for offset_us in [hour_us, -hour_us] {
         assert_eq!(count(MS, offset_us, read(15, None)), 1);
         assert_eq!(count(MS, offset_us, read(30, Some(5))), 1);
     }
-    // One after it shortens or lengthens the key's life.
+    // A clock step after the write shortens or lengthens the key's lifetime.
     assert_eq!(count(12 * MS, hour_us, read(15, None)), 0);
     assert_eq!(count(12 * MS, hour_us, read(15, Some(5))), 1);
     assert_eq!(count(12 * MS, -hour_us, read(30, Some(5))), 0);

@@ -1,13 +1,13 @@
-//! A key's value, small enough to copy and compare: a list is its length and a digest.
+//! A compact form of a key's value that is cheap to copy and compare. A list is reduced to its length and a digest.
 //!
-//! Digests have 64 bits and fingerprints 128: collisions are not handled.
+//! Digests have 64 bits and fingerprints 128. Collisions are not handled.
 
 use std::fmt;
 
 use super::super::history::Value;
 use trilith_store::random::Random;
 
-/// What a key holds, digested. An empty list is an absent key.
+/// A key's value in compact form. An empty list equals an absent key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Cell {
     Absent,
@@ -18,20 +18,19 @@ pub(super) enum Cell {
         digest: u64,
     },
     /// Any register value that no operation depends on.
-    Unseen,
+    Unobserved,
 }
 
-/// What an operation can observe of a cell: as long as nothing is removed, values of a list differ in
-/// length alone.
+/// An observable state of a key. A list is identified by its length alone, which suffices unless the key is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Sight {
+pub(super) struct Observation {
     pub(super) key: u32,
     tag: u8,
     bits: u64,
 }
 
 impl Cell {
-    pub(super) fn of(value: Option<&Value>) -> Self {
+    pub(super) fn from_value(value: Option<&Value>) -> Self {
         match value {
             None => Self::Absent,
             Some(Value::Register(value)) => Self::Register(*value),
@@ -42,8 +41,8 @@ impl Cell {
         }
     }
 
-    /// The counter at `count`; a counter at zero is an absent key.
-    pub(super) fn counted(count: i64) -> Self {
+    /// Returns a counter with the value `count`. A zero counter equals an absent key.
+    pub(super) fn from_count(count: i64) -> Self {
         match count {
             0 => Self::Absent,
             _ => Self::Counter(count),
@@ -54,7 +53,7 @@ impl Cell {
         match self {
             Self::Absent => Some(Self::Counter(1)),
             Self::Counter(count) => Some(Self::Counter(count.wrapping_add(1))),
-            Self::Register(_) | Self::List { .. } | Self::Unseen => None,
+            Self::Register(_) | Self::List { .. } | Self::Unobserved => None,
         }
     }
 
@@ -62,7 +61,7 @@ impl Cell {
         let (len, digest) = match self {
             Self::Absent => (0, 0),
             Self::List { len, digest } => (len, digest),
-            Self::Register(_) | Self::Counter(_) | Self::Unseen => return None,
+            Self::Register(_) | Self::Counter(_) | Self::Unobserved => return None,
         };
         let digest = Random::new(digest ^ element.rotate_left(32)).next() ^ element;
         Some(Self::List {
@@ -71,24 +70,24 @@ impl Cell {
         })
     }
 
-    /// The length of a list; absent is empty.
+    /// The list's length, which is 0 for an absent key; `None` for other types.
     pub(super) fn len(self) -> Option<u32> {
         match self {
             Self::Absent => Some(0),
             Self::List { len, .. } => Some(len),
-            Self::Register(_) | Self::Counter(_) | Self::Unseen => None,
+            Self::Register(_) | Self::Counter(_) | Self::Unobserved => None,
         }
     }
 
-    pub(super) fn sight(self, key: u32) -> Sight {
+    pub(super) fn observation(self, key: u32) -> Observation {
         let (tag, bits) = match self {
             Self::Absent => (0, 0),
             Self::Register(value) => (1, value),
             Self::Counter(count) => (2, count.cast_unsigned()),
             Self::List { len, .. } => (3, u64::from(len)),
-            Self::Unseen => (4, 0),
+            Self::Unobserved => (4, 0),
         };
-        Sight { key, tag, bits }
+        Observation { key, tag, bits }
     }
 
     pub(super) fn fingerprint(self, key: u32) -> u128 {
@@ -97,18 +96,18 @@ impl Cell {
             Self::Register(value) => (1, value, 0),
             Self::Counter(count) => (2, count.cast_unsigned(), 0),
             Self::List { len, digest } => (3, u64::from(len), digest),
-            Self::Unseen => (4, 0, 0),
+            Self::Unobserved => (4, 0, 0),
         };
         fingerprint(u64::from(key) << 8 | tag, bits, digest)
     }
 }
 
-impl Sight {
+impl Observation {
     pub(super) fn is_absence(self) -> bool {
         self.tag == 0
     }
 
-    /// A list seen by its length alone.
+    /// The observation of a list of length `len`.
     pub(super) fn of_length(key: u32, len: u32) -> Self {
         let tag = if len == 0 { 0 } else { 3 };
         let bits = u64::from(len);
@@ -116,7 +115,7 @@ impl Sight {
     }
 }
 
-/// Mixes three words well enough for a sum of fingerprints to identify a set.
+/// Hashes three words to 128 bits, well enough that the XOR of fingerprints identifies a set.
 pub(super) fn fingerprint(first: u64, second: u64, third: u64) -> u128 {
     let mix = |seed: u64| {
         let mixed = Random::new(seed ^ first).next();
@@ -133,7 +132,7 @@ impl fmt::Display for Cell {
             Self::Register(value) => write!(f, "{value}"),
             Self::Counter(count) => write!(f, "counter {count}"),
             Self::List { len, .. } => write!(f, "a list of length {len}"),
-            Self::Unseen => f.write_str("an unobserved value"),
+            Self::Unobserved => f.write_str("an unobserved value"),
         }
     }
 }

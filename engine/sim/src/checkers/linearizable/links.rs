@@ -1,4 +1,4 @@
-//! Rings of numbered nodes from which a node can be taken and, in reverse order, put back.
+//! Circular doubly linked lists of numbered items. Removals can be undone in reverse order ("dancing links").
 
 pub(super) struct Links {
     next: Vec<u32>,
@@ -6,37 +6,37 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Nodes below `count`, each a ring of its own.
+    /// Creates the items `0..count`, each in a list of its own.
     pub(super) fn new(count: usize) -> Self {
-        let alone: Vec<u32> = (0..count as u32).collect();
+        let self_links: Vec<u32> = (0..count as u32).collect();
         Self {
-            next: alone.clone(),
-            prev: alone,
+            next: self_links.clone(),
+            prev: self_links,
         }
     }
 
-    pub(super) fn next(&self, node: u32) -> u32 {
-        self.next[node as usize]
+    pub(super) fn next(&self, item: u32) -> u32 {
+        self.next[item as usize]
     }
 
-    /// Puts a lone node at the end of the ring of `head`.
-    pub(super) fn push(&mut self, head: u32, node: u32) {
+    /// Appends an unlinked item to the list that starts at `head`.
+    pub(super) fn push(&mut self, head: u32, item: u32) {
         let last = self.prev[head as usize];
-        self.next[node as usize] = head;
-        self.prev[node as usize] = last;
-        self.restore(node);
+        self.next[item as usize] = head;
+        self.prev[item as usize] = last;
+        self.restore(item);
     }
 
-    pub(super) fn remove(&mut self, node: u32) {
-        let (next, prev) = (self.next[node as usize], self.prev[node as usize]);
+    pub(super) fn remove(&mut self, item: u32) {
+        let (next, prev) = (self.next[item as usize], self.prev[item as usize]);
         self.next[prev as usize] = next;
         self.prev[next as usize] = prev;
     }
 
-    /// Puts back the node that was removed last.
-    pub(super) fn restore(&mut self, node: u32) {
-        let (next, prev) = (self.next[node as usize], self.prev[node as usize]);
-        self.next[prev as usize] = node;
-        self.prev[next as usize] = node;
+    /// Relinks the most recently removed item.
+    pub(super) fn restore(&mut self, item: u32) {
+        let (next, prev) = (self.next[item as usize], self.prev[item as usize]);
+        self.next[prev as usize] = item;
+        self.prev[next as usize] = item;
     }
 }

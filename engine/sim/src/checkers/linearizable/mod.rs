@@ -1,52 +1,52 @@
-//! Whether the operations on each slot are linearizable: as if done one at a time, each between its
-//! call and return.
+//! Checks that the operations on each slot are linearizable: each appears to take effect atomically between its invocation
+//! and its return.
 //!
-//! A slot is the unit, and within it the keys that some transaction or scan links. First each key is
-//! judged alone, which is fast and explains best, then linked keys are judged as one problem. A key
-//! that is ever written with a time to live is left to [`expiry`](super::expiry).
+//! Each slot is partitioned into groups of keys that transactions or scans link. Each key is first checked by itself, which
+//! is fast and gives the clearest explanation, and then each group as a whole. Keys that are ever written with a TTL are
+//! left to [`expiry`](super::expiry).
 
+mod accesses;
 mod cell;
 mod links;
 mod problem;
 mod search;
-mod steps;
 #[cfg(test)]
 mod tests;
-mod union;
+mod union_find;
 
 use std::fmt::{self, Write as _};
 
 use super::history::{History, Key, OpId, Operation};
-use problem::{Problem, Timed};
-use search::{Block, Found, Search, Stuck};
-use steps::{Action, Slot, by_slot};
+use accesses::{Action, Slot, by_slot};
+use problem::{Problem, TimedOp};
+use search::{Blocker, DeadEnd, Search, SearchResult};
 use trilith_store::sorted::SortedMap;
-use union::Union;
+use union_find::UnionFind;
 
-/// What the check found.
+/// The result of a linearizability check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every slot's operations have an order.
+    /// The operations of every slot have a linearization.
     Linearizable,
-    /// Some operations have none; the first violation found.
+    /// The first violation found.
     Violation(Box<Violation>),
-    /// Some search took more steps than allowed; the others found no violation.
+    /// A search exceeded its budget, and the other searches found no violation.
     Undecided,
 }
 
-/// Operations that have no order.
+/// A set of operations that has no linearization.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The slot concerned.
+    /// The hash slot of the keys.
     pub slot: u16,
-    /// The keys that were judged together.
+    /// The keys that were checked together.
     pub keys: Vec<Key>,
-    /// How many operations can be put in order at most before one is stuck.
-    pub placed: usize,
-    /// The last operations that could be put in order.
+    /// The length of the longest prefix that could be linearized.
+    pub linearized: usize,
+    /// The last operations of that prefix.
     pub last: Vec<OpId>,
-    /// Operations that cannot be next; the first of them must be, by its return or by what other
-    /// operations saw of it.
+    /// Operations that cannot be linearized next. The first must be next, because of its return time or because other
+    /// operations observed it.
     pub stuck: Vec<OpId>,
     text: String,
 }
@@ -57,7 +57,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Checks every slot. Each search may make `budget` choices; a million is a few seconds.
+/// Checks every slot. Each search may make `budget` choices; a million take a few seconds.
 pub fn check(history: &History, budget: u64) -> Verdict {
     let mut verdict = Verdict::Linearizable;
     for (slot, ops) in by_slot(history) {
@@ -70,30 +70,35 @@ pub fn check(history: &History, budget: u64) -> Verdict {
     verdict
 }
 
-fn check_slot(history: &History, number: u16, ops: &[(OpId, &Operation)], budget: u64) -> Verdict {
-    let slot = Slot::learn(ops);
+fn check_slot(
+    history: &History,
+    slot_number: u16,
+    ops: &[(OpId, &Operation)],
+    budget: u64,
+) -> Verdict {
+    let slot = Slot::from_ops(ops);
     let mut timed = Vec::with_capacity(ops.len());
-    let mut union = Union::new(slot.keys.len());
+    let mut linked = UnionFind::new(slot.keys.len());
     for &(id, op) in ops {
-        let steps = slot.compile(&op.op, op.reply());
-        for pair in steps.windows(2) {
-            union.join(pair[0].key as usize, pair[1].key as usize);
+        let accesses = slot.compile(&op.op, op.reply());
+        for pair in accesses.windows(2) {
+            linked.join(pair[0].key as usize, pair[1].key as usize);
         }
-        timed.push(Timed {
+        timed.push(TimedOp {
             id,
-            steps,
+            accesses,
             invoked: op.invoked,
             deadline: op.effective_by(),
         });
     }
-    let mut groups: SortedMap<usize, (Vec<u32>, Vec<Timed>)> = SortedMap::new();
+    let mut groups: SortedMap<usize, (Vec<u32>, Vec<TimedOp>)> = SortedMap::new();
     for key in 0..slot.keys.len() {
-        let group = groups.entry(union.root(key)).or_default();
+        let group = groups.entry(linked.root(key)).or_default();
         group.0.push(key as u32);
     }
     for op in timed {
-        if let Some(step) = op.steps.first()
-            && let Some(group) = groups.get_mut(&union.root(step.key as usize))
+        if let Some(access) = op.accesses.first()
+            && let Some(group) = groups.get_mut(&linked.root(access.key as usize))
         {
             group.1.push(op);
         }
@@ -102,16 +107,16 @@ fn check_slot(history: &History, number: u16, ops: &[(OpId, &Operation)], budget
     for (keys, ops) in groups.into_values() {
         let mut parts = Vec::new();
         if keys.len() > 1 {
-            parts = by_key(slot.keys.len(), &keys, &ops);
+            parts = split_by_key(slot.keys.len(), &keys, &ops);
         }
         parts.push((keys, ops));
         for (keys, ops) in parts {
             let problem = Problem::new(&slot.keys, &keys, ops);
             match Search::new(&problem).run(budget) {
-                Found::Order => {}
-                Found::Exhausted => verdict = Verdict::Undecided,
-                Found::Stuck(stuck) => {
-                    let violation = explain(history, number, &problem, &stuck);
+                SearchResult::Linearizable => {}
+                SearchResult::BudgetExhausted => verdict = Verdict::Undecided,
+                SearchResult::NotLinearizable(stuck) => {
+                    let violation = explain(history, slot_number, &problem, &stuck);
                     return Verdict::Violation(Box::new(violation));
                 }
             }
@@ -120,28 +125,35 @@ fn check_slot(history: &History, number: u16, ops: &[(OpId, &Operation)], budget
     verdict
 }
 
-/// What concerns each key alone.
-fn by_key(count: usize, keys: &[u32], ops: &[Timed]) -> Vec<(Vec<u32>, Vec<Timed>)> {
-    let mut alone: Vec<Vec<Timed>> = (0..count).map(|_| Vec::new()).collect();
+/// Projects the operations onto each individual key.
+fn split_by_key(key_count: usize, keys: &[u32], ops: &[TimedOp]) -> Vec<(Vec<u32>, Vec<TimedOp>)> {
+    let mut per_key: Vec<Vec<TimedOp>> = (0..key_count).map(|_| Vec::new()).collect();
     for op in ops {
-        for (place, step) in op.steps.iter().enumerate() {
-            let of_key = |other: &&steps::Step| other.key == step.key;
-            if !op.steps[..place].iter().any(|other| of_key(&other)) {
-                let steps = op.steps[place..].iter().filter(of_key).copied().collect();
-                alone[step.key as usize].push(Timed { steps, ..*op });
+        for (index, access) in op.accesses.iter().enumerate() {
+            let has_same_key = |other: &&accesses::KeyAccess| other.key == access.key;
+            if !op.accesses[..index]
+                .iter()
+                .any(|other| has_same_key(&other))
+            {
+                let accesses = op.accesses[index..]
+                    .iter()
+                    .filter(has_same_key)
+                    .copied()
+                    .collect();
+                per_key[access.key as usize].push(TimedOp { accesses, ..*op });
             }
         }
     }
-    let of_key = |&key: &u32| (vec![key], std::mem::take(&mut alone[key as usize]));
-    keys.iter().map(of_key).collect()
+    let take_part = |&key: &u32| (vec![key], std::mem::take(&mut per_key[key as usize]));
+    keys.iter().map(take_part).collect()
 }
 
-fn explain(history: &History, slot: u16, problem: &Problem, stuck: &Stuck) -> Violation {
+fn explain(history: &History, slot: u16, problem: &Problem, stuck: &DeadEnd) -> Violation {
     let id = |op: u32| problem.ops[op as usize].id;
     let mut violation = Violation {
         slot,
-        keys: problem.keys.iter().map(|traits| traits.key).collect(),
-        placed: stuck.placed,
+        keys: problem.keys.iter().map(|info| info.key).collect(),
+        linearized: stuck.linearized,
         last: stuck.last.iter().map(|&op| id(op)).collect(),
         stuck: stuck.blocked.iter().map(|&(op, _)| id(op)).collect(),
         text: String::new(),
@@ -155,7 +167,7 @@ fn write_text(
     violation: &mut Violation,
     history: &History,
     problem: &Problem,
-    stuck: &Stuck,
+    stuck: &DeadEnd,
 ) -> fmt::Result {
     let id = |op: u32| problem.ops[op as usize].id;
     let key = |key: u32| problem.keys[key as usize].key;
@@ -163,18 +175,18 @@ fn write_text(
     writeln!(
         text,
         "slot {}, keys {:?}: not linearizable; {} operations can be ordered, ending with:",
-        violation.slot, violation.keys, violation.placed
+        violation.slot, violation.keys, violation.linearized
     )?;
     for &op in &violation.last {
         write_op(text, history, op)?;
     }
     writeln!(text, "none of these operations can come next:")?;
-    for (op, block) in &stuck.blocked {
+    for (op, blocker) in &stuck.blocked {
         write_op(text, history, id(*op))?;
-        match block {
-            Block::Needs(step, found) => {
-                write!(text, "    key {} holds {found}; ", key(step.key))?;
-                match step.action {
+        match blocker {
+            Blocker::Precondition(access, found) => {
+                write!(text, "    key {} holds {found}; ", key(access.key))?;
+                match access.action {
                     Action::Expect(cell) => writeln!(text, "the client observed {cell}")?,
                     Action::Differ(_) => writeln!(text, "the client observed a different value")?,
                     Action::Present => writeln!(text, "the client observed that it exists")?,
@@ -187,14 +199,14 @@ fn write_text(
                     _ => writeln!(text, "no value can explain the reply")?,
                 }
             }
-            Block::Hides(hidden, cell, by) => {
+            Blocker::OverwritesUnread(hidden, cell, reader) => {
                 writeln!(
                     text,
                     "    key {} holds {cell}, which must still be observed by:",
                     key(*hidden)
                 )?;
-                if let Some(by) = by {
-                    write_op(text, history, id(*by))?;
+                if let Some(reader) = reader {
+                    write_op(text, history, id(*reader))?;
                 }
             }
         }

@@ -1,121 +1,129 @@
-//! One search problem: operations on linked keys, with their windows in time.
+//! The input of one search: the operations on a group of linked keys, with their time windows.
 //!
-//! An operation of unknown outcome whose effect was read did take effect, before that read returned;
-//! one whose effect no operation can have read is left out. The remaining ones may have happened or
-//! not.
+//! If an operation has an unknown outcome and a read observed its effect, it took effect before that read returned. If no
+//! operation can have observed its effect, it is dropped. The remaining operations with unknown outcomes are optional.
 
 use super::super::history::{Key, NEVER, OpId};
-use super::cell::{Cell, Sight};
-use super::steps::{Action, KeyFacts, Map, Set, Step};
+use super::accesses::{Action, FastMap, FastSet, KeyAccess, KeyProperties};
+use super::cell::{Cell, Observation};
 
 /// An operation with the window in which it must take effect.
-pub(super) struct Timed {
+pub(super) struct TimedOp {
     pub(super) id: OpId,
-    pub(super) steps: Vec<Step>,
+    pub(super) accesses: Vec<KeyAccess>,
     pub(super) invoked: u64,
-    /// The event by which it took effect; [`NEVER`] if it need not.
+    /// The event by which the operation took effect; [`NEVER`] if it is optional.
     pub(super) deadline: u64,
 }
 
-impl Timed {
-    pub(super) fn required(&self) -> bool {
+impl TimedOp {
+    pub(super) fn is_required(&self) -> bool {
         self.deadline != NEVER
     }
 
-    /// What each key must hold before the operation, where that is known exactly.
-    pub(super) fn sights<'a>(&'a self, keys: &'a [KeyTraits]) -> impl Iterator<Item = Sight> + 'a {
-        let first = |place: usize, step: &Step| {
-            !self.steps[..place]
+    /// The exact states that the operation requires of its keys before it runs. States that can recur are omitted.
+    pub(super) fn observations<'a>(
+        &'a self,
+        keys: &'a [KeyInfo],
+    ) -> impl Iterator<Item = Observation> + 'a {
+        let is_first_access = |index: usize, access: &KeyAccess| {
+            !self.accesses[..index]
                 .iter()
-                .any(|earlier| earlier.key == step.key)
+                .any(|earlier| earlier.key == access.key)
         };
-        self.steps
+        self.accesses
             .iter()
             .enumerate()
-            .filter_map(move |(place, step)| {
-                let sight = match step.action {
-                    Action::Expect(cell) => cell.sight(step.key),
-                    Action::Length(len) => Sight::of_length(step.key, len),
+            .filter_map(move |(index, access)| {
+                let observation = match access.action {
+                    Action::Expect(cell) => cell.observation(access.key),
+                    Action::Length(len) => Observation::of_length(access.key, len),
                     _ => return None,
                 };
-                (!keys[step.key as usize].recurs(sight) && first(place, step)).then_some(sight)
+                (!keys[access.key as usize].may_recur(observation)
+                    && is_first_access(index, access))
+                .then_some(observation)
             })
     }
 }
 
-/// A key, and what the search may assume of it.
+/// A key, and the properties of its history that the search relies on.
 #[derive(Clone, Copy)]
-pub(super) struct KeyTraits {
+pub(super) struct KeyInfo {
     pub(super) key: Key,
-    unique: bool,
-    removed: bool,
+    has_unique_values: bool,
+    may_be_deleted: bool,
 }
 
-impl KeyTraits {
-    /// Whether the key may come to hold this again after it has held something else.
-    pub(super) fn recurs(&self, sight: Sight) -> bool {
-        !self.unique || (self.removed && sight.is_absence())
+impl KeyInfo {
+    /// Whether the key can return to this state after it has changed.
+    pub(super) fn may_recur(&self, observation: Observation) -> bool {
+        !self.has_unique_values || (self.may_be_deleted && observation.is_absence())
     }
 }
 
-/// Keys and all operations on them, in the order of their calls.
+/// A group of keys and all operations on them, in invocation order.
 pub(super) struct Problem {
-    pub(super) keys: Vec<KeyTraits>,
-    pub(super) ops: Vec<Timed>,
+    pub(super) keys: Vec<KeyInfo>,
+    pub(super) ops: Vec<TimedOp>,
 }
 
 impl Problem {
-    /// The operations `ops` on `keys`, given by their places in the slot, and on no others.
-    pub(super) fn new(slot: &[KeyFacts<'_>], keys: &[u32], ops: Vec<Timed>) -> Self {
-        let traits = |&key: &u32| {
-            let facts = &slot[key as usize];
-            KeyTraits {
-                key: facts.key,
-                unique: facts.unique,
-                removed: facts.removed,
+    /// Builds the problem for `keys`, which are indexes into `slot`. `ops` must access no other keys.
+    pub(super) fn new(slot: &[KeyProperties<'_>], keys: &[u32], ops: Vec<TimedOp>) -> Self {
+        let key_info = |&key: &u32| {
+            let properties = &slot[key as usize];
+            KeyInfo {
+                key: properties.key,
+                has_unique_values: properties.has_unique_values,
+                may_be_deleted: properties.may_be_deleted,
             }
         };
-        let places = (0..).zip(keys).map(|(place, &key)| (key, place));
-        let places: Map<u32, u32> = places.collect();
+        let indexes = (0..).zip(keys).map(|(index, &key)| (key, index));
+        let indexes: FastMap<u32, u32> = indexes.collect();
         let mut problem = Self {
             ops,
-            keys: keys.iter().map(traits).collect(),
+            keys: keys.iter().map(key_info).collect(),
         };
-        for step in problem.ops.iter_mut().flat_map(|op| &mut op.steps) {
-            step.key = places[&step.key];
+        for access in problem.ops.iter_mut().flat_map(|op| &mut op.accesses) {
+            access.key = indexes[&access.key];
         }
         problem.narrow_windows();
-        problem.blur_the_unseen();
-        problem.drop_the_unseen();
+        problem.merge_unobserved_values();
+        problem.drop_unobserved_writes();
         problem
     }
 
-    /// Moves deadlines forward: a value was written before any operation that read it returned.
+    /// Tightens deadlines: a value was written before any operation that read it returned.
     fn narrow_windows(&mut self) {
-        let mut seen_by: Map<Sight, u64> = Map::default();
-        let note = |op: &Timed, keys: &[KeyTraits], seen_by: &mut Map<Sight, u64>| {
-            for sight in op.sights(keys) {
-                let by = seen_by.entry(sight).or_insert(NEVER);
-                *by = op.deadline.min(*by);
-            }
-        };
-        for op in self.ops.iter().filter(|op| op.required()) {
-            note(op, &self.keys, &mut seen_by);
+        let mut read_deadlines: FastMap<Observation, u64> = FastMap::default();
+        let record_reads =
+            |op: &TimedOp, keys: &[KeyInfo], read_deadlines: &mut FastMap<Observation, u64>| {
+                for observation in op.observations(keys) {
+                    let earliest = read_deadlines.entry(observation).or_insert(NEVER);
+                    *earliest = op.deadline.min(*earliest);
+                }
+            };
+        for op in self.ops.iter().filter(|op| op.is_required()) {
+            record_reads(op, &self.keys, &mut read_deadlines);
         }
-        // Each round follows chains of writes that saw each other; more rounds only narrow more.
+        // Each round propagates deadlines along chains of dependent writes. Further rounds would only tighten them more.
         for _ in 0..8 {
             let mut narrowed = false;
             for op in self.ops.iter_mut().rev() {
-                let by = op.steps.iter().filter_map(|step| match step.action {
-                    Action::Put(cell) => seen_by.get(&cell.sight(step.key)).copied(),
+                let deadline = op.accesses.iter().filter_map(|access| match access.action {
+                    Action::Put(cell) => read_deadlines.get(&cell.observation(access.key)).copied(),
                     _ => None,
                 });
-                let Some(by) = by.min().filter(|&by| by < op.deadline && by > op.invoked) else {
+                let Some(deadline) = deadline
+                    .min()
+                    .filter(|&deadline| deadline < op.deadline && deadline > op.invoked)
+                else {
                     continue;
                 };
-                op.deadline = by;
+                op.deadline = deadline;
                 narrowed = true;
-                note(op, &self.keys, &mut seen_by);
+                record_reads(op, &self.keys, &mut read_deadlines);
             }
             if !narrowed {
                 break;
@@ -123,49 +131,49 @@ impl Problem {
         }
     }
 
-    /// Merges values that no operation names: which operation wrote them makes no difference.
-    fn blur_the_unseen(&mut self) {
-        let mut named = Set::default();
-        for step in self.ops.iter().flat_map(|op| &op.steps) {
+    /// Replaces all register values that no operation refers to with `Cell::Unobserved`, because they are interchangeable.
+    fn merge_unobserved_values(&mut self) {
+        let mut referenced = FastSet::default();
+        for access in self.ops.iter().flat_map(|op| &op.accesses) {
             if let Action::Expect(cell) | Action::Differ(cell) | Action::PutIf(cell, _) =
-                step.action
+                access.action
             {
-                named.insert((step.key, cell));
+                referenced.insert((access.key, cell));
             }
         }
-        for step in self.ops.iter_mut().flat_map(|op| &mut op.steps) {
-            if let Action::Put(cell @ Cell::Register(_)) = &mut step.action
-                && !named.contains(&(step.key, *cell))
+        for access in self.ops.iter_mut().flat_map(|op| &mut op.accesses) {
+            if let Action::Put(cell @ Cell::Register(_)) = &mut access.action
+                && !referenced.contains(&(access.key, *cell))
             {
-                *cell = Cell::Unseen;
+                *cell = Cell::Unobserved;
             }
         }
     }
 
-    /// Drops optional writes that no operation read, unless an operation depends on the absence of a
+    /// Drops optional writes that no operation read, unless an operation requires their key to exist or to differ from some
     /// value.
-    fn drop_the_unseen(&mut self) {
-        let mut doubted = Set::default();
-        for step in self.ops.iter().flat_map(|op| &op.steps) {
-            if let Action::Differ(_) | Action::Present | Action::PutIf(..) = step.action {
-                doubted.insert(step.key);
+    fn drop_unobserved_writes(&mut self) {
+        let mut sensitive_keys = FastSet::default();
+        for access in self.ops.iter().flat_map(|op| &op.accesses) {
+            if let Action::Differ(_) | Action::Present | Action::PutIf(..) = access.action {
+                sensitive_keys.insert(access.key);
             }
         }
-        let is_idle = |step: &Step| match step.action {
-            Action::Put(Cell::Unseen) => !doubted.contains(&step.key),
+        let is_irrelevant = |access: &KeyAccess| match access.action {
+            Action::Put(Cell::Unobserved) => !sensitive_keys.contains(&access.key),
             action => !action.writes(),
         };
         self.ops
-            .retain(|op| op.required() || !op.steps.iter().all(is_idle));
+            .retain(|op| op.is_required() || !op.accesses.iter().all(is_irrelevant));
     }
 
-    /// A number for each operation, equal for operations with equal steps.
-    pub(super) fn kinds(&self) -> Vec<u32> {
-        let mut kinds: Map<&[Step], u32> = Map::default();
+    /// Assigns each operation a class number. Operations with identical accesses share a class.
+    pub(super) fn classes(&self) -> Vec<u32> {
+        let mut classes: FastMap<&[KeyAccess], u32> = FastMap::default();
         let ops = self.ops.iter();
         ops.map(|op| {
-            let next = kinds.len() as u32;
-            *kinds.entry(&op.steps).or_insert(next)
+            let next = classes.len() as u32;
+            *classes.entry(&op.accesses).or_insert(next)
         })
         .collect()
     }

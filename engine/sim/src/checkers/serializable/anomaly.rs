@@ -28,12 +28,12 @@ pub enum AnomalyKind {
     Cycle,
     /// The history is strictly serializable, but only if a pipeline's transactions take effect out of order.
     ReorderedPipeline,
-    /// The same, where only consecutive read-only transactions are out of order.
+    /// Like `ReorderedPipeline`, but only consecutive read-only transactions are out of order.
     ReorderedReads,
 }
 
 impl AnomalyKind {
-    /// Whether it is forbidden even by quorums that allow lost writes and stale reads.
+    /// Whether the anomaly is forbidden even under quorums that allow lost writes and stale reads.
     pub fn breaks_atomicity(self) -> bool {
         self <= Self::TornTransaction
     }
@@ -57,12 +57,12 @@ impl fmt::Display for AnomalyKind {
     }
 }
 
-/// A counterexample.
+/// A counterexample to strict serializability.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
-    /// Its kind.
+    /// The class of the anomaly.
     pub kind: AnomalyKind,
-    /// The transactions that show it.
+    /// The transactions involved.
     pub transactions: Vec<TransactionId>,
     keys: Vec<Key>,
     text: String,
@@ -83,12 +83,12 @@ impl Anomaly {
         }
     }
 
-    pub(super) fn of_cycle(cycle: &[(TransactionId, Dependency)]) -> Self {
+    pub(super) fn from_cycle(cycle: &[(TransactionId, Dependency)]) -> Self {
         use Dependency::{Pipeline, PipelinedReads, ReadWrite, RealTime, WriteRead, WriteWrite};
-        let (mut steps, mut keys) = (Vec::new(), Vec::new());
+        let (mut edges, mut keys) = (Vec::new(), Vec::new());
         for (position, &(from, dependency)) in cycle.iter().enumerate() {
             let (to, _) = cycle[(position + 1) % cycle.len()];
-            steps.push(match dependency {
+            edges.push(match dependency {
                 WriteWrite(key) => format!("T{from} appended to k{key} before T{to}"),
                 WriteRead(key) => format!("T{from}'s append to k{key} was read by T{to}"),
                 ReadWrite(key) => format!("T{from} read k{key} without T{to}'s append"),
@@ -101,19 +101,21 @@ impl Anomaly {
         }
         let mut pairs = cycle.iter().zip(cycle.iter().cycle().skip(1));
         let is_stale = pairs.any(|pair| matches!(pair, ((_, RealTime), (_, ReadWrite(_)))));
-        let misses = cycle.iter().filter(|(_, why)| matches!(why, ReadWrite(_)));
-        let has = |dependency| cycle.iter().any(|&(_, why)| why == dependency);
-        let kind = match is_stale && misses.count() == 1 {
+        let anti_dependencies = cycle
+            .iter()
+            .filter(|(_, edge)| matches!(edge, ReadWrite(_)));
+        let has = |dependency| cycle.iter().any(|&(_, edge)| edge == dependency);
+        let kind = match is_stale && anti_dependencies.count() == 1 {
             _ if has(PipelinedReads) => AnomalyKind::ReorderedReads,
             _ if has(Pipeline) => AnomalyKind::ReorderedPipeline,
             true => AnomalyKind::StaleRead,
             false => AnomalyKind::Cycle,
         };
         let transactions = cycle.iter().map(|&(id, _)| id);
-        Self::new(kind, steps.join("; "), transactions, keys)
+        Self::new(kind, edges.join("; "), transactions, keys)
     }
 
-    /// Describes it in one line, followed by a line for each transaction with its operations on the keys involved.
+    /// Formats the anomaly in one line, followed by a line for each transaction with its operations on the keys involved.
     pub fn describe(&self, history: &[Transaction]) -> String {
         let mut lines = vec![format!("{}: {}", self.kind, self.text)];
         for &id in &self.transactions {

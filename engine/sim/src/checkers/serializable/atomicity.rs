@@ -1,4 +1,4 @@
-//! Checks that each transaction saw a state made of whole transactions, each applied once.
+//! Checks atomicity: each transaction observed a state that consists of whole transactions, each applied once.
 //!
 //! Readers are never compared with each other or with the clock, so these checks also hold where a failover may lose
 //! acknowledged writes and reads may be stale.
@@ -22,7 +22,7 @@ fn check_reader(
     reader: TransactionId,
     summary: &Summary<'_>,
 ) -> Result<(), Anomaly> {
-    if let Some(key) = summary.inconsistent {
+    if let Some(key) = summary.inconsistent_key {
         return Err(inconsistent(reader, key));
     }
     let mut visible = BTreeSet::new();
@@ -32,13 +32,14 @@ fn check_reader(
         visible.extend(writers.into_iter().map(|writer| (writer, key)));
     }
     for &(writer, key) in &visible {
-        let is_missed = |other: &&Key| {
-            summary.reads.contains_key(other) && !visible.contains(&(writer, **other))
+        let is_missed = |other_key: &&Key| {
+            summary.reads.contains_key(other_key) && !visible.contains(&(writer, **other_key))
         };
-        if let Some(&other) = index.summaries[writer].appends.keys().find(is_missed) {
-            let text = format!("T{reader} saw T{writer}'s write to k{key}, but not to k{other}");
+        if let Some(&other_key) = index.summaries[writer].appends.keys().find(is_missed) {
+            let text =
+                format!("T{reader} saw T{writer}'s write to k{key}, but not to k{other_key}");
             let kind = AnomalyKind::TornTransaction;
-            return Err(Anomaly::new(kind, text, [writer, reader], [key, other]));
+            return Err(Anomaly::new(kind, text, [writer, reader], [key, other_key]));
         }
     }
     Ok(())
@@ -64,7 +65,7 @@ fn check_duplicates(
     Err(Anomaly::new(AnomalyKind::Duplicate, text, involved, [key]))
 }
 
-/// The transactions whose appends make up a list. Each must appear with all its elements, adjacent and in order.
+/// Returns the transactions whose appends make up a list. Each must appear with all its elements, adjacent and in order.
 fn writers_of(
     index: &Index<'_>,
     reader: TransactionId,
@@ -78,17 +79,17 @@ fn writers_of(
             let kind = AnomalyKind::UnwrittenElement;
             return Err(Anomaly::new(kind, text, [reader], [key]));
         };
-        let found = |kind, text| Err(Anomaly::new(kind, text, [writer, reader], [key]));
+        let fail = |kind, text| Err(Anomaly::new(kind, text, [writer, reader], [key]));
         if writer == reader {
             return Err(inconsistent(reader, key));
         }
         if index.history[writer].status == Status::Aborted {
             let text = format!("T{reader} read element {element} of T{writer}, which had failed");
-            return found(AnomalyKind::AbortedRead, text);
+            return fail(AnomalyKind::AbortedRead, text);
         }
         let Some(rest) = list.strip_prefix(index.summaries[writer].appended(key)) else {
             let text = format!("T{reader} did not see T{writer}'s appends to k{key} as one unit");
-            return found(AnomalyKind::TornTransaction, text);
+            return fail(AnomalyKind::TornTransaction, text);
         };
         writers.push(writer);
         list = rest;

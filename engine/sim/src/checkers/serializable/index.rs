@@ -1,21 +1,21 @@
-//! What each transaction read from others and wrote, who wrote each element, and which transactions took effect.
+//! Indexes a history: each transaction's external reads and appends, each element's writer, and the committed transactions.
 
 use std::collections::BTreeMap;
 
 use super::{Access, Element, Key, Status, Transaction, TransactionId};
 
-/// A transaction as other transactions see it.
+/// A transaction's external reads and its appends.
 #[derive(Default)]
 pub(super) struct Summary<'a> {
-    /// The lists that it read, without its own elements at their ends.
+    /// The lists that the transaction read, without its own appended elements.
     pub(super) reads: BTreeMap<Key, &'a [Element]>,
     pub(super) appends: BTreeMap<Key, Vec<Element>>,
     /// A key for which a read contradicts the transaction's earlier operations.
-    pub(super) inconsistent: Option<Key>,
+    pub(super) inconsistent_key: Option<Key>,
 }
 
 impl<'a> Summary<'a> {
-    fn of(transaction: &'a Transaction) -> Self {
+    fn new(transaction: &'a Transaction) -> Self {
         let mut summary = Self::default();
         for access in &transaction.accesses {
             match access {
@@ -26,7 +26,7 @@ impl<'a> Summary<'a> {
                     let before = list.strip_suffix(summary.appended(*key));
                     let first = *summary.reads.entry(*key).or_insert(before.unwrap_or(list));
                     if before != Some(first) {
-                        summary.inconsistent = Some(*key);
+                        summary.inconsistent_key = Some(*key);
                     }
                 }
             }
@@ -34,13 +34,13 @@ impl<'a> Summary<'a> {
         summary
     }
 
-    /// The elements that it appends to a key, in order.
+    /// The elements that the transaction appends to a key, in order.
     pub(super) fn appended(&self, key: Key) -> &[Element] {
         self.appends.get(&key).map_or(&[], Vec::as_slice)
     }
 }
 
-/// See the module.
+/// Lookup tables over a history, shared by the atomicity and order checks.
 pub(super) struct Index<'a> {
     pub(super) history: &'a [Transaction],
     pub(super) summaries: Vec<Summary<'a>>,
@@ -50,7 +50,7 @@ pub(super) struct Index<'a> {
 
 impl<'a> Index<'a> {
     pub(super) fn new(history: &'a [Transaction]) -> Self {
-        let summaries: Vec<Summary<'_>> = history.iter().map(Summary::of).collect();
+        let summaries: Vec<Summary<'_>> = history.iter().map(Summary::new).collect();
         let mut writers = BTreeMap::new();
         for (id, summary) in summaries.iter().enumerate() {
             for (&key, elements) in &summary.appends {
@@ -68,7 +68,8 @@ impl<'a> Index<'a> {
         index
     }
 
-    /// Marks the transactions whose elements were read. Their own reads may in turn prove others committed.
+    /// Marks transactions with an unknown outcome as committed if their elements were read. Their own reads may in turn
+    /// prove that others committed.
     fn resolve_unknown_outcomes(&mut self) {
         let mut readers: Vec<TransactionId> = self.committed().map(|(id, _)| id).collect();
         while let Some(reader) = readers.pop() {

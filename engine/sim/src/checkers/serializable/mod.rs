@@ -22,7 +22,7 @@ use super::Key;
 use index::Index;
 use trilith_store::sorted::sort_cold_by_key;
 
-/// An element of a list. A history appends each to a key at most once.
+/// An element of a list. A history appends each element to a key at most once.
 pub type Element = u64;
 
 /// A transaction's index in its history.
@@ -33,51 +33,51 @@ pub type TransactionId = usize;
 pub enum Access {
     /// Appends an element to a list.
     Append(Key, Element),
-    /// Reads a whole list, with this result. Reads whose result is not known are left out.
+    /// A read of a whole list, with its result. Reads with an unknown result are omitted.
     Read(Key, Vec<Element>),
 }
 
 impl Access {
-    /// The key that it reads or writes.
+    /// The key that is read or written.
     pub fn key(&self) -> Key {
         let (Self::Append(key, _) | Self::Read(key, _)) = self;
         *key
     }
 }
 
-/// What a client knows about its transaction's outcome.
+/// A transaction's outcome, as its client observed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It was acknowledged.
+    /// The transaction was acknowledged.
     Committed,
-    /// It certainly had no effect.
+    /// The transaction certainly had no effect.
     Aborted,
-    /// It may have taken effect, may do so later, or may never.
+    /// The transaction may have taken effect, may do so later, or may never do so.
     Unknown,
 }
 
-/// A transaction as its client saw it.
+/// A transaction as its client observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// How and where it was sent, for counterexamples.
+    /// The transaction's method (such as MULTI or a script) and target machine, for counterexamples.
     pub origin: String,
-    /// When it was sent.
+    /// The time at which the request was sent.
     pub start_us: u64,
-    /// When its reply arrived. Ignored unless it was acknowledged.
+    /// The time at which the reply arrived. Ignored unless the transaction was acknowledged.
     pub end_us: u64,
-    /// Its outcome.
+    /// The outcome that the client observed.
     pub status: Status,
-    /// Its operations, in order.
+    /// The reads and appends, in order.
     pub accesses: Vec<Access>,
-    /// An acknowledged transaction that precedes it in the same pipeline, and so must take effect first.
+    /// An acknowledged transaction that precedes this one in the same pipeline, and so must take effect first.
     pub after: Option<TransactionId>,
 }
 
 /// Returns the first anomaly of each kind that was found; none if the history is strictly serializable in an order
 /// that also respects its pipelines.
 ///
-/// Anomalies that [break atomicity](AnomalyKind::breaks_atomicity) hide the others, because the dependencies of a
-/// transaction that took effect in part are not defined.
+/// Anomalies that [break atomicity](AnomalyKind::breaks_atomicity) suppress the others, because the dependencies of a
+/// partially applied transaction are undefined.
 pub fn check(history: &[Transaction]) -> Vec<Anomaly> {
     let index = Index::new(history);
     let mut anomalies = atomicity::check(&index);

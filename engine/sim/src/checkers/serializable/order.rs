@@ -10,11 +10,11 @@ use super::index::Index;
 use super::{Element, Key, Status, TransactionId};
 use trilith_store::sorted::sort_cold_by_key;
 
-/// The committed transactions that use a key.
+/// The committed transactions that access a key.
 struct KeyHistory<'a> {
     index: &'a Index<'a>,
     key: Key,
-    /// Each with the list as it was before that transaction.
+    /// Each reader, with the list as it was before that transaction.
     readers: Vec<(TransactionId, &'a [Element])>,
     writers: Vec<TransactionId>,
 }
@@ -32,20 +32,20 @@ pub(super) fn check<'a>(index: &'a Index<'a>) -> Vec<Anomaly> {
     // A lost write is also a cycle, which would add nothing to its report.
     if anomalies.is_empty() {
         add_real_time_order(index, &mut graph);
-        // The weakest order comes last, so that a reordered pipeline hides nothing worse.
+        // The weakest order is added last, so that a reordered pipeline does not mask a worse anomaly.
         let mut cycle = graph.short_cycle();
         for dependency in [Dependency::Pipeline, Dependency::PipelinedReads] {
             add_pipeline_order(index, dependency, &mut graph);
             cycle = cycle.or_else(|| graph.short_cycle());
         }
-        anomalies.extend(cycle.as_deref().map(Anomaly::of_cycle));
+        anomalies.extend(cycle.as_deref().map(Anomaly::from_cycle));
     }
     anomalies
 }
 
 fn by_key<'a>(index: &'a Index<'a>) -> BTreeMap<Key, KeyHistory<'a>> {
     let mut keys = BTreeMap::new();
-    let new = |&key: &Key| KeyHistory {
+    let new_history = |&key: &Key| KeyHistory {
         index,
         key,
         readers: Vec::new(),
@@ -53,11 +53,14 @@ fn by_key<'a>(index: &'a Index<'a>) -> BTreeMap<Key, KeyHistory<'a>> {
     };
     for (id, summary) in index.committed() {
         for (&key, &list) in &summary.reads {
-            let history = keys.entry(key).or_insert_with_key(new);
+            let history = keys.entry(key).or_insert_with_key(new_history);
             history.readers.push((id, list));
         }
         for &key in summary.appends.keys() {
-            keys.entry(key).or_insert_with_key(new).writers.push(id);
+            keys.entry(key)
+                .or_insert_with_key(new_history)
+                .writers
+                .push(id);
         }
     }
     keys
@@ -72,7 +75,7 @@ impl KeyHistory<'_> {
         self.index.writer(self.key, *element)
     }
 
-    /// An append that was acknowledged before the key's last read began, and is missing from it.
+    /// Finds an append that was acknowledged before the key's last read began, but is missing from that read.
     fn lost_write(&self) -> Option<Anomaly> {
         let (history, key) = (self.index.history, self.key);
         let readers = self.readers.iter();
@@ -89,8 +92,8 @@ impl KeyHistory<'_> {
         Some(Anomaly::new(kind, text, [writer, reader], [key]))
     }
 
-    /// The longest list that is known to have existed. All others must be prefixes of it. A transaction that both reads
-    /// and appends shows that its elements directly follow those that it read.
+    /// Returns the longest list that is known to have existed. All other versions must be prefixes of it. If a transaction
+    /// both reads and appends, its elements directly follow those that it read.
     fn version_order(&self) -> Result<Vec<Element>, Anomaly> {
         let readers = self.readers.iter();
         let len = |&&(id, list): &&(_, &[Element])| list.len() + self.appended_by(id).len();
@@ -113,26 +116,26 @@ impl KeyHistory<'_> {
     fn add_dependencies(&self, order: &[Element], graph: &mut Graph) {
         let key = self.key;
         let writers: Vec<TransactionId> = order.iter().filter_map(|e| self.writer(e)).collect();
-        // Appends that nobody read follow all others, in an unknown order. One junction stands for them all.
+        // Appends that were never read follow all others, in an unknown order. One junction represents them all.
         let unread = graph.add_junction();
         let known: BTreeSet<&TransactionId> = writers.iter().collect();
         for &writer in self.writers.iter().filter(|id| !known.contains(id)) {
-            graph.link(unread, writer);
+            graph.add_junction_edge(unread, writer);
         }
         let writer_at = |position: usize| writers.get(position).copied().unwrap_or(unread);
         for (position, &writer) in writers.iter().enumerate() {
-            graph.add(writer, writer_at(position + 1), Dependency::WriteWrite(key));
+            graph.add_edge(writer, writer_at(position + 1), Dependency::WriteWrite(key));
         }
         for &(reader, list) in &self.readers {
             if let Some(last) = list.len().checked_sub(1) {
-                graph.add(writer_at(last), reader, Dependency::WriteRead(key));
+                graph.add_edge(writer_at(last), reader, Dependency::WriteRead(key));
             }
-            graph.add(reader, writer_at(list.len()), Dependency::ReadWrite(key));
+            graph.add_edge(reader, writer_at(list.len()), Dependency::ReadWrite(key));
         }
     }
 }
 
-/// Real time orders a quadratic number of pairs, so it is represented by a chain of junctions, one for each
+/// Adds the real-time edges. There are quadratically many, so they are represented by a chain of junctions, one per
 /// acknowledgement.
 fn add_real_time_order(index: &Index<'_>, graph: &mut Graph) {
     let history = index.history;
@@ -143,29 +146,29 @@ fn add_real_time_order(index: &Index<'_>, graph: &mut Graph) {
     let mut timeline: Vec<(u64, usize)> = Vec::new();
     for id in acknowledged {
         let junction = graph.add_junction();
-        graph.add(id, junction, Dependency::RealTime);
+        graph.add_edge(id, junction, Dependency::RealTime);
         if let Some(&(_, previous)) = timeline.last() {
-            graph.link(previous, junction);
+            graph.add_junction_edge(previous, junction);
         }
         timeline.push((history[id].end_us, junction));
     }
     for (id, _) in index.committed() {
         let earlier = timeline.partition_point(|&(end_us, _)| end_us < history[id].start_us);
         if let Some(&(_, junction)) = timeline[..earlier].last() {
-            graph.link(junction, id);
+            graph.add_junction_edge(junction, id);
         }
     }
 }
 
-/// Adds the edges of one kind between neighbours in a pipeline.
+/// Adds the edges of one kind between adjacent transactions of a pipeline.
 fn add_pipeline_order(index: &Index<'_>, dependency: Dependency, graph: &mut Graph) {
-    let only_reads = |id: TransactionId| index.summaries[id].appends.is_empty();
+    let is_read_only = |id: TransactionId| index.summaries[id].appends.is_empty();
     for (id, _) in index.committed() {
         if let Some(previous) = index.history[id].after
-            && (only_reads(previous) && only_reads(id))
+            && (is_read_only(previous) && is_read_only(id))
                 == (dependency == Dependency::PipelinedReads)
         {
-            graph.add(previous, id, dependency);
+            graph.add_edge(previous, id, dependency);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A connection that sends pipelines of commands, transactions and scripts.
 //!
-//! On shared keys it races with other clients, expiry and eviction. On private keys it compares every reply with that of
-//! a model, which runs each command in memory and in one step.
+//! On shared keys the client races with other clients, expiry and eviction. On private keys it compares every reply with
+//! that of a model, which runs each command in memory and without increments.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::findings::SharedFindings;
 use super::templates::{Keys, TYPES};
 use crate::TestRuntime;
 use crate::dispatch::{decode, execute_observed};
-use crate::scripts::{Course, KILLED, Program, from_words, to_words};
+use crate::scripts::{KILLED, Program, ScriptBehaviour, from_args, to_args};
 use crate::wire::Node;
 use crate::workload::{parse_line, split_line};
 use trilith_cluster::ring::driver::Consistency;
@@ -21,7 +21,7 @@ use trilith_store::random::Random;
 
 const PIPELINES: usize = 6;
 
-/// The beginnings of errors that faults may cause.
+/// The prefixes of errors that faults may cause.
 const FAULT_ERRORS: [&str; 6] = [
     "CLUSTERDOWN",
     "IOERR",
@@ -30,7 +30,7 @@ const FAULT_ERRORS: [&str; 6] = [
     "NOREPLICAS",
     "READONLY",
 ];
-/// The same for errors that random arguments cause.
+/// The prefixes of errors that random arguments may cause.
 const USAGE_ERRORS: [&str; 8] = [
     "WRONGTYPE",
     "BUSYGROUP",
@@ -57,13 +57,13 @@ pub(super) struct Client {
     pub(super) findings: SharedFindings,
     pub(super) keys: Keys,
     pub(super) database: u8,
-    /// Commands on whole databases that it may send.
+    /// The database-wide commands that the client may send.
     pub(super) flushes: Vec<&'static str>,
 }
 
 impl Client {
     pub(super) async fn run(mut self) {
-        let (of, mut model) = (
+        let (key_type, mut model) = (
             TYPES[self.random.index(TYPES.len())],
             MemoryKeyspace::default(),
         );
@@ -71,13 +71,13 @@ impl Client {
         'connection: for _ in 0..rounds {
             let mut requests = Vec::new();
             for _ in 0..=self.random.below(4) {
-                requests.extend(self.draw(of).await);
+                requests.extend(self.random_request(key_type).await);
             }
             let commands = requests.iter().map(|request| request.command.clone());
             let replies = self.send(commands.collect()).await;
             for (request, reply) in requests.iter().zip(replies) {
                 self.record(request, &reply);
-                if self.keys.is_private && !self.compare(&mut model, request, reply, of) {
+                if self.keys.is_private && !self.compare(&mut model, request, reply, key_type) {
                     break 'connection;
                 }
             }
@@ -94,12 +94,12 @@ impl Client {
         parse_line(line).in_database(self.database)
     }
 
-    async fn draw(&mut self, of: char) -> Option<Request> {
+    async fn random_request(&mut self, key_type: char) -> Option<Request> {
         let mut lines = Vec::new();
         for _ in 0..[1, 1, 2, 4][self.random.index(4)] {
             match self.flushes.get(self.random.index(150)) {
                 Some(&flush) => lines.push(flush.to_owned()),
-                None => lines.extend(self.keys.draw(of, &mut self.random)),
+                None => lines.extend(self.keys.random_commands(key_type, &mut self.random)),
             }
         }
         let mut commands = Vec::new();
@@ -130,32 +130,32 @@ impl Client {
     }
 
     fn script(&mut self, lines: &[String]) -> (&'static str, Command) {
-        let (method, course) = match self.random.below(8) {
-            0 => ("killed script", Course::Killed),
-            1 | 2 => ("slow script", Course::Slow),
-            _ => ("script", Course::Quick),
+        let (method, behaviour) = match self.random.below(8) {
+            0 => ("killed script", ScriptBehaviour::Killed),
+            1 | 2 => ("slow script", ScriptBehaviour::Slow),
+            _ => ("script", ScriptBehaviour::Quick),
         };
-        let words = to_words(Program::Commands, &self.keys.all()[..1], course, lines);
+        let args = to_args(Program::Commands, &self.keys.all()[..1], behaviour, lines);
         (
             method,
-            Command::script(from_words(&words, &self.process).unwrap()),
+            Command::script(from_args(&args, &self.process).unwrap()),
         )
     }
 
     /// Parses a line, in which `dump:KEY` stands for the key's payload. `None` if that is unavailable.
     async fn with_payload(&self, line: &str) -> Option<Command> {
-        let mut words = split_line(line);
-        if let Some(word) = words.iter_mut().find(|word| word.starts_with(b"dump:")) {
-            let dump = self.parse(&format!("DUMP {}", word[5..].escape_ascii()));
+        let mut args = split_line(line);
+        if let Some(arg) = args.iter_mut().find(|arg| arg.starts_with(b"dump:")) {
+            let dump = self.parse(&format!("DUMP {}", arg[5..].escape_ascii()));
             let Reply::Bulk(payload) = self.send(vec![dump]).await.remove(0) else {
                 return None;
             };
-            *word = payload;
+            *arg = payload;
         }
-        if words[0] == "SWAPDB" {
-            return Some(Command::SwapDatabases([1, 2].map(|at| words[at][0] - b'0')));
+        if args[0] == "SWAPDB" {
+            return Some(Command::SwapDatabases([1, 2].map(|at| args[at][0] - b'0')));
         }
-        match parse(&mut words) {
+        match parse(&mut args) {
             Ok(Parsed::Store(command)) => Some(command.in_database(self.database)),
             other => panic!("cannot parse {line}: {other:?}"),
         }
@@ -197,7 +197,7 @@ impl Client {
         model: &mut MemoryKeyspace,
         request: &Request,
         reply: Reply,
-        of: char,
+        key_type: char,
     ) -> bool {
         if reply == KILLED {
             return true;
@@ -207,7 +207,7 @@ impl Client {
         }
         let mut expected = Vec::new();
         model.run(&request.equivalent, 1).encode(&mut expected);
-        let is_unordered = matches!(of, 's' | 'h');
+        let is_unordered = matches!(key_type, 's' | 'h');
         let [expected, actual] =
             [decode(&expected), reply].map(|reply| describe(&reply, is_unordered));
         let (now, method) = (self.process.monotonic(), request.method);
@@ -229,7 +229,7 @@ fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {
 
 fn summary(lines: &[String]) -> String {
     let mut lines = Vec::from_iter(lines.iter().map(|line| format!("{line:.60}")));
-    lines.dedup_by(|one, other| one.starts_with("XADD") && other.starts_with("XADD"));
+    lines.dedup_by(|a, b| a.starts_with("XADD") && b.starts_with("XADD"));
     lines.join("; ")
 }
 

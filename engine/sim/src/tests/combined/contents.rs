@@ -1,4 +1,4 @@
-//! All keys of a store as clients see them, in a form that does not depend on how they are stored.
+//! The keys of a store as clients see them, independently of how they are stored.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use trilith_redis::command::{Command, MemoryKeyspace, Reply};
 #[derive(Default)]
 pub(super) struct Contents(pub(super) BTreeMap<(u8, Bytes), String>);
 
-type Read<'a> = &'a mut dyn FnMut(&str) -> Reply;
+type RunCommand<'a> = &'a mut dyn FnMut(&str) -> Reply;
 
 impl Contents {
     pub(super) fn of_model(model: &mut MemoryKeyspace, now_ms: u64) -> Self {
@@ -46,21 +46,18 @@ impl Contents {
         self.0.keys().chain(actual.0.keys()).try_for_each(|key| {
             let [expected, actual] =
                 [self, actual].map(|all| all.0.get(key).map_or("no key", |text| text));
-            difference(expected, actual).map_err(|why| format!("key {key:?}: {why}"))
+            difference(expected, actual).map_err(|reason| format!("key {key:?}: {reason}"))
         })
     }
 }
 
-/// Quotes two texts from shortly before their first difference.
+/// Compares two texts. The error quotes both from shortly before their first difference.
 pub(super) fn difference(expected: &str, actual: &str) -> Result<(), String> {
     if expected == actual {
         return Ok(());
     }
     let pairs = expected.chars().zip(actual.chars());
-    let start = pairs
-        .take_while(|(one, other)| one == other)
-        .count()
-        .saturating_sub(60);
+    let start = pairs.take_while(|(a, b)| a == b).count().saturating_sub(60);
     let [expected, actual] =
         [expected, actual].map(|text| String::from_iter(text.chars().skip(start).take(200)));
     Err(format!(
@@ -68,9 +65,9 @@ pub(super) fn difference(expected: &str, actual: &str) -> Result<(), String> {
     ))
 }
 
-fn describe(read: Read<'_>) -> Option<String> {
-    let of = format_reply(&read("TYPE @"));
-    let value = match &of[..] {
+fn describe(read: RunCommand<'_>) -> Option<String> {
+    let key_type = format_reply(&read("TYPE @"));
+    let value = match &key_type[..] {
         "+none" => return None,
         "+string" => text(&read("GET @")),
         "+list" => format_reply(&read("LRANGE @ 0 -1")),
@@ -80,12 +77,12 @@ fn describe(read: Read<'_>) -> Option<String> {
         _ => describe_stream(read),
     };
     Some(format!(
-        "{of} until {} {value}",
+        "{key_type} until {} {value}",
         format_reply(&read("PEXPIRETIME @"))
     ))
 }
 
-fn describe_hash(read: Read<'_>) -> Option<String> {
+fn describe_hash(read: RunCommand<'_>) -> Option<String> {
     let fields = sorted(read("HKEYS @"));
     let (count, names) = (fields.len(), fields.join(" "));
     (count > 0).then(|| {
@@ -104,7 +101,7 @@ fn describe_hash(read: Read<'_>) -> Option<String> {
 }
 
 /// Omits the shape of the tree, and delivery times, which a loader limits to its own clock.
-fn describe_stream(read: Read<'_>) -> String {
+fn describe_stream(read: RunCommand<'_>) -> String {
     let mut summary = read("XINFO STREAM @");
     if let Reply::Map(fields) = &mut summary {
         fields.retain(|(name, _)| !text(name).contains("radix-tree"));

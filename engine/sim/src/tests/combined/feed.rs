@@ -22,7 +22,7 @@ use trilith_redis::command::{Command, MemoryKeyspace, Parsed, Reply, parse_integ
 use trilith_redis::resp::read_reply;
 use trilith_store::{ErrorKind, FaultyStorage, Result, Runtime};
 
-/// A time before every deadline.
+/// A time before every deadline, so that nothing expires.
 const NEVER_EXPIRES_MS: u64 = 1;
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 const PART_BYTES: usize = 2048;
@@ -49,27 +49,27 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Applies whole units of the stream, which start in database 0.
+    /// Applies complete units of the stream, each of which starts in database 0.
     fn apply(&mut self, mut stream: &[u8]) -> Result<(), String> {
         let mut database = 0;
         while !stream.is_empty() {
-            let mut words = take_command(&mut stream).ok_or("malformed command")?;
-            rewrite_logged(&mut words);
-            let reply = match &words[0][..] {
+            let mut args = take_command(&mut stream).ok_or("malformed command")?;
+            rewrite_logged(&mut args);
+            let reply = match &args[0][..] {
                 b"MULTI" | b"EXEC" | b"FUNCTION" => continue,
                 b"SELECT" => {
-                    database = parse_integer(&words[1]).unwrap() as u8;
+                    database = parse_integer(&args[1]).unwrap() as u8;
                     continue;
                 }
-                _ => match parse_without_key_limit(&mut words.clone()) {
+                _ => match parse_without_key_limit(&mut args.clone()) {
                     Ok(Parsed::Store(command)) => {
                         self.0.run(&command.in_database(database), NEVER_EXPIRES_MS)
                     }
                     _ => Reply::SYNTAX,
                 },
             };
-            if let Reply::Error(why) = reply {
-                return Err(format!("{:.200} failed: {why}", format!("{words:?}")));
+            if let Reply::Error(reason) = reply {
+                return Err(format!("{:.200} failed: {reason}", format!("{args:?}")));
             }
         }
         Ok(())
@@ -81,22 +81,22 @@ impl Replica {
 }
 
 fn take_command(stream: &mut &[u8]) -> Option<Vec<Bytes>> {
-    let (Reply::Array(words), len) = read_reply(stream).ok()?? else {
+    let (Reply::Array(args), len) = read_reply(stream).ok()?? else {
         return None;
     };
     *stream = &stream[len..];
-    let bulk = |word| match word {
+    let bulk = |arg| match arg {
         Reply::Bulk(bytes) => Some(bytes),
         _ => None,
     };
-    words.into_iter().map(bulk).collect()
+    args.into_iter().map(bulk).collect()
 }
 
 pub(super) struct Consumer {
     pub(super) node: Node,
     pub(super) process: TestRuntime,
     pub(super) findings: SharedFindings,
-    /// Its data when it last caught up.
+    /// The consumer's data as of the last time it caught up.
     pub(super) data: Arc<Mutex<MemoryKeyspace>>,
 }
 

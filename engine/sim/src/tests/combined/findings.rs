@@ -1,4 +1,4 @@
-//! What the tasks of a run have observed. It outlives the processes in which they run.
+//! The counts and violations that the tasks of a run record. They outlive the tasks' processes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,15 +17,15 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    pub(super) fn count(&mut self, what: &str, times: u64) {
+    pub(super) fn count(&mut self, feature: &str, times: u64) {
         if times > 0 {
-            *self.counts.entry(what.to_owned()).or_default() += times;
+            *self.counts.entry(feature.to_owned()).or_default() += times;
         }
     }
 
     /// Records a failed check.
     pub(super) fn check(&mut self, subject: &str, result: Result<(), String>) {
-        let violation = result.err().map(|why| format!("{subject}: {why}"));
+        let violation = result.err().map(|reason| format!("{subject}: {reason}"));
         self.violations.extend(violation);
     }
 }

@@ -3,13 +3,13 @@
 mod client;
 mod contents;
 mod feed;
+mod final_checks;
 mod findings;
 mod mutants;
 mod records;
 mod restores;
 mod run;
 mod templates;
-mod verdict;
 
 use super::setup;
 use crate::{FaultKind, Scenario, Setup};
@@ -19,7 +19,7 @@ use trilith_redis::Mode;
 use trilith_store::db::Sync;
 use trilith_store::random::Random;
 
-/// Consecutive seeds take these in turn: the mode, the scenario, the initial nodes, and the ranges.
+/// The mode, scenario, initial nodes and ranges of each test cluster. Consecutive seeds cycle through them.
 const CLUSTERS: [(Mode, Scenario, usize, u32); 5] = [
     (Mode::Standalone, Scenario::Grow, 1, 1),
     (Mode::Standalone, Scenario::Storm, 3, 1),
@@ -29,7 +29,7 @@ const CLUSTERS: [(Mode, Scenario, usize, u32); 5] = [
 ];
 
 fn setup_of(seed: u64) -> Setup {
-    let (mode, scenario, nodes, arcs) = CLUSTERS[seed as usize % CLUSTERS.len()];
+    let (mode, scenario, nodes, range_count) = CLUSTERS[seed as usize % CLUSTERS.len()];
     let mut random = Random::new(seed);
     let is_single = nodes == 1 && scenario == Scenario::Storm;
     let quorum = if is_single { (1, 1, 1) } else { (3, 2, 2) };
@@ -40,22 +40,22 @@ fn setup_of(seed: u64) -> Setup {
     faults.extend([FaultKind::Enospc; 3]);
     // A single node is immune to most faults.
     faults.extend([FaultKind::Crash; 4].repeat(is_single.into()));
-    let others = u8::from(random.below(4) > 0);
+    let other_workloads = u8::from(random.below(4) > 0);
     Setup {
         mode,
         scenario,
         nodes,
-        arcs,
-        millis: 10_000,
-        // A growing cluster starts with one voter, which would lose unsynced writes with its power.
+        range_count,
+        duration_ms: 10_000,
+        // A growing cluster starts with one voter, which would lose unsynced writes in a power loss.
         sync: match random.coin_flip() && scenario != Scenario::Grow {
             true => Sync::EverySecond,
             false => Sync::Always,
         },
-        clients: 3 * u32::from(others),
-        queues: others,
-        locks: others,
-        transactions: others,
+        clients: 3 * u32::from(other_workloads),
+        queues: other_workloads,
+        locks: other_workloads,
+        transactions: other_workloads,
         warm: random.coin_flip(),
         field_ttls: true,
         max_data: 1 << 30,
@@ -65,14 +65,14 @@ fn setup_of(seed: u64) -> Setup {
 
 fn run(setup: Setup) -> Findings {
     let mut run = Run::new(options_of(&setup), setup);
-    run.load();
+    run.run_workload();
     run.quiesce();
-    run.judge()
+    run.final_checks()
 }
 
-/// What must occur in at least one run.
-const REQUIRED: &str = "transaction, script, slow script, paged reply, predicted reply, write in place, \
-    large string, large list, large set, large zset, large hash, large stream, build in steps, removal in steps, \
+/// The features, commands and faults that must occur in at least one run.
+const REQUIRED_COVERAGE: &str = "transaction, script, slow script, paged reply, predicted reply, write in place, \
+    large string, large list, large set, large zset, large hash, large stream, incremental build, incremental removal, \
     COPY, RENAME, MOVE, RESTORE, ZUNIONSTORE, SUNIONSTORE, SORT, BITOP, SPOP, ZPOPMAX, LREM, XTRIM, \
     expired field, eviction, streamed byte, key in replica, key in archive, key in AOF, key in feed, key in backup, \
     clock-step, crash, power, pause, partition, enospc, snapshot, join, drain";
@@ -89,7 +89,7 @@ fn check_seeds(seeds: impl IntoIterator<Item = u64>) -> Findings {
         assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
         counts
             .iter()
-            .for_each(|(what, &times)| total.count(what, times));
+            .for_each(|(feature, &times)| total.count(feature, times));
     }
     total
 }
@@ -103,14 +103,14 @@ fn replicas_backups_archives_and_feeds_agree() {
         CLUSTERS.len()
     };
     let counts = check_seeds((first..).take(count)).counts;
-    // A few seeds from elsewhere may lack a rare fault.
+    // A short series of other seeds may lack a rare fault.
     if first != 0 && count == CLUSTERS.len() {
         return;
     }
     let missing = Vec::from_iter(
-        REQUIRED
+        REQUIRED_COVERAGE
             .split(", ")
-            .filter(|&what| !counts.contains_key(what)),
+            .filter(|&feature| !counts.contains_key(feature)),
     );
     assert!(
         missing.is_empty(),

@@ -11,10 +11,11 @@ use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::collection::{ChunkKey, Namespace};
 use trilith_redis::command::internal_key;
 
-/// The violations of three standalone nodes, if a record is written to the followers, and optionally to the leader.
+/// Returns the violations of a three-node standalone cluster after a record is written directly to the followers, and
+/// optionally to the leader.
 fn violations_after_tampering(key: &[u8], includes_leader: bool) -> String {
     let setup = Setup {
-        millis: 500,
+        duration_ms: 500,
         faults: Vec::new(),
         ..setup_of(1)
     };
@@ -22,7 +23,7 @@ fn violations_after_tampering(key: &[u8], includes_leader: bool) -> String {
     // A scrub would repair the difference first.
     options.scrub_interval = Duration::from_secs(3600);
     let mut run = Run::new(options, setup);
-    run.load();
+    run.run_workload();
     run.simulation.cluster.machines[0].spawn(|node| async move {
         node.execute(vec![parse_line("SET key right")], Consistency::default())
             .await;
@@ -43,11 +44,11 @@ fn violations_after_tampering(key: &[u8], includes_leader: bool) -> String {
                 .tamper(key, b"wrong");
         }
     }
-    run.judge().violations.join("\n")
+    run.final_checks().violations.join("\n")
 }
 
 #[test]
-fn a_wrong_replica_and_its_backup_are_found() {
+fn a_corrupt_replica_and_its_backup_are_detected() {
     let found = violations_after_tampering(&internal_key(Namespace::default(), b"key"), false);
     assert!(
         found.contains("replica of") && found.contains("backup:"),
@@ -56,23 +57,23 @@ fn a_wrong_replica_and_its_backup_are_found() {
 }
 
 #[test]
-fn a_write_that_the_archive_and_the_feed_lack_is_found() {
+fn a_write_missing_from_the_archive_and_feed_is_detected() {
     let found = violations_after_tampering(&internal_key(Namespace::default(), b"key"), true);
     assert!(
         ["archive of", "AOF of", "feed of"]
             .iter()
-            .all(|what| found.contains(what)),
+            .all(|subject| found.contains(subject)),
         "{found}"
     );
 }
 
 #[test]
-fn a_leaked_node_is_found() {
-    let node = ChunkKey {
+fn a_leaked_chunk_is_detected() {
+    let chunk = ChunkKey {
         namespace: Namespace::default(),
         collection: 1 << 40,
         chunk: 1,
     };
-    let found = violations_after_tampering(&node.internal_key(), true);
-    assert!(found.contains("5 bytes of nodes have leaked"), "{found}");
+    let found = violations_after_tampering(&chunk.internal_key(), true);
+    assert!(found.contains("5 bytes of chunks have leaked"), "{found}");
 }

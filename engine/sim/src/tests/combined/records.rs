@@ -18,16 +18,16 @@ use trilith_store::Range;
 type Bounds = ([u8; KEYS_PREFIX_BYTES], [u8; KEYS_PREFIX_BYTES]);
 
 struct Key {
-    home: Namespace,
+    namespace: Namespace,
     name: Bytes,
-    of: Type,
+    key_type: Type,
     record: StoredValue,
     deadline_ms: u64,
 }
 
 impl Key {
     fn field_deadline_ms(&self) -> u64 {
-        match self.of {
+        match self.key_type {
             Type::Hash => first_field_deadline(&self.record.bytes, self.record.is_large),
             _ => 0,
         }
@@ -39,9 +39,9 @@ impl Key {
 pub(super) struct Records {
     range: u16,
     keys: Vec<Key>,
-    /// The size of each collection node.
-    nodes: Vec<(ChunkKey, u64)>,
-    /// The census, the indexes of deadlines, and the notes of garbage.
+    /// The size of each chunk.
+    chunks: Vec<(ChunkKey, u64)>,
+    /// The census, the deadline indexes and the garbage markers.
     others: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
@@ -60,17 +60,17 @@ impl Records {
         while let Some((key, value)) = scan.next().await? {
             let (key, value) = (key.to_vec(), value.to_vec());
             if internal_key_kind(&key) == Some(InternalKeyKind::Key) {
-                let (of, is_large) = Type::decode(scan.value_type())?;
+                let (key_type, is_large) = Type::decode(scan.value_type())?;
                 let (database, bytes) = (key[KEYS_PREFIX_BYTES - 1] / 2, value.into());
                 all.keys.push(Key {
-                    home: Namespace { range, database },
+                    namespace: Namespace { range, database },
                     name: Bytes::copy_from_slice(&key[KEYS_PREFIX_BYTES..]),
-                    of,
+                    key_type,
                     record: StoredValue { bytes, is_large },
                     deadline_ms: scan.deadline_ms(),
                 });
-            } else if let Some(node) = ChunkKey::parse(&key) {
-                all.nodes.push((node, value.len() as u64));
+            } else if let Some(chunk) = ChunkKey::parse(&key) {
+                all.chunks.push((chunk, value.len() as u64));
             } else {
                 all.others.insert(key, value);
             }
@@ -80,7 +80,7 @@ impl Records {
 
     pub(super) fn keys(&self) -> Vec<(u8, Bytes)> {
         let keys = self.keys.iter();
-        keys.map(|key| (key.home.database, key.name.clone()))
+        keys.map(|key| (key.namespace.database, key.name.clone()))
             .collect()
     }
 
@@ -88,7 +88,7 @@ impl Records {
         self.others.range(start.to_vec()..end.to_vec())
     }
 
-    fn notes(&self) -> u64 {
+    fn garbage_markers(&self) -> u64 {
         let kinds = [
             garbage_marker_bounds(self.range),
             pruning_marker_bounds(self.range),
@@ -100,67 +100,73 @@ impl Records {
     /// Counts the features that have left a trace in the records.
     pub(super) fn count_features(&self, findings: &mut Findings) {
         for key in self.keys.iter().filter(|key| key.record.is_large) {
-            findings.count(&format!("large {}", key.of.name()), 1);
+            findings.count(&format!("large {}", key.key_type.name()), 1);
         }
         let stamps = self
-            .nodes
+            .chunks
             .iter()
             .filter(|(key, _)| key.chunk == STAMP_CHUNK);
-        findings.count("build in steps", stamps.count() as u64);
+        findings.count("incremental build", stamps.count() as u64);
         findings.count(
-            "removal in steps",
+            "incremental removal",
             self.within(pruning_marker_bounds(self.range)).count() as u64,
         );
     }
 
-    /// Checks what must hold between any two entries.
+    /// Checks the invariants that hold between any two entries.
     pub(super) fn check(&self) -> Result<(), String> {
         let census = self.others.get(&census_key(self.range)[..]);
         let census = Census::decode(census.map(Vec::as_slice)).unwrap();
-        if census.garbage != self.notes() {
-            return Err(format!("{} notes of garbage, but {census:?}", self.notes()));
+        if census.garbage != self.garbage_markers() {
+            return Err(format!(
+                "{} garbage markers, but {census:?}",
+                self.garbage_markers()
+            ));
         }
-        self.check_nodes()?;
+        self.check_chunks()?;
         self.keys.iter().try_for_each(|key| {
-            self.check_index(key, deadline_index_bounds(key.home), key.deadline_ms)?;
+            self.check_index(key, deadline_index_bounds(key.namespace), key.deadline_ms)?;
             self.check_index(
                 key,
-                field_deadline_index_bounds(key.home),
+                field_deadline_index_bounds(key.namespace),
                 key.field_deadline_ms(),
             )
         })
     }
 
-    /// Each node is either counted in the header of exactly one key, or will be swept.
-    fn check_nodes(&self) -> Result<(), String> {
+    /// Checks that each chunk is either counted in the header of exactly one key, or marked for sweeping.
+    fn check_chunks(&self) -> Result<(), String> {
         let garbage: BTreeMap<_, _> = (self.within(garbage_marker_bounds(self.range)))
             .map(|(key, value)| split_garbage(key, value).unwrap())
             .map(|next| ((next.namespace, next.collection), next.chunk))
             .collect();
         let mut sizes = BTreeMap::new();
-        for (key, bytes) in &self.nodes {
+        for (key, bytes) in &self.chunks {
             let value = (key.namespace, key.collection);
             if garbage.get(&value).is_none_or(|&next| key.chunk < next) {
                 *sizes.entry(value).or_insert(0) += bytes;
             }
         }
         for Key {
-            home, name, record, ..
+            namespace,
+            name,
+            record,
+            ..
         } in &self.keys
         {
             let found = record
                 .id()
-                .and_then(|id| sizes.remove(&(*home, id)))
+                .and_then(|id| sizes.remove(&(*namespace, id)))
                 .unwrap_or(0);
             let counted = record.total_bytes() - record.bytes.len() as u64;
             if found != counted {
                 return Err(format!(
-                    "{name:?} in {home:?} has {found} bytes of nodes, but counts {counted}"
+                    "{name:?} in {namespace:?} has {found} bytes of chunks, but counts {counted}"
                 ));
             }
         }
         match sizes.first_key_value() {
-            Some((value, bytes)) => Err(format!("{bytes} bytes of nodes have leaked: {value:?}")),
+            Some((value, bytes)) => Err(format!("{bytes} bytes of chunks have leaked: {value:?}")),
             None => Ok(()),
         }
     }
@@ -181,14 +187,14 @@ impl Records {
         }
     }
 
-    /// Checks that all garbage is gone, and everything that has expired by `now_ms`.
+    /// Checks that no garbage remains, and nothing that has expired by `now_ms`.
     pub(super) fn check_swept(&self, now_ms: u64) -> Result<(), String> {
         let is_due = |deadline_ms| (1..=now_ms).contains(&deadline_ms);
         let is_overdue = |key: &&Key| is_due(key.deadline_ms) || is_due(key.field_deadline_ms());
-        match (self.notes(), self.keys.iter().find(is_overdue)) {
+        match (self.garbage_markers(), self.keys.iter().find(is_overdue)) {
             (0, None) => Ok(()),
             (0, Some(key)) => Err(format!("{:?} or a field of it has expired", key.name)),
-            (notes, _) => Err(format!("{notes} notes of garbage are left")),
+            (markers, _) => Err(format!("{markers} garbage markers are left")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Takes backups, and restores them and archives into new nodes.
+//! Takes backups, and restores backups and archives into new nodes.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 use trilith_store::storage::{MemoryStorage, Object, Storage, Writer};
 use trilith_store::{FaultyStorage, Result, Runtime};
 
-/// What a node is restored from.
+/// The data from which a node is restored.
 pub(super) enum Source {
     /// An RDB file for each range.
     Backup(Vec<Vec<u8>>),
-    /// The archive on a disk, from which a recovery chooses the files.
+    /// The archive on a disk; recovery chooses among its files.
     Archive(FaultyStorage),
     /// The AOF on a disk, as `trilith restore` reads it.
     Aof(FaultyStorage),
@@ -56,7 +56,7 @@ pub(super) async fn load_rdb(file: &[u8], sink: &mut impl Sink, now_ms: u64) -> 
 }
 
 impl Source {
-    /// Restores a node whose clock shows `now_ms`, and returns what it will hold at `read_ms`.
+    /// Restores a node whose clock shows `now_ms`, and returns its contents as of `read_ms`.
     pub(super) fn restore(self, mode: Mode, now_ms: u64, read_ms: u64) -> Result<Contents, String> {
         let runtime = TestRuntime::new(now_ms);
         runtime.skew_wall(now_ms as i64 - runtime.wall_ms() as i64);
@@ -100,8 +100,8 @@ impl Source {
             Self::Aof(disk) => {
                 disk.load().await?;
                 let log = AofDir::open(disk, names::manifest()).await?;
-                let survey = log.scan(ScanDepth::Newest, None, |_| {}).await?;
-                log.load(&survey, options_at(now_ms), &mut sink, |_| {})
+                let inspection = log.scan(ScanDepth::Newest, None, |_| {}).await?;
+                log.load(&inspection, options_at(now_ms), &mut sink, |_| {})
                     .await?;
             }
             Self::Archive(disk) => {

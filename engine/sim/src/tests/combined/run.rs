@@ -23,20 +23,20 @@ use trilith_redis::collection::Limits;
 use trilith_redis::command::MemoryKeyspace;
 use trilith_store::random::Random;
 
-/// With these, a hundred elements are built in steps, and a string of 8 kB is chunked.
-const TINY: Limits = Limits {
+/// With these limits, a collection of a hundred elements is built in increments, and a string of 8 kB is chunked.
+const TINY_LIMITS: Limits = Limits {
     packed_bytes: 40,
     chunk_bytes: 64,
 };
-/// By then the founding nodes have their cluster map.
+/// By then the initial nodes have their cluster map.
 const START_MS: u64 = 300;
 const TICK_MS: u64 = 5;
 
-/// What a run keeps for the latest process of a machine.
+/// The state that a run keeps for a machine's latest process.
 #[derive(Default)]
 pub(super) struct Process {
-    life: u64,
-    /// The data of the consumer of its replication feed.
+    incarnation: u64,
+    /// The data of the process's replication feed consumer.
     pub(super) replicated: Arc<Mutex<MemoryKeyspace>>,
     /// The sequence number at the last tick, and the sizes that an appended record would change.
     memtable: (u64, [u64; 3]),
@@ -51,7 +51,7 @@ pub(super) struct Run {
     random: Random,
 }
 
-/// The options of the nodes: those of any simulation, with an archive and room for larger values.
+/// Returns the nodes' options: the simulation's defaults, plus an archive and capacity for larger values.
 pub(super) fn options_of(setup: &Setup) -> DriverOptions {
     let (mut options, mut random) = (driver_options(setup), Random::new(!setup.seed));
     options.store.memory_bytes = 4 << 20;
@@ -59,7 +59,7 @@ pub(super) fn options_of(setup: &Setup) -> DriverOptions {
     options.snapshot_part_bytes = 4 << 10;
     options.store.archive = ArchiveOptions {
         aof: true,
-        // A rewrite replaces the commands so far, so some runs must do without.
+        // A rewrite replaces the commands so far, so some runs must have no rewrites.
         rewrite_percent: [0, 100][random.index(2)],
         rewrite_least_bytes: 1 << 20,
         save_every: Some(Duration::from_secs(3)),
@@ -81,9 +81,9 @@ impl Run {
     }
 
     /// Runs clients and faults, until the time is up or a check fails.
-    pub(super) fn load(&mut self) {
+    pub(super) fn run_workload(&mut self) {
         self.simulation.run_to(START_MS);
-        while (self.now_ms() < self.simulation.setup.millis || self.simulation.is_growing())
+        while (self.now_ms() < self.simulation.setup.duration_ms || self.simulation.is_growing())
             && !self.has_failed()
         {
             for _ in 0..100 / TICK_MS {
@@ -125,17 +125,17 @@ impl Run {
 
     pub(super) fn attach_to_new_processes(&mut self) {
         for (index, machine) in self.simulation.cluster.machines.iter().enumerate() {
-            let life = machine.life;
+            let incarnation = machine.incarnation;
             let is_new = self
                 .processes
                 .get(&index)
-                .is_none_or(|known| known.life != life);
+                .is_none_or(|known| known.incarnation != incarnation);
             let Some(node) = machine.node.as_ref().filter(|_| is_new) else {
                 continue;
             };
-            node.store().set_limits(TINY);
+            node.store().set_limits(TINY_LIMITS);
             let state = Process {
-                life,
+                incarnation,
                 ..Process::default()
             };
             if self.has_total_order() {
@@ -196,7 +196,7 @@ impl Run {
         });
     }
 
-    /// The load varies with the seed. It is lightest for the first seeds, which every test run takes.
+    /// The load varies with the seed. It is lightest for the first seeds, which every test run uses.
     fn max_connections(&self) -> usize {
         3 + self.simulation.setup.seed as usize / super::CLUSTERS.len() % 6
     }
@@ -219,14 +219,15 @@ impl Run {
         }
     }
 
-    /// Lowers the data limit only now and then, as keys would otherwise be evicted before they could expire.
+    /// Randomises eviction and cold reads. The data limit is lowered only occasionally, or keys would be evicted before
+    /// they could expire.
     fn vary_settings(&mut self) {
         let mut policies = EvictionPolicy::ALL[1..].to_vec();
         policies.retain(|policy| self.may_lose_any_key() || policy.name().starts_with("volatile"));
         let policy = policies[self.random.index(policies.len())];
         let evicts = self.random.below(10) == 0;
         for machine in &self.simulation.cluster.machines {
-            // Commands halt at a record that is not in the page cache, and run again.
+            // Commands abort on a record that is not in the page cache, and run again.
             machine.disk.set_cold_reads(self.random.coin_flip());
             if let Some(node) = &machine.node {
                 let bytes = match evicts {
@@ -238,7 +239,7 @@ impl Run {
         }
     }
 
-    /// A write that adds nothing to the memtable has overwritten a record in place.
+    /// Counts in-place overwrites, which show as writes that add nothing to the memtable.
     fn count_overwrites(&mut self) {
         for (&index, process) in &mut self.processes {
             if let Some(node) = &self.simulation.cluster.machines[index].node {

@@ -1,4 +1,4 @@
-//! Draws requests from `templates.txt`.
+//! Generates random requests from `templates.txt`.
 //!
 //! | Placeholder | Replaced by |
 //! |---|---|
@@ -13,8 +13,8 @@ use trilith_store::random::Random;
 /// Sorted sets, sets, hashes, lists, streams and strings.
 pub(super) const TYPES: [char; 6] = ['z', 's', 'h', 'l', 'x', 'b'];
 
-/// Templates with these words depend on the time, on the entry's seed or on other databases. In steps, DELREF also
-/// drops references to entries that were deleted earlier.
+/// Templates with these words depend on the time, on the entry's seed or on other databases. When it runs in increments,
+/// DELREF also drops references to entries that were deleted earlier.
 const UNPREDICTABLE: [&str; 4] = ["DELREF", "$ttl", "SPOP", "$db"];
 
 /// The names of some keys of each type.
@@ -22,37 +22,37 @@ const UNPREDICTABLE: [&str; 4] = ["DELREF", "$ttl", "SPOP", "$db"];
 pub(super) struct Keys {
     /// A key is a prefix followed by its type.
     pub(super) prefixes: Vec<String>,
-    /// Whether one client owns them, and predicts every reply.
+    /// Whether a single client owns the keys, and predicts every reply.
     pub(super) is_private: bool,
 }
 
 impl Keys {
     pub(super) fn all(&self) -> Vec<String> {
-        let of_prefix = |prefix| TYPES.map(|of| format!("{prefix}{of}"));
-        self.prefixes.iter().flat_map(of_prefix).collect()
+        let keys_with_prefix = |prefix| TYPES.map(|key_type| format!("{prefix}{key_type}"));
+        self.prefixes.iter().flat_map(keys_with_prefix).collect()
     }
 
     /// Returns one or more commands on keys of a type.
-    pub(super) fn draw(&self, of: char, random: &mut Random) -> Vec<String> {
-        let template = self.choose(of, random);
+    pub(super) fn random_commands(&self, key_type: char, random: &mut Random) -> Vec<String> {
+        let template = self.choose_template(key_type, random);
         let count = self.prefixes.len();
         let first = random.index(count);
         let second = (first + 1 + random.index(count - 1)) % count;
-        let key = |index: usize, of: char| format!("{}{of}", self.prefixes[index]);
+        let key = |index: usize, key_type: char| format!("{}{key_type}", self.prefixes[index]);
         let line = fill(template, random)
             .replace("$dump", "dump:%")
-            .replace('@', &key(first, of))
-            .replace('%', &key(second, of))
+            .replace('@', &key(first, key_type))
+            .replace('%', &key(second, key_type))
             .replace("$set", &key(second, 's'))
             .replace("$list", &key(second, 'l'));
         line.split("; ").map(String::from).collect()
     }
 
-    fn choose(&self, of: char, random: &mut Random) -> &'static str {
+    fn choose_template(&self, key_type: char, random: &mut Random) -> &'static str {
         let mut weighted = Vec::new();
         for (types, weight, template) in templates() {
             let is_predictable = || !UNPREDICTABLE.iter().any(|word| template.contains(word));
-            if types.contains(of) && (!self.is_private || is_predictable()) {
+            if types.contains(key_type) && (!self.is_private || is_predictable()) {
                 weighted.extend(std::iter::repeat_n(template, weight));
             }
         }

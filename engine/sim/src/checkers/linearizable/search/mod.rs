@@ -1,170 +1,169 @@
-//! The search of Wing and Gong with Lowe's improvements: take one operation after another among those
-//! called before the first return that is left, remember the states visited, and backtrack when stuck.
+//! Wing and Gong's linearizability search with Lowe's improvements: repeatedly linearize an operation that was invoked
+//! before the earliest remaining return, memoise visited states, and backtrack at dead ends.
 //!
-//! The rules that keep it narrow are in [`rules`].
+//! The pruning rules are in [`rules`].
 
 mod order;
 mod rules;
 
-use super::cell::{Cell, Sight};
+use super::accesses::{FastMap, FastSet, KeyAccess};
+use super::cell::{Cell, Observation};
 use super::links::Links;
 use super::problem::Problem;
-use super::steps::{Map, Set, Step};
 use trilith_store::sorted::sort_cold_by_key;
 
-/// How a search ended.
-pub(super) enum Found {
-    /// An order exists.
-    Order,
-    /// None exists; this is the farthest point that was reached.
-    Stuck(Stuck),
-    /// It took too many steps to tell.
-    Exhausted,
+pub(super) enum SearchResult {
+    Linearizable,
+    /// No linearization exists. Holds the deepest dead end that the search reached.
+    NotLinearizable(DeadEnd),
+    BudgetExhausted,
 }
 
-/// The farthest point: the operations that cannot be next, and why.
-pub(super) struct Stuck {
-    /// Operations placed, and the last of them.
-    pub(super) placed: usize,
+/// A state in which no candidate operation can be linearized next.
+pub(super) struct DeadEnd {
+    /// The number of linearized operations.
+    pub(super) linearized: usize,
+    /// The last few linearized operations.
     pub(super) last: Vec<u32>,
-    /// Those that could be next, the most urgent first.
-    pub(super) blocked: Vec<(u32, Block)>,
+    /// The candidates, earliest deadline first, each with the reason why it cannot be next.
+    pub(super) blocked: Vec<(u32, Blocker)>,
     deadline: u64,
 }
 
-pub(super) enum Block {
-    /// A key does not hold what the step demands.
-    Needs(Step, Cell),
-    /// A key's value would be overwritten before the operation, if that one is known, has seen it.
-    Hides(u32, Cell, Option<u32>),
+pub(super) enum Blocker {
+    /// The key's value does not satisfy the access's precondition.
+    Precondition(KeyAccess, Cell),
+    /// The key's value would be overwritten before a pending reader observes it. The last field is that reader, if known.
+    OverwritesUnread(u32, Cell, Option<u32>),
 }
 
-/// What an operation has to do with a key.
-struct Touch {
+/// A summary of one operation's accesses to one key.
+struct KeyUse {
     key: u32,
-    /// The sight it demands of the key, among those of the problem.
-    sight: Option<u32>,
-    /// Its node among the key's writers.
+    /// The ID of the observation that the operation requires of the key.
+    observation: Option<u32>,
+    /// The operation's item in the key's list of writers.
     writer: Option<u32>,
 }
 
 struct Frame {
-    placed: usize,
-    choices: usize,
+    order_len: usize,
+    choices_start: usize,
 }
 
 pub(super) struct Search<'a> {
     problem: &'a Problem,
-    touches: Vec<Vec<Touch>>,
-    /// Operations of one kind do the same.
-    kinds: Vec<u32>,
-    sights: Map<Sight, u32>,
-    /// For each sight the required operations that demand it and are not placed.
-    waiting: Vec<u32>,
+    key_uses: Vec<Vec<KeyUse>>,
+    /// Each operation's class. Operations of one class have identical accesses.
+    classes: Vec<u32>,
+    observation_ids: FastMap<Observation, u32>,
+    /// For each observation, the number of required operations that need it and are not yet linearized.
+    pending_readers: Vec<u32>,
     state: Vec<Cell>,
-    placed: Vec<bool>,
-    print: u128,
-    /// What keys held before each write.
+    is_linearized: Vec<bool>,
+    state_hash: u128,
+    /// The key and previous value of each write.
     undo: Vec<(u32, Cell)>,
-    /// The operations placed, each with the length of `undo` before it.
+    /// The linearized operations, each with the length of `undo` before it.
     order: Vec<(u32, usize)>,
-    /// Calls and returns by time: node 0 leads, then a call and a return for each operation.
+    /// Invocations and returns in event order. Item 0 is the list's head, and each operation has two items.
     events: Links,
-    /// For each key its unplaced writers by time of call, behind a node that leads.
+    /// For each key, a list of its writers that are not yet linearized, in invocation order. The key's index is the head.
     writers: Links,
     writer_ops: Vec<u32>,
     candidates: Vec<u32>,
     frames: Vec<Frame>,
     choices: Vec<u32>,
-    been: Set<u128>,
-    farthest: Option<Stuck>,
+    visited: FastSet<u128>,
+    deepest: Option<DeadEnd>,
 }
 
-const fn call(op: u32) -> u32 {
+const fn invoke_item(op: u32) -> u32 {
     1 + 2 * op
 }
 
-const fn ret(op: u32) -> u32 {
+const fn return_item(op: u32) -> u32 {
     2 + 2 * op
 }
 
 impl Search<'_> {
-    /// Searches, making at most `budget` choices.
-    pub(super) fn run(mut self, budget: u64) -> Found {
+    /// Runs the search, making at most `budget` choices.
+    pub(super) fn run(mut self, budget: u64) -> SearchResult {
         for _ in 0..budget {
-            let Some(urgent) = self.take_what_is_sure() else {
-                return Found::Order;
+            let Some(urgent) = self.linearize_forced() else {
+                return SearchResult::Linearizable;
             };
             if !self.choose(urgent)
-                && !self.go_back()
-                && let Some(stuck) = self.farthest
+                && !self.backtrack()
+                && let Some(dead_end) = self.deepest
             {
-                return Found::Stuck(stuck);
+                return SearchResult::NotLinearizable(dead_end);
             }
         }
-        Found::Exhausted
+        SearchResult::BudgetExhausted
     }
 
-    /// Places all operations that need no choice. Leaves the candidates for the next place, and returns
-    /// the one that has to return first; none if every required operation has its place.
-    fn take_what_is_sure(&mut self) -> Option<u32> {
+    /// Linearizes all operations that need no choice, and collects the candidates for the next position. Returns the
+    /// candidate with the earliest deadline, or `None` if all required operations are linearized.
+    fn linearize_forced(&mut self) -> Option<u32> {
         'again: loop {
             self.candidates.clear();
-            let mut before = 0;
+            let mut previous = 0;
             loop {
-                let node = self.events.next(before);
-                if node == 0 {
+                let item = self.events.next(previous);
+                if item == 0 {
                     return None;
                 }
-                let op = (node - 1) / 2;
-                if node == ret(op) {
+                let op = (item - 1) / 2;
+                if item == return_item(op) {
                     return Some(op);
                 }
-                if self.problem.ops[op as usize].required()
+                if self.problem.ops[op as usize].is_required()
                     && let Ok(start) = self.apply(op)
                 {
-                    let reads = self.undo.len() == start;
-                    if reads && self.only_reads(op) {
-                        self.place(op, start);
+                    let is_unchanged = self.undo.len() == start;
+                    if is_unchanged && self.is_read_only(op) {
+                        self.linearize(op, start);
                         continue;
                     }
                     if self.is_forced(op, start) {
-                        self.place(op, start);
+                        self.linearize(op, start);
                         continue 'again;
                     }
                     self.roll_back(start);
                 }
                 self.candidates.push(op);
-                before = node;
+                previous = item;
             }
         }
     }
 
-    /// Places the first of the present choices, if there are any.
+    /// Pushes a choice point and linearizes its first choice. Returns false if there is none, or the state was visited
+    /// before.
     fn choose(&mut self, urgent: u32) -> bool {
-        if !self.been.insert(self.print) {
+        if !self.visited.insert(self.state_hash) {
             return false;
         }
         let first = self.choices.len();
-        let related = self.related(urgent);
+        let related = self.related_candidates(urgent);
         for &op in &related {
-            if self.is_worth_trying(op, &related) && self.block(op).is_none() {
+            if self.is_worth_trying(op, &related) && self.find_blocker(op).is_none() {
                 self.choices.push(op);
             }
         }
-        // The last is tried first.
+        // Choices are popped from the end, so the earliest deadline is tried first.
         let ops = &self.problem.ops;
         sort_cold_by_key(&mut self.choices[first..], |&op| {
             let op = &ops[op as usize];
             std::cmp::Reverse((op.deadline, op.invoked))
         });
         if self.choices.len() == first {
-            self.note_stuck(urgent);
+            self.record_dead_end(urgent);
             return false;
         }
         self.frames.push(Frame {
-            placed: self.order.len(),
-            choices: first,
+            order_len: self.order.len(),
+            choices_start: first,
         });
         self.take_choice()
     }
@@ -174,20 +173,20 @@ impl Search<'_> {
             return false;
         };
         match self.apply(op) {
-            Ok(start) => self.place(op, start),
+            Ok(start) => self.linearize(op, start),
             Err(_) => return false,
         }
         true
     }
 
-    /// Undoes the last choice that has an alternative, and takes that.
-    fn go_back(&mut self) -> bool {
+    /// Backtracks to the latest choice point with an untried alternative, and tries that alternative.
+    fn backtrack(&mut self) -> bool {
         while let Some(frame) = self.frames.last() {
-            let (placed, choices) = (frame.placed, frame.choices);
-            while self.order.len() > placed {
-                self.displace();
+            let (order_len, choices_start) = (frame.order_len, frame.choices_start);
+            while self.order.len() > order_len {
+                self.undo_last();
             }
-            if self.choices.len() > choices && self.take_choice() {
+            if self.choices.len() > choices_start && self.take_choice() {
                 return true;
             }
             self.frames.pop();
@@ -195,53 +194,64 @@ impl Search<'_> {
         false
     }
 
-    /// Why `op` cannot be next, if it cannot.
-    fn block(&mut self, op: u32) -> Option<Block> {
+    /// Returns the reason why `op` cannot be linearized next, if any.
+    fn find_blocker(&mut self, op: u32) -> Option<Blocker> {
         let start = match self.apply(op) {
             Ok(start) => start,
-            Err(step) => return Some(Block::Needs(step, self.state[step.key as usize])),
+            Err(access) => {
+                return Some(Blocker::Precondition(
+                    access,
+                    self.state[access.key as usize],
+                ));
+            }
         };
-        let hidden = self.hidden_by(op, start);
+        let overwritten = self.overwritten_unread(op, start);
         self.roll_back(start);
-        hidden.map(|(key, cell)| Block::Hides(key, cell, None))
+        overwritten.map(|(key, cell)| Blocker::OverwritesUnread(key, cell, None))
     }
 
-    fn note_stuck(&mut self, urgent: u32) {
+    fn record_dead_end(&mut self, urgent: u32) {
         let deadline = self.problem.ops[urgent as usize].deadline;
         if self
-            .farthest
+            .deepest
             .as_ref()
-            .is_some_and(|stuck| stuck.deadline >= deadline)
+            .is_some_and(|dead_end| dead_end.deadline >= deadline)
         {
             return;
         }
         let mut blocked = Vec::new();
-        for op in self.related(urgent).into_iter().take(5) {
-            if let Some(block) = self.block(op) {
-                blocked.push((op, self.name_the_hidden_from(op, block)));
+        for op in self.related_candidates(urgent).into_iter().take(5) {
+            if let Some(blocker) = self.find_blocker(op) {
+                blocked.push((op, self.with_pending_reader(op, blocker)));
             }
         }
         let last = self.order.iter().rev().take(5).rev();
-        self.farthest = Some(Stuck {
-            placed: self.order.len(),
+        self.deepest = Some(DeadEnd {
+            linearized: self.order.len(),
             last: last.map(|&(op, _)| op).collect(),
             blocked,
             deadline,
         });
     }
 
-    fn name_the_hidden_from(&self, by: u32, block: Block) -> Block {
-        let Block::Hides(key, cell, None) = block else {
-            return block;
+    fn with_pending_reader(&self, writer: u32, blocker: Blocker) -> Blocker {
+        let Blocker::OverwritesUnread(key, cell, None) = blocker else {
+            return blocker;
         };
-        let sight = self.sights.get(&cell.sight(key)).copied();
-        let waits = |op: &u32| {
-            let touches = &self.touches[*op as usize];
-            *op != by
-                && !self.placed[*op as usize]
-                && self.problem.ops[*op as usize].required()
-                && touches.iter().any(|touch| touch.sight == sight)
+        let observation = self.observation_ids.get(&cell.observation(key)).copied();
+        let is_pending_reader = |op: &u32| {
+            let key_uses = &self.key_uses[*op as usize];
+            *op != writer
+                && !self.is_linearized[*op as usize]
+                && self.problem.ops[*op as usize].is_required()
+                && key_uses
+                    .iter()
+                    .any(|key_use| key_use.observation == observation)
         };
-        Block::Hides(key, cell, (0..self.placed.len() as u32).find(waits))
+        Blocker::OverwritesUnread(
+            key,
+            cell,
+            (0..self.is_linearized.len() as u32).find(is_pending_reader),
+        )
     }
 }

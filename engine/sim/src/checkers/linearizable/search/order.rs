@@ -1,10 +1,10 @@
-//! The order so far and the state it leads to: how operations enter it and leave it again.
+//! Maintains the partial linearization and its resulting state as operations are added and removed.
 
+use super::super::accesses::{FastMap, FastSet, KeyAccess};
 use super::super::cell::{Cell, fingerprint};
 use super::super::links::Links;
 use super::super::problem::Problem;
-use super::super::steps::{Map, Set, Step};
-use super::{Search, Touch, call, ret};
+use super::{KeyUse, Search, invoke_item, return_item};
 use trilith_store::sorted::sort_cold;
 
 impl<'a> Search<'a> {
@@ -12,13 +12,13 @@ impl<'a> Search<'a> {
         let count = problem.ops.len();
         let mut search = Self {
             problem,
-            touches: Vec::with_capacity(count),
-            kinds: problem.kinds(),
-            sights: Map::default(),
-            waiting: Vec::new(),
+            key_uses: Vec::with_capacity(count),
+            classes: problem.classes(),
+            observation_ids: FastMap::default(),
+            pending_readers: Vec::new(),
             state: vec![Cell::Absent; problem.keys.len()],
-            placed: vec![false; count],
-            print: 0,
+            is_linearized: vec![false; count],
+            state_hash: 0,
             undo: Vec::new(),
             order: Vec::with_capacity(count),
             events: Links::new(1 + 2 * count),
@@ -27,80 +27,85 @@ impl<'a> Search<'a> {
             candidates: Vec::new(),
             frames: Vec::new(),
             choices: Vec::new(),
-            been: Set::default(),
-            farthest: None,
+            visited: FastSet::default(),
+            deepest: None,
         };
-        search.line_up_events();
-        search.line_up_touches();
+        search.build_event_list();
+        search.build_key_uses();
         search
     }
 
-    fn line_up_events(&mut self) {
-        let mut nodes = Vec::with_capacity(2 * self.problem.ops.len());
-        for (place, op) in self.problem.ops.iter().enumerate() {
-            nodes.push((op.invoked, call(place as u32)));
-            if op.required() {
-                nodes.push((op.deadline, ret(place as u32)));
+    fn build_event_list(&mut self) {
+        let mut items = Vec::with_capacity(2 * self.problem.ops.len());
+        for (index, op) in self.problem.ops.iter().enumerate() {
+            items.push((op.invoked, invoke_item(index as u32)));
+            if op.is_required() {
+                items.push((op.deadline, return_item(index as u32)));
             }
         }
-        sort_cold(&mut nodes, Ord::cmp);
-        for (_, node) in nodes {
-            self.events.push(0, node);
+        sort_cold(&mut items, Ord::cmp);
+        for (_, item) in items {
+            self.events.push(0, item);
         }
     }
 
-    fn line_up_touches(&mut self) {
-        for (place, op) in self.problem.ops.iter().enumerate() {
-            let mut touches: Vec<Touch> = Vec::new();
-            for step in &op.steps {
-                let known = touches.iter().position(|touch| touch.key == step.key);
-                let touch = known.unwrap_or(touches.len());
-                if known.is_none() {
-                    touches.push(Touch {
-                        key: step.key,
-                        sight: None,
+    fn build_key_uses(&mut self) {
+        for (index, op) in self.problem.ops.iter().enumerate() {
+            let mut key_uses: Vec<KeyUse> = Vec::new();
+            for access in &op.accesses {
+                let existing = key_uses
+                    .iter()
+                    .position(|key_use| key_use.key == access.key);
+                let position = existing.unwrap_or(key_uses.len());
+                if existing.is_none() {
+                    key_uses.push(KeyUse {
+                        key: access.key,
+                        observation: None,
                         writer: None,
                     });
                 }
-                if step.action.writes() && touches[touch].writer.is_none() {
-                    touches[touch].writer = Some(self.writer_ops.len() as u32);
-                    self.writer_ops.push(place as u32);
+                if access.action.writes() && key_uses[position].writer.is_none() {
+                    key_uses[position].writer = Some(self.writer_ops.len() as u32);
+                    self.writer_ops.push(index as u32);
                 }
             }
-            for sight in op.sights(&self.problem.keys) {
-                let next = self.waiting.len() as u32;
-                let number = *self.sights.entry(sight).or_insert(next);
-                if number == next {
-                    self.waiting.push(0);
+            for observation in op.observations(&self.problem.keys) {
+                let next = self.pending_readers.len() as u32;
+                let id = *self.observation_ids.entry(observation).or_insert(next);
+                if id == next {
+                    self.pending_readers.push(0);
                 }
-                self.waiting[number as usize] += u32::from(op.required());
-                for touch in touches.iter_mut().filter(|touch| touch.key == sight.key) {
-                    touch.sight = Some(number);
+                self.pending_readers[id as usize] += u32::from(op.is_required());
+                for key_use in key_uses
+                    .iter_mut()
+                    .filter(|key_use| key_use.key == observation.key)
+                {
+                    key_use.observation = Some(id);
                 }
             }
-            self.touches.push(touches);
+            self.key_uses.push(key_uses);
         }
         self.writers = Links::new(self.writer_ops.len());
-        for touch in self.touches.iter().flatten() {
-            if let Some(node) = touch.writer {
-                self.writers.push(touch.key, node);
+        for key_use in self.key_uses.iter().flatten() {
+            if let Some(item) = key_use.writer {
+                self.writers.push(key_use.key, item);
             }
         }
     }
 
-    /// Takes the steps of `op`. Returns where its entries in `undo` begin, or the step that fails.
-    pub(super) fn apply(&mut self, op: u32) -> Result<usize, Step> {
+    /// Applies the accesses of `op` to the state. Returns the start of its entries in `undo`, or the access that failed.
+    pub(super) fn apply(&mut self, op: u32) -> Result<usize, KeyAccess> {
         let start = self.undo.len();
-        for step in &self.problem.ops[op as usize].steps {
-            let cell = self.state[step.key as usize];
-            if !step.action.allows(cell) {
+        for access in &self.problem.ops[op as usize].accesses {
+            let cell = self.state[access.key as usize];
+            if !access.action.allows(cell) {
                 self.roll_back(start);
-                return Err(*step);
+                return Err(*access);
             }
-            let after = step.action.leaves(cell);
+            let after = access.action.apply(cell);
             if after != cell {
-                self.undo.push((step.key, cell));
-                self.state[step.key as usize] = after;
+                self.undo.push((access.key, cell));
+                self.state[access.key as usize] = after;
             }
         }
         Ok(start)
@@ -112,63 +117,67 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Fixes `op`, just applied, as the next in the order.
-    pub(super) fn place(&mut self, op: u32, start: usize) {
-        for place in start..self.undo.len() {
-            let (key, before) = self.undo[place];
-            // The cell after this write is what the key's next write found, or the present one.
-            let later = self.undo[place + 1..]
+    /// Appends `op`, which has just been applied, to the linearization.
+    pub(super) fn linearize(&mut self, op: u32, start: usize) {
+        for index in start..self.undo.len() {
+            let (key, before) = self.undo[index];
+            // The value after this write is the one that the key's next write replaced, or else the current value.
+            let later = self.undo[index + 1..]
                 .iter()
                 .find(|(other, _)| *other == key);
             let after = later.map_or(self.state[key as usize], |&(_, cell)| cell);
-            self.print ^= before.fingerprint(key) ^ after.fingerprint(key);
+            self.state_hash ^= before.fingerprint(key) ^ after.fingerprint(key);
         }
-        self.mark(op, true);
-        if self.problem.ops[op as usize].required() {
-            self.events.remove(ret(op));
+        self.set_linearized(op, true);
+        if self.problem.ops[op as usize].is_required() {
+            self.events.remove(return_item(op));
         }
-        self.events.remove(call(op));
-        for touch in &self.touches[op as usize] {
-            if let Some(node) = touch.writer {
-                self.writers.remove(node);
+        self.events.remove(invoke_item(op));
+        for key_use in &self.key_uses[op as usize] {
+            if let Some(item) = key_use.writer {
+                self.writers.remove(item);
             }
         }
         self.order.push((op, start));
     }
 
-    /// Takes the last operation out of the order again.
-    pub(super) fn displace(&mut self) {
+    /// Removes the last operation from the linearization, and undoes its writes.
+    pub(super) fn undo_last(&mut self) {
         let Some((op, start)) = self.order.pop() else {
             return;
         };
-        for touch in self.touches[op as usize].iter().rev() {
-            if let Some(node) = touch.writer {
-                self.writers.restore(node);
+        for key_use in self.key_uses[op as usize].iter().rev() {
+            if let Some(item) = key_use.writer {
+                self.writers.restore(item);
             }
         }
-        self.events.restore(call(op));
-        if self.problem.ops[op as usize].required() {
-            self.events.restore(ret(op));
+        self.events.restore(invoke_item(op));
+        if self.problem.ops[op as usize].is_required() {
+            self.events.restore(return_item(op));
         }
-        self.mark(op, false);
+        self.set_linearized(op, false);
         for (key, before) in self.undo.drain(start..).rev() {
             let after = std::mem::replace(&mut self.state[key as usize], before);
-            self.print ^= before.fingerprint(key) ^ after.fingerprint(key);
+            self.state_hash ^= before.fingerprint(key) ^ after.fingerprint(key);
         }
     }
 
-    fn mark(&mut self, op: u32, placed: bool) {
-        self.placed[op as usize] = placed;
-        self.print ^= fingerprint(u64::from(op), u64::MAX, u64::MAX);
-        if !self.problem.ops[op as usize].required() {
+    fn set_linearized(&mut self, op: u32, is_linearized: bool) {
+        self.is_linearized[op as usize] = is_linearized;
+        self.state_hash ^= fingerprint(u64::from(op), u64::MAX, u64::MAX);
+        if !self.problem.ops[op as usize].is_required() {
             return;
         }
-        for sight in self.touches[op as usize]
+        for observation in self.key_uses[op as usize]
             .iter()
-            .filter_map(|touch| touch.sight)
+            .filter_map(|key_use| key_use.observation)
         {
-            let waiting = &mut self.waiting[sight as usize];
-            *waiting = if placed { *waiting - 1 } else { *waiting + 1 };
+            let pending = &mut self.pending_readers[observation as usize];
+            *pending = if is_linearized {
+                *pending - 1
+            } else {
+                *pending + 1
+            };
         }
     }
 }

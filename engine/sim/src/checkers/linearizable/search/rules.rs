@@ -1,87 +1,90 @@
-//! The steps that the search takes without a choice, and those that it need not try.
+//! Pruning rules: the operations that the search linearizes without branching, and those that it need not try.
 //!
-//! No rule can miss an order: each says why, if the operations placed so far begin some order of all required
-//! ones, they still do with what the rule takes, or with something that it leaves to be tried.
+//! No rule can miss a linearization. Each rule's comment shows that, if the current prefix can be extended to all required
+//! operations, it still can with the operation that the rule picks, or with one that the rule does not prune.
 
+use super::super::accesses::{Action, KeyAccess};
 use super::super::cell::Cell;
-use super::super::steps::{Action, Step};
-use super::{Search, Touch};
+use super::{KeyUse, Search};
 
 impl Search<'_> {
-    /// Whether `op` writes nothing. Where the state allows it, it is taken at once: it changes nothing for others.
-    pub(super) fn only_reads(&self, op: u32) -> bool {
-        let touches = &self.touches[op as usize];
-        touches.iter().all(|touch| touch.writer.is_none())
+    /// Whether `op` writes nothing. Such an operation is linearized as soon as the state allows, because it affects no
+    /// other.
+    pub(super) fn is_read_only(&self, op: u32) -> bool {
+        let key_uses = &self.key_uses[op as usize];
+        key_uses.iter().all(|key_use| key_use.writer.is_none())
     }
 
-    /// Whether `op`, just applied, can always go first.
+    /// Whether `op`, which has just been applied, can safely be linearized next.
     ///
-    /// No other operation writes its keys before it: none was called in time, or `op` has to see what the key
-    /// holds now, which never comes back. Nor does one that may go before it depend on what it overwrites. So
-    /// in any order `op` can be moved to the front.
+    /// That holds if no other operation can write its keys first: either none was invoked in time, or `op` must observe the
+    /// key's current value, which cannot recur. In addition, no possible predecessor may depend on a value that `op`
+    /// overwrites. Then `op` can be moved to the front of any linearization.
     pub(super) fn is_forced(&self, op: u32, start: usize) -> bool {
         let deadline = self.problem.ops[op as usize].deadline;
-        let is_next = |touch: &Touch| {
-            let Some(node) = touch.writer else {
+        let is_next = |key_use: &KeyUse| {
+            let Some(item) = key_use.writer else {
                 return true;
             };
-            let next = self.writers.next(node);
-            let alone = self.writers.next(touch.key) == node
-                && (next == touch.key || {
+            let next = self.writers.next(item);
+            let is_only_writer = self.writers.next(key_use.key) == item
+                && (next == key_use.key || {
                     let other = self.writer_ops[next as usize];
                     self.problem.ops[other as usize].invoked > deadline
                 });
-            touch.sight.is_some() || alone
+            key_use.observation.is_some() || is_only_writer
         };
-        self.touches[op as usize].iter().all(is_next)
-            && self.hidden_by(op, start).is_none()
-            && !self.disturbs(op, start)
+        self.key_uses[op as usize].iter().all(is_next)
+            && self.overwritten_unread(op, start).is_none()
+            && !self.conflicts_with_concurrent(op, start)
     }
 
-    /// Whether an operation called before `op` returned depends on what `op`, just applied, has overwritten.
-    fn disturbs(&self, op: u32, start: usize) -> bool {
+    /// Whether an operation invoked before `op` returned depends on a value that the just applied `op` has overwritten.
+    fn conflicts_with_concurrent(&self, op: u32, start: usize) -> bool {
         let ops = &self.problem.ops;
         let overwritten = &self.undo[start..];
-        let depends = |step: &Step| {
+        let depends = |access: &KeyAccess| {
             overwritten.iter().any(|&(key, before)| {
                 let after = self.state[key as usize];
-                step.key == key
-                    && (matches!(step.action, Action::PutIf(..))
-                        || step.action.allows(before) && !step.action.allows(after))
+                access.key == key
+                    && (matches!(access.action, Action::PutIf(..))
+                        || access.action.allows(before) && !access.action.allows(after))
             })
         };
-        let mut node = self.events.next(0);
-        while node != 0 {
-            let other = (node - 1) / 2;
+        let mut item = self.events.next(0);
+        while item != 0 {
+            let other = (item - 1) / 2;
             if ops[other as usize].invoked > ops[op as usize].deadline {
                 return false;
             }
-            if other != op && ops[other as usize].steps.iter().any(depends) {
+            if other != op && ops[other as usize].accesses.iter().any(depends) {
                 return true;
             }
-            node = self.events.next(node);
+            item = self.events.next(item);
         }
         false
     }
 
-    /// What `op`, just applied, has overwritten before a required operation has seen it, if it never comes back:
-    /// then no order begins so.
-    pub(super) fn hidden_by(&self, op: u32, start: usize) -> Option<(u32, Cell)> {
-        let is_hidden = |&(key, cell): &(u32, Cell)| {
-            let Some(&sight) = self.sights.get(&cell.sight(key)) else {
+    /// Returns a non-recurring value that the just applied `op` has overwritten although a required operation has yet to
+    /// observe it. If there is one, `op` cannot be next in any linearization.
+    pub(super) fn overwritten_unread(&self, op: u32, start: usize) -> Option<(u32, Cell)> {
+        let is_unread = |&(key, cell): &(u32, Cell)| {
+            let Some(&observation) = self.observation_ids.get(&cell.observation(key)) else {
                 return false;
             };
-            let touches = &self.touches[op as usize];
-            let own = self.problem.ops[op as usize].required()
-                && touches.iter().any(|touch| touch.sight == Some(sight));
-            self.waiting[sight as usize] > u32::from(own)
+            let key_uses = &self.key_uses[op as usize];
+            let is_own_read = self.problem.ops[op as usize].is_required()
+                && key_uses
+                    .iter()
+                    .any(|key_use| key_use.observation == Some(observation));
+            self.pending_readers[observation as usize] > u32::from(is_own_read)
         };
-        self.undo[start..].iter().copied().find(is_hidden)
+        self.undo[start..].iter().copied().find(is_unread)
     }
 
-    /// The candidates that share keys with `urgent`, directly or through other candidates. The first of them in
-    /// any order can go before all others, with which it has nothing to do.
-    pub(super) fn related(&self, urgent: u32) -> Vec<u32> {
+    /// Returns the candidates that share keys with `urgent`, directly or transitively. They are independent of all other
+    /// candidates, so the first of them in any linearization can be moved to the front.
+    pub(super) fn related_candidates(&self, urgent: u32) -> Vec<u32> {
         let mut keys = vec![false; self.state.len()];
         let mut related = vec![urgent];
         let mut rest: Vec<u32> = self.candidates.clone();
@@ -89,55 +92,62 @@ impl Search<'_> {
         let mut done = 0;
         while let Some(&op) = related.get(done) {
             done += 1;
-            for touch in &self.touches[op as usize] {
-                keys[touch.key as usize] = true;
+            for key_use in &self.key_uses[op as usize] {
+                keys[key_use.key as usize] = true;
             }
-            let touches = |op: u32| &self.touches[op as usize];
-            let joins = |op: &mut u32| touches(*op).iter().any(|touch| keys[touch.key as usize]);
-            related.extend(rest.extract_if(.., joins));
+            let key_uses = |op: u32| &self.key_uses[op as usize];
+            let shares_key = |op: &mut u32| {
+                key_uses(*op)
+                    .iter()
+                    .any(|key_use| keys[key_use.key as usize])
+            };
+            related.extend(rest.extract_if(.., shares_key));
         }
         related
     }
 
-    /// Whether `op`, one of the `related` candidates, may have to be the next.
+    /// Whether the search must try `op`, one of the `related` candidates, as the next operation.
     pub(super) fn is_worth_trying(&self, op: u32, related: &[u32]) -> bool {
-        !self.only_reads(op)
-            && self.is_first_of_its_kind(op, related)
-            && (self.problem.ops[op as usize].required() || self.is_needed(op, related))
+        !self.is_read_only(op)
+            && self.is_first_in_class(op, related)
+            && (self.problem.ops[op as usize].is_required() || self.is_needed(op, related))
     }
 
-    /// Whether no other candidate does the same and has to return earlier. Two such can change places in any
-    /// order that has the later one first.
-    fn is_first_of_its_kind(&self, op: u32, related: &[u32]) -> bool {
+    /// Whether `op` has the earliest deadline among the candidates of its class. A linearization that puts a later one
+    /// first stays valid if the two are swapped.
+    fn is_first_in_class(&self, op: u32, related: &[u32]) -> bool {
         let rank = |op: u32| (self.problem.ops[op as usize].deadline, op);
-        let kind = |op: u32| self.kinds[op as usize];
-        let goes_first = |&other: &u32| kind(other) == kind(op) && rank(other) < rank(op);
+        let class = |op: u32| self.classes[op as usize];
+        let goes_first = |&other: &u32| class(other) == class(op) && rank(other) < rank(op);
         !related.iter().any(goes_first)
     }
 
-    /// Whether another candidate may depend on `op`, which need not happen: else it is put off, or left out.
+    /// Whether another candidate may depend on the optional operation `op`. If not, `op` is postponed or omitted.
     ///
-    /// Of all orders take one with the fewest optional operations, each as late as can be, and let `op` be the next in
-    /// it. The others up to the one that has to return first are candidates. If the state allows those on the keys of
-    /// `op` as it is, they can go before `op`, so it would have been later; or they overwrite its only key unseen, so
-    /// it would have been left out.
+    /// Proof: take a linearization with the fewest optional operations, each as late as possible, and suppose that `op` is
+    /// next. All operations up to the one with the earliest deadline are candidates. If the current state allows those that
+    /// access the keys of `op`, then either they can precede `op`, which would then be later, or they overwrite its only
+    /// key unobserved, and `op` would be omitted.
     fn is_needed(&self, op: u32, related: &[u32]) -> bool {
         let ops = &self.problem.ops;
-        let steps = &ops[op as usize].steps;
-        if steps.iter().any(|step| step.action.is_relative()) {
+        let accesses = &ops[op as usize].accesses;
+        if accesses
+            .iter()
+            .any(|access| access.action.is_read_modify_write())
+        {
             return true;
         }
-        let has_one_key = self.touches[op as usize].len() == 1;
-        let depends = |other: &Step| {
+        let has_one_key = self.key_uses[op as usize].len() == 1;
+        let depends = |other: &KeyAccess| {
             let cell = self.state[other.key as usize];
-            let is_free = other.action.allows(cell)
-                && !other.action.is_relative()
+            let is_independent = other.action.allows(cell)
+                && !other.action.is_read_modify_write()
                 && (has_one_key || !other.action.writes());
-            !is_free && steps.iter().any(|step| step.key == other.key)
+            !is_independent && accesses.iter().any(|access| access.key == other.key)
         };
         let others = related.iter().filter(|&&other| other != op);
         others
-            .flat_map(|&other| &ops[other as usize].steps)
+            .flat_map(|&other| &ops[other as usize].accesses)
             .any(depends)
     }
 }

@@ -5,28 +5,28 @@ use super::super::*;
 
 /// Parses transactions such as `0-9 ok a+1 b=2,3`: times in milliseconds, status, an append and a read.
 fn history(lines: &[&str]) -> Vec<Transaction> {
-    let access = |word: &str| {
-        let key = Key::from(word.as_bytes()[0] - b'a');
-        let elements = word[2..].split_terminator(',');
+    let access = |token: &str| {
+        let key = Key::from(token.as_bytes()[0] - b'a');
+        let elements = token[2..].split_terminator(',');
         let elements: Vec<Element> = elements.map(|text| text.parse().unwrap()).collect();
-        match &word[1..2] {
+        match &token[1..2] {
             "+" => Access::Append(key, elements[0]),
             _ => Access::Read(key, elements),
         }
     };
     let transaction = |line: &&str| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let (start, end) = words[0].split_once('-').unwrap();
+        let tokens: Vec<&str> = line.split(' ').collect();
+        let (start, end) = tokens[0].split_once('-').unwrap();
         Transaction {
             origin: "test".into(),
             start_us: 1000 * start.parse::<u64>().unwrap(),
             end_us: 1000 * end.parse::<u64>().unwrap(),
-            status: match words[1] {
+            status: match tokens[1] {
                 "ok" => Status::Committed,
                 "failed" => Status::Aborted,
                 _ => Status::Unknown,
             },
-            accesses: words[2..].iter().copied().map(access).collect(),
+            accesses: tokens[2..].iter().copied().map(access).collect(),
             after: None,
         }
     };
@@ -117,14 +117,14 @@ fn write_skew_and_opposite_write_orders_are_cycles() {
 }
 
 #[test]
-fn an_unknown_outcome_may_take_effect_late_or_never_but_not_early() {
+fn an_unknown_transaction_may_commit_late_or_never_but_not_early() {
     assert_finds(&["0-1 ? a+1", "2-3 ok a="], &[]);
     assert_finds(&["0-1 ? a+1", "2-3 ok a=", "4-5 ok a=1"], &[]);
     assert_finds(&["0-1 ok a=1", "2-3 ? a+1"], &[Cycle]);
 }
 
 #[test]
-fn the_reads_of_an_unknown_outcome_count_only_if_it_committed() {
+fn reads_of_an_unknown_transaction_count_only_if_it_committed() {
     let outdated = ["0-1 ok a+1", "2-3 ? a= b+2"];
     assert_finds(&[outdated[0], outdated[1], "4-5 ok a=1 b="], &[]);
     assert_finds(&[outdated[0], outdated[1], "4-5 ok a=1 b=2"], &[StaleRead]);
@@ -154,7 +154,7 @@ fn a_failover_that_loses_whole_transactions_keeps_atomicity() {
     assert!(!found.iter().any(|kind| kind.breaks_atomicity()));
 }
 
-/// A quadratic or recursive step would not get through this history.
+/// A quadratic or recursive algorithm would not finish on a history of this length.
 #[test]
 fn one_stale_read_in_a_long_history_has_a_short_counterexample() {
     let mut long = Vec::new();

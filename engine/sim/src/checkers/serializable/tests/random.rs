@@ -9,7 +9,7 @@ const KEYS: usize = 3;
 
 type State = [Vec<Element>; KEYS];
 
-/// The state after a transaction, if its reads are those of `state`.
+/// Returns the state after a transaction, or `None` if its reads do not match `state`.
 fn execute(transaction: &Transaction, state: &State) -> Option<State> {
     let mut state = state.clone();
     for access in &transaction.accesses {
@@ -22,8 +22,8 @@ fn execute(transaction: &Transaction, state: &State) -> Option<State> {
     Some(state)
 }
 
-/// Whether the acknowledged transactions among `left`, and any of the others, can follow `state` in some order.
-fn has_serial_order(history: &[Transaction], left: &[TransactionId], state: &State) -> bool {
+/// Whether the acknowledged transactions in `remaining`, plus any subset of the others, can run from `state` in some order.
+fn has_serial_order(history: &[Transaction], remaining: &[TransactionId], state: &State) -> bool {
     let is_acknowledged = |&id: &TransactionId| history[id].status == Status::Committed;
     let can_be_next = |&next: &TransactionId| {
         let transaction = &history[next];
@@ -31,30 +31,31 @@ fn has_serial_order(history: &[Transaction], left: &[TransactionId], state: &Sta
             is_acknowledged(id)
                 && (history[*id].end_us < transaction.start_us || transaction.after == Some(*id))
         };
-        let others: Vec<TransactionId> = left.iter().copied().filter(|&id| id != next).collect();
+        let others: Vec<TransactionId> =
+            remaining.iter().copied().filter(|&id| id != next).collect();
         transaction.status != Status::Aborted
             && !others.iter().any(must_precede)
             && execute(transaction, state)
                 .is_some_and(|state| has_serial_order(history, &others, &state))
     };
-    !left.iter().any(is_acknowledged) || left.iter().any(can_be_next)
+    !remaining.iter().any(is_acknowledged) || remaining.iter().any(can_be_next)
 }
 
-/// A store that misbehaves at one decision in `fault_odds`.
-struct Store {
+/// A model store that injects a bug into one in `fault_odds` of its decisions.
+struct BuggyStore {
     random: Random,
     fault_odds: u64,
-    /// Its states so far.
+    /// The initial state, and the state after each transaction.
     states: Vec<State>,
     last_element: Element,
 }
 
-impl Store {
+impl BuggyStore {
     fn misbehaves(&mut self) -> bool {
         self.random.below(self.fault_odds) == 0
     }
 
-    fn draw_access(&mut self, state: &mut State) -> Access {
+    fn random_access(&mut self, state: &mut State) -> Access {
         let key = self.random.index(KEYS);
         if self.random.coin_flip() {
             self.last_element += 1;
@@ -77,7 +78,7 @@ impl Store {
         Access::Read(key as Key, list)
     }
 
-    fn draw_transaction(&mut self, earlier: &[Transaction]) -> Transaction {
+    fn random_transaction(&mut self, earlier: &[Transaction]) -> Transaction {
         let id = earlier.len();
         let base = if self.misbehaves() {
             self.random.index(id + 1)
@@ -86,7 +87,7 @@ impl Store {
         };
         let mut state = self.states[base].clone();
         let len = 1 + self.random.below(3);
-        let accesses = (0..len).map(|_| self.draw_access(&mut state)).collect();
+        let accesses = (0..len).map(|_| self.random_access(&mut state)).collect();
         let (status, applies) = match self.random.below(8) {
             0 => (Status::Aborted, false),
             1 | 2 => (Status::Unknown, self.random.coin_flip()),
@@ -115,8 +116,8 @@ impl Store {
     }
 }
 
-fn draw_history(seed: u64, fault_odds: u64) -> Vec<Transaction> {
-    let mut store = Store {
+fn random_history(seed: u64, fault_odds: u64) -> Vec<Transaction> {
+    let mut store = BuggyStore {
         random: Random::new(seed),
         fault_odds,
         states: vec![State::default()],
@@ -124,7 +125,7 @@ fn draw_history(seed: u64, fault_odds: u64) -> Vec<Transaction> {
     };
     let mut history = Vec::new();
     for _ in 0..2 + store.random.below(6) {
-        history.push(store.draw_transaction(&history));
+        history.push(store.random_transaction(&history));
     }
     history
 }
@@ -134,7 +135,7 @@ fn the_checker_agrees_with_an_exhaustive_search() {
     const HISTORIES: u64 = 50_000;
     let (mut kinds, mut accepted) = (BTreeSet::new(), 0);
     for seed in 0..HISTORIES {
-        let history = draw_history(seed, 4 << (seed % 3));
+        let history = random_history(seed, 4 << (seed % 3));
         let all: Vec<TransactionId> = (0..history.len()).collect();
         let anomalies = check(&history);
         assert_eq!(

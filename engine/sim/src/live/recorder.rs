@@ -15,7 +15,7 @@ use trilith_redis::command::{Command, Condition, Expiry, Reply};
 use trilith_redis::slot::slot_of;
 use trilith_store::sorted::SortedMap;
 
-/// Assigns consecutive numbers to byte strings, because the checkers know keys and values only as numbers.
+/// Assigns consecutive numbers to byte strings, because the checkers represent keys and values as numbers.
 #[derive(Default)]
 pub(super) struct Interner {
     pub(super) strings: Vec<Bytes>,
@@ -45,18 +45,18 @@ impl Decoder for Interner {
 
 /// The history of one slot.
 #[derive(Default)]
-pub(super) struct Slot {
+pub(super) struct SlotHistory {
     pub(super) history: History,
     pub(super) keys: Interner,
     pub(super) values: Interner,
     pub(super) findings: Findings,
-    /// A command that the checkers do not model has written to it.
+    /// Whether a command that the checkers do not model has written to the slot.
     pub(super) is_excluded: bool,
-    /// It has changed since the last check.
+    /// Whether the history has changed since the last check.
     pub(super) is_dirty: bool,
 }
 
-impl Slot {
+impl SlotHistory {
     fn exclude(&mut self) {
         *self = Self {
             findings: std::mem::take(&mut self.findings),
@@ -68,20 +68,20 @@ impl Slot {
 }
 
 /// The operation for one key of a request. It has no id if its slot is excluded.
-pub(super) struct Part {
+pub(super) struct KeyOp {
     slot: u16,
     op: Option<OpId>,
 }
 
-/// See the module.
+/// Records requests and their outcomes in one history per slot.
 #[derive(Default)]
-pub(super) struct Record {
-    pub(super) slots: SortedMap<u16, Slot>,
+pub(super) struct Recorder {
+    pub(super) slots: SortedMap<u16, SlotHistory>,
 }
 
-impl Record {
+impl Recorder {
     /// Records a client's request to a node.
-    pub(super) fn invoke(&mut self, node: u32, command: &Command, now_us: u64) -> Vec<Part> {
+    pub(super) fn invoke(&mut self, node: u32, command: &Command, now_us: u64) -> Vec<KeyOp> {
         let mut add = |key: &Bytes, value: Option<&Bytes>| {
             let number = slot_of(key);
             let slot = self.slots.entry(number).or_default();
@@ -95,7 +95,7 @@ impl Record {
                 };
                 slot.history.invoke(node, number, op, now_us)
             });
-            Part { slot: number, op }
+            KeyOp { slot: number, op }
         };
         match command {
             Command::Get(key) => vec![add(key, None)],
@@ -108,8 +108,8 @@ impl Record {
             {
                 vec![add(&set.key, Some(&set.value))]
             }
-            Command::MSet(words) => {
-                let pairs = words.chunks_exact(2);
+            Command::MSet(args) => {
+                let pairs = args.chunks_exact(2);
                 pairs.map(|pair| add(&pair[0], Some(&pair[1]))).collect()
             }
             _ => {
@@ -121,7 +121,7 @@ impl Record {
 
     fn exclude_written_slots(&mut self, command: &Command) {
         if let (_, Command::FlushAll) | (0, Command::FlushDb) = command.split_database() {
-            self.slots.values_mut().for_each(Slot::exclude);
+            self.slots.values_mut().for_each(SlotHistory::exclude);
         } else if command.is_write() {
             for key in command.keys() {
                 self.slots.entry(slot_of(key)).or_default().exclude();
@@ -130,24 +130,31 @@ impl Record {
     }
 
     /// Records the result of a request, as [`classify`](crate::requests::classify) returns it.
-    pub(super) fn finish(&mut self, parts: &[Part], result: Result<&Reply, Outcome>, now_us: u64) {
-        for (position, part) in parts.iter().enumerate() {
-            let slot = self.slots.get_mut(&part.slot);
-            let (Some(slot), Some(id)) = (slot.filter(|slot| !slot.is_excluded), part.op) else {
+    pub(super) fn finish(
+        &mut self,
+        key_ops: &[KeyOp],
+        result: Result<&Reply, Outcome>,
+        now_us: u64,
+    ) {
+        for (position, key_op) in key_ops.iter().enumerate() {
+            let slot = self.slots.get_mut(&key_op.slot);
+            let (Some(slot), Some(id)) = (slot.filter(|slot| !slot.is_excluded), key_op.op) else {
                 continue;
             };
             let op = &slot.history.operations()[id].op;
             let outcome = match &result {
                 Ok(reply) => {
                     let reply = match reply {
-                        Reply::Array(replies) if replies.len() == parts.len() => &replies[position],
+                        Reply::Array(replies) if replies.len() == key_ops.len() => {
+                            &replies[position]
+                        }
                         reply => reply,
                     };
-                    let seen = slot.values.decode(op, reply);
-                    seen.map_or(Outcome::Unknown, Outcome::Ok)
+                    let decoded = slot.values.decode(op, reply);
+                    decoded.map_or(Outcome::Unknown, Outcome::Ok)
                 }
                 // An MSET is not atomic across slots, so it may have written some keys before it failed.
-                Err(_) if parts.len() > 1 && matches!(op, Op::Set(..)) => Outcome::Unknown,
+                Err(_) if key_ops.len() > 1 && matches!(op, Op::Set(..)) => Outcome::Unknown,
                 Err(outcome) => outcome.clone(),
             };
             slot.history.finish(id, outcome, now_us);

@@ -1,8 +1,8 @@
 //! Executes actions. An invalid action returns an error and changes nothing; a valid one is added to the script.
 
-use super::action::{Action, Number};
+use super::action::{Action, NodeNumber};
 use super::events::Kind;
-use super::options::{MACHINES_MOST, invalid};
+use super::options::{MAX_MACHINES, invalid};
 use super::ring::Ring;
 use crate::cluster::{Controller, is_strong};
 use crate::machine::{Machine, State};
@@ -13,24 +13,24 @@ use trilith_store::Result;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::faulty::CrashMode;
 
-/// The longest delay of packets, in milliseconds.
+/// The maximum packet delay.
 const MAX_DELAY_MS: u32 = 60_000;
-/// The furthest that a clock may be off: a day.
+/// One day.
 const MAX_SKEW_MS: u64 = 86_400_000;
 
 /// The network faults in effect.
 #[derive(Default)]
 pub(super) struct NetworkFaults {
     /// The groups of the partition.
-    pub(super) groups: Vec<Vec<Number>>,
+    pub(super) groups: Vec<Vec<NodeNumber>>,
     /// The added delay by node. Node 0 stands for all nodes.
-    pub(super) delays_ms: SortedMap<Number, u32>,
-    /// The packet loss by node, likewise.
-    pub(super) losses_permille: SortedMap<Number, u32>,
+    pub(super) delays_ms: SortedMap<NodeNumber, u32>,
+    /// The packet loss by node. Node 0 stands for all nodes.
+    pub(super) losses_permille: SortedMap<NodeNumber, u32>,
 }
 
 impl NetworkFaults {
-    /// Replaces the faults of the network with these.
+    /// Replaces the network's faults with this set.
     fn install(&self, network: &mut Network) {
         network.clear();
         for group in &self.groups {
@@ -48,41 +48,40 @@ impl NetworkFaults {
     }
 }
 
-fn set_or_clear(amounts: &mut SortedMap<Number, u32>, node: Number, amount: u32) {
+fn set_or_clear(amounts: &mut SortedMap<NodeNumber, u32>, node: NodeNumber, amount: u32) {
     match amount {
         0 => amounts.remove(&node),
         _ => amounts.insert(node, amount),
     };
 }
 
-fn bit(number: Number) -> u64 {
+fn bit(number: NodeNumber) -> u64 {
     1 << (number - 1)
 }
 
 impl Ring {
-    /// Carries out an action now. Returns the request's number if the action is a request.
+    /// Executes an action immediately. Returns the request id if the action is a request.
     ///
     /// # Errors
-    /// `Invalid`, with the reason, if that is not possible: then nothing has changed.
+    /// `Invalid` if the action is not possible, in which case nothing changes.
     pub fn act(&mut self, action: Action) -> Result<Option<u64>> {
         self.run_until_idle();
-        let price = self.price(&action);
-        let done = self.execute(&action)?;
-        self.paid = self.paid.take().or(price);
-        self.steps.push((self.cluster.now_us, action));
+        let risk = self.risk_of(&action);
+        let request_id = self.execute(&action)?;
+        self.accepted_risk = self.accepted_risk.take().or(risk);
+        self.actions.push((self.cluster.now_us, action));
         self.run_until_idle();
-        Ok(done)
+        Ok(request_id)
     }
 
-    /// What an action may cost beyond what N, W and R promise, as a warning to show before it is done. `None` if
-    /// nothing.
-    pub fn price(&self, action: &Action) -> Option<String> {
+    /// Returns a warning to show before an action that may void the guarantees of N, W and R, or `None` if it is safe.
+    pub fn risk_of(&self, action: &Action) -> Option<String> {
         let Action::Wipe(number) = *action else {
             return None;
         };
         self.index(number).ok()?;
         let led = self.leaderships.led_by(number);
-        if !self.is_whole() {
+        if !self.is_healthy() {
             return Some(
                 "another node or disk is unavailable: ranges that depend on this node for a majority will have no \
                  leader, and acknowledged writes may be lost".into(),
@@ -97,11 +96,13 @@ impl Ring {
         None
     }
 
-    /// Returns the index of a machine that an action names.
-    fn index(&self, number: Number) -> Result<usize> {
+    /// Validates a node number from an action, and returns the machine's index.
+    fn index(&self, number: NodeNumber) -> Result<usize> {
         let (index, machines) = ((number as usize).wrapping_sub(1), &self.cluster.machines);
         match machines.get(index) {
-            Some(machine) if machine.is_gone => reject(format!("node {number} has been removed")),
+            Some(machine) if machine.is_removed => {
+                reject(format!("node {number} has been removed"))
+            }
             Some(_) => Ok(index),
             None => reject(format!(
                 "node {number} does not exist; nodes are numbered 1 to {}",
@@ -112,11 +113,15 @@ impl Ring {
 
     fn execute(&mut self, action: &Action) -> Result<Option<u64>> {
         match *action {
-            Action::Ask {
+            Action::Request {
                 node,
-                how,
-                ref words,
-            } => return self.ask(self.index(node)?, words, how).map(Some),
+                consistency,
+                ref args,
+            } => {
+                return self
+                    .send_command(self.index(node)?, args, consistency)
+                    .map(Some);
+            }
             Action::Load(load) => {
                 Self::check_load(&load)?;
                 self.set_load(load);
@@ -167,7 +172,7 @@ impl Ring {
     }
 
     /// Validates the optional node of an action. Returns 0 for all nodes.
-    fn node_or_all(&self, node: Option<Number>) -> Result<Number> {
+    fn node_or_all(&self, node: Option<NodeNumber>) -> Result<NodeNumber> {
         node.map_or(Ok(0), |node| self.index(node).map(|_| node))
     }
 
@@ -180,13 +185,13 @@ impl Ring {
             false => CrashMode::ProcessKilled,
         };
         self.cluster.crash(index, mode);
-        self.leaderships.vacate(number);
+        self.leaderships.on_kill(number);
         if was_alive {
             self.trace_node(Kind::Killed, number);
         }
     }
 
-    fn set_paused(&mut self, node: Number, pause: bool) -> Result<()> {
+    fn set_paused(&mut self, node: NodeNumber, pause: bool) -> Result<()> {
         let index = self.index(node)?;
         let machine = &mut self.cluster.machines[index];
         match (machine.state(), pause) {
@@ -201,7 +206,7 @@ impl Ring {
         Ok(())
     }
 
-    fn skew(&mut self, node: Number, ms: i64) -> Result<()> {
+    fn skew(&mut self, node: NodeNumber, ms: i64) -> Result<()> {
         let index = self.index(node)?;
         if ms.unsigned_abs() > MAX_SKEW_MS {
             return reject(format!(
@@ -213,7 +218,7 @@ impl Ring {
         Ok(())
     }
 
-    fn wipe(&mut self, node: Number) -> Result<()> {
+    fn wipe(&mut self, node: NodeNumber) -> Result<()> {
         let index = self.index(node)?;
         let contacts = self.cluster.contacts(index);
         if contacts.is_empty() {
@@ -231,16 +236,16 @@ impl Ring {
         Ok(())
     }
 
-    fn partition(&mut self, groups: &[Vec<Number>]) -> Result<()> {
-        let mut named = 0_u64;
+    fn partition(&mut self, groups: &[Vec<NodeNumber>]) -> Result<()> {
+        let mut listed = 0_u64;
         for &node in groups.iter().flatten() {
             self.index(node)?;
-            if named & bit(node) != 0 {
+            if listed & bit(node) != 0 {
                 return reject(format!("node {node} is listed twice in the partition"));
             }
-            named |= bit(node);
+            listed |= bit(node);
         }
-        if named == 0 {
+        if listed == 0 {
             return reject("a partition needs at least one node".into());
         }
         self.update_network(|faults| faults.groups = groups.to_vec());
@@ -253,9 +258,9 @@ impl Ring {
     }
 
     fn add(&mut self) -> Result<()> {
-        if self.cluster.machines.len() >= MACHINES_MOST {
+        if self.cluster.machines.len() >= MAX_MACHINES {
             return reject(format!(
-                "cannot add a node: the limit is {MACHINES_MOST} nodes, including removed ones"
+                "cannot add a node: the limit is {MAX_MACHINES} nodes, including removed ones"
             ));
         }
         if self.cluster.nodes().next().is_none() {
@@ -265,13 +270,13 @@ impl Ring {
         Ok(())
     }
 
-    /// Counts the machines that hold ranges, or will.
+    /// Counts the machines that are neither draining nor removed.
     pub(super) fn members(&self) -> usize {
-        let counts = |machine: &&Machine| !machine.is_gone && !machine.is_draining;
-        self.cluster.machines.iter().filter(counts).count()
+        let is_member = |machine: &&Machine| !machine.is_removed && !machine.is_draining;
+        self.cluster.machines.iter().filter(is_member).count()
     }
 
-    fn drain(&mut self, node: Number) -> Result<()> {
+    fn drain(&mut self, node: NodeNumber) -> Result<()> {
         let index = self.index(node)?;
         let machine = &self.cluster.machines[index];
         let Some(id) = machine.id else {
@@ -299,7 +304,7 @@ impl Ring {
             ));
         }
         self.quorum = quorum;
-        self.has_promised &= is_strong(quorum);
+        self.has_guarantees &= is_strong(quorum);
         self.cluster.propose(Proposal::Quorum(quorum));
         Ok(())
     }

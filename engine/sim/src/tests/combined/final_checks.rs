@@ -1,4 +1,4 @@
-//! The end of a run: replicas, archives, feeds and a backup must all hold the leaders' data.
+//! The final checks of a run: replicas, archives, feeds and a backup must all match the leaders' data.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::findings::Findings;
 use super::records::Records;
 use super::restores::{Source, back_up};
 use super::run::Run;
-use crate::eviction::limit_of;
+use crate::eviction::data_limit;
 use crate::machine::{Machine, poll_now};
 use crate::wire::Node;
 use trilith_cluster::ring::RangeId;
@@ -18,7 +18,7 @@ use trilith_store::Runtime;
 use trilith_store::storage::faulty::CrashMode;
 
 const MAX_WAIT_MS: u64 = 30_000;
-/// Data is compared as of this much later, so that a key that expires during the comparison is absent everywhere.
+/// Data is compared as of this far in the future, so that a key that expires during the comparison is absent everywhere.
 const MARGIN_MS: u64 = 60_000;
 /// The time in which the AOF is synced and each consumer catches up.
 const CATCH_UP_MS: u64 = 1_200 + feed::INTERVAL_MS;
@@ -28,7 +28,7 @@ impl Run {
     pub(super) fn quiesce(&mut self) {
         for machine in &self.simulation.cluster.machines {
             machine.disk.set_cold_reads(false);
-            let limit = limit_of(&self.simulation.setup);
+            let limit = data_limit(&self.simulation.setup);
             machine
                 .node
                 .iter()
@@ -63,7 +63,7 @@ impl Run {
         for (_, machine, node) in self.running() {
             let aof = node.store().archiver().stats().aof;
             if aof.gap_s.is_some() || aof.write_error.is_some() || aof.base_bytes == 0 {
-                // The node would wait for up to a minute. If it is busy, the next check tries again.
+                // Otherwise the node would wait up to a minute to rewrite. If it is busy, the next check tries again.
                 let _ = node.store().archiver().rewrite_aof();
                 return Err(format!("the AOF is incomplete: {aof:?}"));
             }
@@ -82,12 +82,12 @@ impl Run {
     }
 
     /// Runs the final checks, and those of the simulation.
-    pub(super) fn judge(mut self) -> Findings {
+    pub(super) fn final_checks(mut self) -> Findings {
         if !self.has_failed() {
             self.compare_all();
         }
         let mut findings = std::mem::take(&mut *self.findings.lock());
-        let report = self.simulation.judge(0);
+        let report = self.simulation.final_checks(0);
         if !report.faults.contains_key("bit-rot") {
             findings.violations.append(&mut findings.corruptions);
         }
@@ -111,12 +111,12 @@ impl Run {
         let read_ms = now_ms + MARGIN_MS;
         let restore = |source: Source| source.restore(cluster.mode(), now_ms, read_ms);
         for (index, machine, node) in self.running() {
-            let held = self.ranges().filter(|&range| machine.has_replica(range));
-            let expected = self.leaders_contents(held, read_ms);
-            let mut compare = |what: &str, actual: Result<Contents, String>| {
-                findings.count(&format!("key in {what}"), expected.0.len() as u64);
+            let ranges = self.ranges().filter(|&range| machine.has_replica(range));
+            let expected = self.leaders_contents(ranges, read_ms);
+            let mut compare = |subject: &str, actual: Result<Contents, String>| {
+                findings.count(&format!("key in {subject}"), expected.0.len() as u64);
                 let result = actual.and_then(|actual| expected.compare(&actual));
-                findings.check(&format!("{what} of {}", node.id()), result);
+                findings.check(&format!("{subject} of {}", node.id()), result);
             };
             compare("replica", self.checked_contents(node, read_ms));
             let disk = || machine.disk.survivor(CrashMode::PowerLoss);

@@ -1,5 +1,5 @@
-//! The cluster's operator, with a view of everything: removes nodes whose disks are lost, restarts processes whose
-//! storage has failed, and recovers ranges from the replicas that are left.
+//! An omniscient simulated operator. It removes nodes whose disks are lost, restarts processes whose storage has failed,
+//! and recovers ranges from their surviving replicas.
 
 use super::machine::Machine;
 use super::replicas::ReplicaStatus;
@@ -14,19 +14,18 @@ use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{Error, ErrorKind};
 
-/// How often it checks the cluster.
-const INTERVAL_US: u64 = 250_000;
-/// Checks without a leader after which a range is recovered.
+const CHECK_INTERVAL_US: u64 = 250_000;
+/// The number of checks without a leader after which a range is recovered.
 const MAX_LEADERLESS_CHECKS: u32 = 10;
 
-/// See the module.
+/// The failed nodes and disks that the simulated operator tracks.
 #[derive(Default)]
-pub(super) struct Steward {
+pub(super) struct Operator {
     /// Nodes whose disks are lost, until no range counts them as members.
     pub(super) dead: Vec<NodeId>,
-    /// A machine whose disk is damaged.
-    pub(super) rotten: Option<usize>,
-    /// Machines whose disks have failed: errors are expected there.
+    /// The machine with a corrupt disk, if any.
+    pub(super) corrupt_disk: Option<usize>,
+    /// Machines whose disks have failed, so that errors are expected from them.
     pub(super) failed: SortedSet<usize>,
     /// Machines whose disks may fail at any moment.
     pub(super) failing: SortedSet<usize>,
@@ -35,7 +34,7 @@ pub(super) struct Steward {
 }
 
 impl Simulation {
-    /// The ranges that clients use, and the one that holds the map.
+    /// Returns the ranges that clients use, and the meta range.
     pub(super) fn ranges(&self) -> Vec<RangeId> {
         self.clients
             .workload
@@ -46,73 +45,77 @@ impl Simulation {
     }
 
     pub(super) fn check_cluster(&mut self) {
-        self.cluster.schedule_after(INTERVAL_US, Event::Steward);
+        self.cluster
+            .schedule_after(CHECK_INTERVAL_US, Event::OperatorCheck);
         self.check_health();
         for index in 0..self.cluster.machines.len() {
             let node = self.cluster.machines[index].node.as_ref();
-            if let Some(error) =
-                node.and_then(|node| node.failure().or_else(|| self.corruption(index, node)))
-            {
+            if let Some(error) = node.and_then(|node| {
+                node.failure()
+                    .or_else(|| self.unexpected_corruption(index, node))
+            }) {
                 self.handle_failure(index, "running", &error);
             }
         }
-        let mut still_counted = Vec::new();
+        let mut still_members = Vec::new();
         for range in self.ranges() {
             let Some(leader) = self.cluster.leader_of(range) else {
-                still_counted.clone_from(&self.steward.dead);
-                let looks = self.steward.leaderless.entry(range).or_default();
-                *looks += 1;
-                if *looks >= MAX_LEADERLESS_CHECKS && !self.setup.promises() {
+                still_members.clone_from(&self.operator.dead);
+                let checks = self.operator.leaderless.entry(range).or_default();
+                *checks += 1;
+                if *checks >= MAX_LEADERLESS_CHECKS && !self.setup.has_guarantees() {
                     self.recover(range);
                 }
                 continue;
             };
-            self.steward.leaderless.remove(&range);
+            self.operator.leaderless.remove(&range);
             let members = leader.configuration.members();
-            still_counted.extend(members.iter().map(|member| member.node));
+            still_members.extend(members.iter().map(|member| member.node));
         }
         if let Some(map) = self.cluster.newest_map() {
-            still_counted.extend(map.members.keys());
-            for &node in &self.steward.dead {
+            still_members.extend(map.members.keys());
+            for &node in &self.operator.dead {
                 if map.members.contains_key(&node) {
                     self.cluster.proposals.add_if_absent(Proposal::Remove(node));
                 }
             }
         }
-        self.steward
+        self.operator
             .dead
-            .retain(|node| still_counted.contains(node));
+            .retain(|node| still_members.contains(node));
         self.cluster.send_proposals();
         if self.growth.is_some() {
-            self.grow();
+            self.advance_growth();
         }
     }
 
-    /// Corruption that a flush or a compaction has found on a sound disk. It does not stop the node, and may go unnoticed
-    /// by clients.
-    fn corruption(&self, index: usize, node: &Node) -> Option<Error> {
+    /// Returns corruption that a flush or compaction has found on a disk with no injected corruption. Such an error does
+    /// not stop the node, and clients may never see it.
+    fn unexpected_corruption(&self, index: usize, node: &Node) -> Option<Error> {
         let errors = node.store().db().stats().background_errors;
         let mut errors = errors.into_values();
         let found = errors.find(|error| error.kind() == ErrorKind::Corrupt);
-        found.filter(|_| self.steward.rotten != Some(index))
+        found.filter(|_| self.operator.corrupt_disk != Some(index))
     }
 
-    /// Recovers a range that cannot elect a leader because a voter is gone for good: the most advanced replica becomes
-    /// the whole range.
+    /// Recovers a range that cannot elect a leader because a voter is permanently lost. The most up-to-date replica becomes
+    /// its only member.
     fn recover(&self, range: RangeId) {
-        // A replica that is down or paused may be the best one, or the whole range already.
-        let is_away =
-            |machine: &Machine| !machine.is_gone && (machine.node.is_none() || machine.is_paused);
-        if self.cluster.machines.iter().any(is_away) {
+        // A replica that is down or paused may be the most up-to-date one, or may already be the only member.
+        let is_unavailable = |machine: &Machine| {
+            !machine.is_removed && (machine.node.is_none() || machine.is_paused)
+        };
+        if self.cluster.machines.iter().any(is_unavailable) {
             return;
         }
-        let held = self.cluster.replicas(range).into_iter();
-        let held = held.filter(|replica| !replica.has_ended);
-        let Some(best) = held.max_by_key(|replica| (!replica.state.void, replica.last)) else {
+        let candidates = self.cluster.replicas(range).into_iter();
+        let candidates = candidates.filter(|replica| !replica.has_ended);
+        let Some(best) = candidates.max_by_key(|replica| (!replica.state.void, replica.last))
+        else {
             return;
         };
-        let is_gone = |voter: &Member| self.cluster.index_of(voter.node).is_none();
-        if best.configuration.members().iter().any(is_gone) {
+        let is_lost = |voter: &Member| self.cluster.index_of(voter.node).is_none();
+        if best.configuration.members().iter().any(is_lost) {
             self.cluster.machines[best.machine].spawn(|node| async move {
                 // If this fails, the next check tries again.
                 let _ = node.recover(range).await;
@@ -120,40 +123,45 @@ impl Simulation {
         }
     }
 
-    /// Whether everything that a promise depends on is available, as far as is known.
-    pub(super) fn is_whole(&self) -> bool {
-        let steward = &self.steward;
-        let is_sound = |(index, machine): (usize, &Machine)| {
-            // The repair of a log can outlast the disk's fault, and a crash before its end loses entries.
+    /// Whether all nodes, disks and replicas that the quorums' guarantees depend on are available and intact.
+    pub(super) fn is_fully_redundant(&self) -> bool {
+        let operator = &self.operator;
+        let is_available = |(index, machine): (usize, &Machine)| {
+            // A WAL repair can outlast the disk fault, and a crash before it ends loses entries.
             let is_healthy =
                 |node: &Node| node.failure().or_else(|| node.transient_error()).is_none();
-            let is_there = machine.node.as_ref().is_some_and(is_healthy);
-            machine.is_gone || (is_there && !steward.failing.contains(&index))
+            let is_up = machine.node.as_ref().is_some_and(is_healthy);
+            machine.is_removed || (is_up && !operator.failing.contains(&index))
         };
         // A cluster that has had fewer than N members has one voter, whose disk it cannot lose.
         let replicas = self.setup.quorum.replicas();
         let lacks_voters = |replica: &ReplicaStatus| {
             replica.is_sole_voter() && self.cluster.nodes().count() >= usize::from(replicas)
         };
-        steward.dead.is_empty()
-            && steward.rotten.is_none()
+        operator.dead.is_empty()
+            && operator.corrupt_disk.is_none()
             && self.is_repaired()
             && !self.lacks_rolled_back_replica()
-            && self.differing().is_none()
-            && !self.has_unrepaired_rot()
-            && self.cluster.machines.iter().enumerate().all(is_sound)
+            && self.undetected_divergence().is_none()
+            && !self.has_unrepaired_corruption()
+            && self.cluster.machines.iter().enumerate().all(is_available)
             && !(self.ranges().into_iter())
                 .flat_map(|range| self.cluster.replicas(range))
-                .any(|replica| replica.forgets() || (replicas > 1 && lacks_voters(&replica)))
+                .any(|replica| replica.may_lack_data() || (replicas > 1 && lacks_voters(&replica)))
     }
 
-    /// Whether replicas still differ in a changed value. One that the scrubber has found is discarded only once it is told.
-    fn has_unrepaired_rot(&self) -> bool {
+    /// Whether replicas still differ in a corrupted value. A replica that the scrubber has detected is discarded only once
+    /// it has been notified.
+    fn has_unrepaired_corruption(&self) -> bool {
         let (keys, machines) = (self.clients.workload.keys(), &self.cluster.machines);
         let mut ranges = keys.ranges();
         ranges.any(|range| {
-            let rot = &self.cluster.invariants.rot;
-            let Some(key) = rot.has_touched(range).then(|| keys.unused(range)).flatten() else {
+            let tracker = &self.cluster.invariants.corruption;
+            let Some(key) = tracker
+                .was_corrupted(range)
+                .then(|| keys.unused(range))
+                .flatten()
+            else {
                 return false;
             };
             let holders = machines.iter().filter(|machine| machine.has_replica(range));
@@ -163,8 +171,8 @@ impl Simulation {
         })
     }
 
-    /// Whether a range is where the newest map wants it, and nowhere else.
-    pub(super) fn is_placed(&self, range: RangeId) -> Result<(), String> {
+    /// Checks that a range is placed as the newest cluster map specifies, with no leftover replicas.
+    pub(super) fn check_placement(&self, range: RangeId) -> Result<(), String> {
         let map = self
             .cluster
             .newest_map()
@@ -189,9 +197,9 @@ impl Simulation {
         }
     }
 
-    /// Whether a range is in place, and its replicas are equal and have all writes.
-    pub(super) fn has_settled(&self, range: RangeId) -> Result<(), String> {
-        self.is_placed(range)?;
+    /// Checks that a range is in place, and that its replicas are equal and have applied all writes.
+    pub(super) fn check_converged(&self, range: RangeId) -> Result<(), String> {
+        self.check_placement(range)?;
         let replicas = self.cluster.replicas(range);
         let last = self.cluster.leader_of(range).map(|leader| leader.last);
         // Followers apply a scrub's entry a heartbeat later, and scrubs may be timed so that some range always lags.
@@ -201,7 +209,7 @@ impl Simulation {
             } else {
                 replica.applied
             };
-            Some(upto) == last && !replica.forgets()
+            Some(upto) == last && !replica.may_lack_data()
         };
         let members = replicas
             .first()
@@ -214,23 +222,25 @@ impl Simulation {
         }
     }
 
-    /// Ends a process whose storage has failed. That must not happen on a sound disk.
-    pub(super) fn handle_failure(&mut self, index: usize, doing: &str, error: &Error) {
+    /// Handles a process whose storage has failed. Without an injected disk fault, that is a violation.
+    pub(super) fn handle_failure(&mut self, index: usize, context: &str, error: &Error) {
         use trilith_store::ErrorKind::{Closed, Failed, Full, ReadOnly, Unknown};
         let kind = error.kind();
         match kind {
             Closed => {}
-            // Damage may cause any error.
-            _ if self.steward.rotten == Some(index) && kind != Full => self.swap_disk(index, 200),
-            Full | Failed | ReadOnly | Unknown if self.steward.failed.contains(&index) => {
-                self.kill(index, CrashMode::ProcessKilled, 250);
+            // Corruption may cause any error.
+            _ if self.operator.corrupt_disk == Some(index) && kind != Full => {
+                self.swap_disk(index, 200)
+            }
+            Full | Failed | ReadOnly | Unknown if self.operator.failed.contains(&index) => {
+                self.kill_and_restart(index, CrashMode::ProcessKilled, 250);
             }
             _ => {
                 let number = self.cluster.machines[index].number;
-                let what = format!(
-                    "machine {number}: unexpected error while {doing}, with no disk fault injected: {error}"
+                let violation = format!(
+                    "machine {number}: unexpected error while {context}, with no disk fault injected: {error}"
                 );
-                self.cluster.invariants.violate(what);
+                self.cluster.invariants.add_violation(violation);
                 self.swap_disk(index, 200);
             }
         }

@@ -1,5 +1,5 @@
-//! Carries faults out, within what the quorums promise: a fault that would take more replicas than a promise survives
-//! is skipped.
+//! Injects faults, within the tolerance of the quorums: a fault is skipped if it would take out more replicas than their
+//! guarantees allow.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -17,11 +17,11 @@ use trilith_store::db::Sync;
 use trilith_store::random::Random;
 use trilith_store::storage::faulty::{CrashMode, Fault as DiskFault, OpKind, Plan, When};
 
-/// What to undo when a fault is over.
+/// The action that ends a fault.
 #[derive(Clone, Debug)]
 pub(super) enum Undo {
     Link(u64),
-    /// Only if it is still the same process.
+    /// Resumes a machine's process, if it still has this incarnation.
     Resume(usize, u64),
     Disk(usize),
     Stall(usize),
@@ -29,32 +29,32 @@ pub(super) enum Undo {
     Drift(usize),
     ClockStep,
     Starve(usize),
-    /// A machine with a damaged disk restarts, so that it reads its files.
-    Reread(usize),
+    /// Restarts a machine whose disk is corrupt, so that it reads its files again.
+    Restart(usize),
     Nothing,
 }
 
 impl Simulation {
-    /// Begins a fault.
+    /// Injects the fault at `position` in the schedule, and schedules its end.
     pub(super) fn start_fault(&mut self, position: usize) {
         let Some(&fault) = self.faults.get(position) else {
             return;
         };
         let mut random = Random::new(fault.seed);
-        let undo = self.inflict(fault, &mut random);
+        let undo = self.inject_fault(fault, &mut random);
         if let Some(undo) = undo {
-            *self.inflicted.entry(fault.kind.name()).or_default() += 1;
+            *self.injected.entry(fault.kind.name()).or_default() += 1;
             self.undo.insert(position, undo);
             self.cluster
-                .schedule_after(fault.for_ms * 1000, Event::FaultEnd(position));
+                .schedule_after(fault.duration_ms * 1000, Event::FaultEnd(position));
         }
     }
 
-    fn inflict(&mut self, fault: Fault, random: &mut Random) -> Option<Undo> {
+    fn inject_fault(&mut self, fault: Fault, random: &mut Random) -> Option<Undo> {
         let index = random.index(self.cluster.machines.len());
-        let some = random.next();
+        let machine_mask = random.next();
         let network = &mut self.cluster.network;
-        let mut link = |fault, to| Some(Undo::Link(network.begin(fault, some, to)));
+        let mut link = |fault, to| Some(Undo::Link(network.begin(fault, machine_mask, to)));
         match fault.kind {
             FaultKind::Loss => link(LinkFault::Loss(20 + random.below(200)), ALL_MACHINES),
             FaultKind::Delay => link(
@@ -71,7 +71,8 @@ impl Simulation {
                 Some(Undo::Link(id))
             }
             FaultKind::Partition => {
-                let id = network.begin_between(LinkFault::Cut, some | 1, !(some | 1));
+                let id =
+                    network.begin_between(LinkFault::Cut, machine_mask | 1, !(machine_mask | 1));
                 Some(Undo::Link(id))
             }
             FaultKind::Link => self.break_link(index, random),
@@ -79,29 +80,30 @@ impl Simulation {
                 let machine = &mut self.cluster.machines[index];
                 (machine.node.is_some() && !machine.is_paused).then(|| {
                     machine.pause();
-                    self.clients.note_pause(index, self.cluster.now_us);
-                    Undo::Resume(index, machine.life)
+                    self.clients.on_pause(index, self.cluster.now_us);
+                    Undo::Resume(index, machine.incarnation)
                 })
             }
-            FaultKind::Crash => self.end_process(index, false, fault, random),
+            FaultKind::Crash => self.inject_crash(index, false, fault, random),
             FaultKind::Power => {
-                let may = self.is_safe_to_forget();
-                may.then(|| self.end_process(index, true, fault, random))
+                let is_safe = self.tolerates_power_loss();
+                is_safe
+                    .then(|| self.inject_crash(index, true, fault, random))
                     .flatten()
             }
-            FaultKind::BitRot => self.rot(index, random),
-            FaultKind::StateRot => self.rot_state(random),
+            FaultKind::BitRot => self.inject_bit_rot(index, random),
+            FaultKind::StateRot => self.inject_state_rot(random),
             FaultKind::Eio | FaultKind::Enospc => self.fail_disk(index, fault.kind, random),
             FaultKind::SlowDisk => {
-                let slowness = 10 + random.below(200);
+                let latency_factor = 10 + random.below(200);
                 self.cluster.machines[index]
-                    .slowness
-                    .store(slowness, Relaxed);
+                    .latency_factor
+                    .store(latency_factor, Relaxed);
                 Some(Undo::Disk(index))
             }
             FaultKind::ClockJump => {
-                let by_ms = random.below(120_000) as i64 - 60_000;
-                self.cluster.machines[index].skew(by_ms);
+                let delta_ms = random.below(120_000) as i64 - 60_000;
+                self.cluster.machines[index].skew(delta_ms);
                 Some(Undo::Nothing)
             }
             FaultKind::ClockSkew => {
@@ -111,9 +113,9 @@ impl Simulation {
             }
             FaultKind::ClockStep => self.step_clocks(random),
             FaultKind::DiskSwap => {
-                let is_whole = self.is_whole();
-                is_whole.then(|| {
-                    self.swap_disk(index, fault.for_ms);
+                let is_redundant = self.is_fully_redundant();
+                is_redundant.then(|| {
+                    self.swap_disk(index, fault.duration_ms);
                     Undo::Nothing
                 })
             }
@@ -128,49 +130,50 @@ impl Simulation {
             }
             FaultKind::Stall => self.stall(index, random),
             FaultKind::Wipe => self.wipe(index, fault),
-            FaultKind::ReplaceAfter => self.abandon(index, fault),
-            // These count as faults once the copy is used.
+            FaultKind::ReplaceAfter => self.start_long_outage(index, fault),
+            // These are counted as injected only once the copy is used.
             FaultKind::Rollback | FaultKind::Clone => {
-                self.back_up(index, fault, random.fork());
+                self.copy_directory(index, fault, random.fork());
                 None
             }
         }
     }
 
-    /// Breaks the link from a machine to one other. TCP would deliver what was sent meanwhile, unless it gives up.
+    /// Breaks the link from a machine to one other. Packets are either buffered, as TCP would do, or dropped, as when TCP
+    /// gives up.
     fn break_link(&mut self, index: usize, random: &mut Random) -> Option<Undo> {
         let count = self.cluster.machines.len();
-        let other = (count > 1).then(|| (index + 1 + random.index(count - 1)) % count)?;
+        let peer = (count > 1).then(|| (index + 1 + random.index(count - 1)) % count)?;
         let fault = [LinkFault::Cut, LinkFault::Clog][random.index(2)];
         let network = &mut self.cluster.network;
         Some(Undo::Link(match random.coin_flip() {
-            true => network.begin(fault, 1 << index, 1 << other),
-            false => network.begin_between(fault, 1 << index, 1 << other),
+            true => network.begin(fault, 1 << index, 1 << peer),
+            false => network.begin_between(fault, 1 << index, 1 << peer),
         }))
     }
 
-    /// Ends a fault.
+    /// Undoes the fault at `position` in the schedule.
     pub(super) fn end_fault(&mut self, position: usize) {
         match self.undo.remove(&position) {
             Some(Undo::Link(id)) => {
                 let released = self.cluster.network.end(id, self.cluster.now_us);
                 self.deliver(released);
             }
-            Some(Undo::Resume(index, life)) => {
-                if self.cluster.machines[index].life == life {
+            Some(Undo::Resume(index, incarnation)) => {
+                if self.cluster.machines[index].incarnation == incarnation {
                     self.resume(index);
                 }
             }
             Some(Undo::Disk(index) | Undo::Stall(index)) => self.repair_disk(index),
-            Some(Undo::ReplaceAfter) => self.health.replacements.end(),
+            Some(Undo::ReplaceAfter) => self.health.replacements.disable(),
             Some(Undo::Starve(index)) => self.cluster.machines[index].unstarve(),
             Some(Undo::Drift(index)) => {
                 self.drifts_ms.remove(&index);
             }
             Some(Undo::ClockStep) => self.align_clocks(),
-            Some(Undo::Reread(index)) => {
+            Some(Undo::Restart(index)) => {
                 if self.cluster.machines[index].node.is_some() {
-                    self.kill(index, CrashMode::ProcessKilled, 100);
+                    self.kill_and_restart(index, CrashMode::ProcessKilled, 100);
                 }
             }
             Some(Undo::Nothing) | None => {}
@@ -180,35 +183,36 @@ impl Simulation {
     fn resume(&mut self, index: usize) {
         if self.cluster.machines[index].is_paused {
             self.cluster.machines[index].resume();
-            self.clients.note_resumption(index, self.cluster.now_us);
+            self.clients.on_resume(index, self.cluster.now_us);
         }
     }
 
     pub(super) fn repair_disk(&mut self, index: usize) {
         let machine = &self.cluster.machines[index];
-        machine.slowness.store(1, Relaxed);
+        machine.latency_factor.store(1, Relaxed);
         machine.disk.set_full(false);
         machine.disk.set_plan(Plan::new());
         machine.disk.set_cold_reads(false);
         machine.disk.release_all();
-        self.steward.failing.remove(&index);
+        self.operator.failing.remove(&index);
     }
 
-    /// Whether a machine may lose writes that were not synced: every other one is up and has lost nothing.
-    fn is_safe_to_forget(&self) -> bool {
-        self.setup.sync == Sync::Always || self.is_whole()
+    /// Whether a machine may lose its unsynced writes: either every write is synced, or all machines are up and have lost
+    /// nothing.
+    fn tolerates_power_loss(&self) -> bool {
+        self.setup.sync == Sync::Always || self.is_fully_redundant()
     }
 
-    /// Ends a process and restarts it after a delay.
-    pub(super) fn kill(&mut self, index: usize, mode: CrashMode, for_ms: u64) {
-        self.end(index, mode);
-        let life = self.cluster.machines[index].life;
+    /// Kills a machine's process, and schedules its restart.
+    pub(super) fn kill_and_restart(&mut self, index: usize, mode: CrashMode, down_ms: u64) {
+        self.kill_process(index, mode);
+        let incarnation = self.cluster.machines[index].incarnation;
         self.cluster
-            .schedule_after(for_ms * 1000, Event::Boot { index, life });
+            .schedule_after(down_ms * 1000, Event::Boot { index, incarnation });
     }
 
-    /// Ends a process.
-    pub(super) fn end(&mut self, index: usize, mode: CrashMode) {
+    /// Kills a machine's process, and disconnects its clients.
+    pub(super) fn kill_process(&mut self, index: usize, mode: CrashMode) {
         let cluster = &mut self.cluster;
         self.clients.disconnect(index, cluster);
         cluster.crash(index, mode);
@@ -217,50 +221,52 @@ impl Simulation {
             .add_all([cluster.now_us, index as u64, 0xdead]);
     }
 
-    fn end_process(
+    fn inject_crash(
         &mut self,
         index: usize,
-        power: bool,
+        is_power_loss: bool,
         fault: Fault,
         random: &mut Random,
     ) -> Option<Undo> {
         self.cluster.machines[index].node.as_ref()?;
         let seed = random.next();
-        // The cut tail had nothing that was acknowledged, but the node cannot know that: its replicas count as having
-        // forgotten entries, and with another one away that is more than the quorums cover.
-        let may_tear = (self.growth.is_none() || self.steward.dead.is_empty())
-            && (!self.setup.promises() || self.is_whole());
+        // A torn tail holds no acknowledged entries, but the node cannot prove that, so its replicas are flagged as having
+        // lost entries. If another replica is also down, that exceeds what the quorums tolerate.
+        let may_tear = (self.growth.is_none() || self.operator.dead.is_empty())
+            && (!self.setup.has_guarantees() || self.is_fully_redundant());
         let is_torn = random.coin_flip() && may_tear;
-        let mode = match (power, is_torn) {
+        let mode = match (is_power_loss, is_torn) {
             (false, false) => CrashMode::ProcessKilled,
             (false, true) => CrashMode::ProcessKilledTorn { seed },
             (true, false) => CrashMode::PowerLoss,
             (true, true) => CrashMode::PowerLossTorn { seed },
         };
-        self.kill(index, mode, fault.for_ms);
+        self.kill_and_restart(index, mode, fault.duration_ms);
         Some(Undo::Nothing)
     }
 
-    /// Replaces a machine's disk: it comes back as a new node with an empty disk, and the operator removes the old one.
-    pub(super) fn swap_disk(&mut self, index: usize, for_ms: u64) {
-        let old = self.empty_disk(index, for_ms);
-        self.steward.dead.extend(old);
+    /// Replaces a machine's disk. The machine restarts as a new node, and the operator removes the old node.
+    pub(super) fn swap_disk(&mut self, index: usize, down_ms: u64) {
+        let old = self.empty_disk(index, down_ms);
+        self.operator.dead.extend(old);
     }
 
-    /// Restarts a machine with an empty disk. Returns the node that it had.
-    pub(super) fn empty_disk(&mut self, index: usize, for_ms: u64) -> Option<NodeId> {
-        self.kill(index, CrashMode::PowerLoss, for_ms);
-        self.steward.rotten.take_if(|rotten| *rotten == index);
+    /// Restarts a machine with an empty disk. Returns its former node.
+    pub(super) fn empty_disk(&mut self, index: usize, down_ms: u64) -> Option<NodeId> {
+        self.kill_and_restart(index, CrashMode::PowerLoss, down_ms);
+        self.operator
+            .corrupt_disk
+            .take_if(|corrupt| *corrupt == index);
         let contacts = self.cluster.contacts(index);
         let machine = &mut self.cluster.machines[index];
         (machine.directory, machine.replaces) = (Directory::default(), false);
         let old = machine.wipe(contacts)?;
-        self.cluster.invariants.rot.is_gone(old);
+        self.cluster.invariants.corruption.on_disk_lost(old);
         Some(old)
     }
 
-    fn rot(&mut self, index: usize, random: &mut Random) -> Option<Undo> {
-        if !self.is_whole() {
+    fn inject_bit_rot(&mut self, index: usize, random: &mut Random) -> Option<Undo> {
+        if !self.is_fully_redundant() {
             return None;
         }
         let disk = &self.cluster.machines[index].disk;
@@ -269,13 +275,13 @@ impl Simulation {
         if *len == 0 || !disk.flip(object, random.below(*len), random.below(8) as u8) {
             return None;
         }
-        self.steward.rotten = Some(index);
-        Some(Undo::Reread(index))
+        self.operator.corrupt_disk = Some(index);
+        Some(Undo::Restart(index))
     }
 
-    /// Changes a value in one replica only; the scrubber has to find it.
-    fn rot_state(&mut self, random: &mut Random) -> Option<Undo> {
-        if !self.is_whole() {
+    /// Corrupts a value in a single replica, which the scrubber must detect.
+    fn inject_state_rot(&mut self, random: &mut Random) -> Option<Undo> {
+        if !self.is_fully_redundant() {
             return None;
         }
         let keys = self.clients.workload.keys();
@@ -291,56 +297,56 @@ impl Simulation {
         let store = node.store().ranges();
         let (applied, _) = store.applied(range).ok()?;
         let value = random.next().to_string();
-        let mut applying = poll_now(store.begin_apply())?.ok()?;
-        applying.tamper(
+        let mut apply_guard = poll_now(store.begin_apply())?.ok()?;
+        apply_guard.tamper(
             &internal_key(node.mode().namespace_of(0, &key), &key),
             value.as_bytes(),
         );
-        let rot = &mut self.cluster.invariants.rot;
-        rot.begin(node.id(), range, applied.index, key);
+        let corruption = &mut self.cluster.invariants.corruption;
+        corruption.on_corrupt(node.id(), range, applied.index, key);
         Some(Undo::Nothing)
     }
 
     fn fail_disk(&mut self, index: usize, kind: FaultKind, random: &mut Random) -> Option<Undo> {
-        if self.cluster.machines[index].node.is_none() || !self.is_whole() {
+        if self.cluster.machines[index].node.is_none() || !self.is_fully_redundant() {
             return None;
         }
         let disk = &self.cluster.machines[index].disk;
-        self.steward.failed.insert(index);
-        self.steward.failing.insert(index);
+        self.operator.failed.insert(index);
+        self.operator.failing.insert(index);
         if kind == FaultKind::Enospc {
             disk.set_full(true);
             return Some(Undo::Disk(index));
         }
-        let settles = match random.below(3) {
+        let failing_ops = match random.below(3) {
             0 => When::kind(OpKind::SettleSynced),
             1 => When::kind(OpKind::SettleWritten).or_kind(OpKind::SettleSynced),
             _ => When::kind(OpKind::Read)
                 .or_kind(OpKind::Commit)
                 .or_kind(OpKind::Create),
         };
-        disk.set_plan(Plan::new().once(settles.after(random.below(20)), DiskFault::Fail));
+        disk.set_plan(Plan::new().once(failing_ops.after(random.below(20)), DiskFault::Fail));
         Some(Undo::Disk(index))
     }
 
     fn change_members(&mut self, random: &mut Random) -> Option<Undo> {
         let map = self.cluster.newest_map()?;
         let rows = map.table.rows().len();
-        let (one, other) = (random.index(rows), random.index(rows));
-        let mut changed: Vec<Vec<NodeId>> = map.table.clone().into();
+        let (a, b) = (random.index(rows), random.index(rows));
+        let mut new_rows: Vec<Vec<NodeId>> = map.table.clone().into();
         let proposal = match random.below(5) {
             0..=1 => {
-                changed.swap(one, other);
-                replaced(map, changed)?
+                new_rows.swap(a, b);
+                replace_table(map, new_rows)?
             }
             2 => {
-                changed[one].rotate_left(1);
-                replaced(map, changed)?
+                new_rows[a].rotate_left(1);
+                replace_table(map, new_rows)?
             }
             3 => Proposal::Quorum(other_quorum(map.quorum)?),
             _ => {
-                let range = one as RangeId;
-                let to = random.coin_flip().then(|| changed[one][0]);
+                let range = a as RangeId;
+                let to = random.coin_flip().then(|| new_rows[a][0]);
                 let leader = self.cluster.leader_of(range)?;
                 self.cluster.machines[leader.machine]
                     .node
@@ -359,7 +365,7 @@ impl Simulation {
         let released = self.cluster.network.heal(self.cluster.now_us);
         self.deliver(released);
         self.drifts_ms.clear();
-        self.health.replacements.end();
+        self.health.replacements.disable();
         self.health.copies.discard_backups();
         self.end_clock_steps();
         for index in 0..self.cluster.machines.len() {
@@ -368,7 +374,7 @@ impl Simulation {
             machine.unstarve();
             machine.skew(-machine.skew_ms);
             self.resume(index);
-            if self.steward.rotten == Some(index) {
+            if self.operator.corrupt_disk == Some(index) {
                 // The operator replaces the disk that the scrubber has reported.
                 self.swap_disk(index, 50);
             }
@@ -376,8 +382,8 @@ impl Simulation {
     }
 }
 
-/// The map with another table, and the next version.
-fn replaced(map: ClusterMap, rows: Vec<Vec<NodeId>>) -> Option<Proposal> {
+/// Builds a proposal that replaces the cluster map with its next version, which has `rows` as its range table.
+fn replace_table(map: ClusterMap, rows: Vec<Vec<NodeId>>) -> Option<Proposal> {
     let newer = ClusterMap {
         version: map.version + 1,
         table: Table::try_from(rows).ok()?,
@@ -386,7 +392,7 @@ fn replaced(map: ClusterMap, rows: Vec<Vec<NodeId>>) -> Option<Proposal> {
     Some(Proposal::Bootstrap(Box::new(newer)))
 }
 
-/// Another quorum with the same promise.
+/// Returns a different quorum with the same guarantees, if there is one.
 fn other_quorum(quorum: Quorum) -> Option<Quorum> {
     let (n, w, r) = match (quorum.replicas(), quorum.acknowledge(), quorum.read()) {
         (3, 2, 2) => (3, 3, 1),

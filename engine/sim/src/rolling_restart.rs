@@ -1,4 +1,5 @@
-//! A rolling restart, as an orchestrator does it: it stops each node cleanly, and waits only until that one is ready.
+//! A rolling restart as an orchestrator performs it: each node is shut down cleanly, and the next follows as soon as it is
+//! ready.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -6,27 +7,26 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use super::simulation::Simulation;
 use trilith_store::storage::faulty::CrashMode;
 
-/// How long a node is down.
-const DOWN_MS: u64 = 300;
+const DOWNTIME_MS: u64 = 300;
 
-/// See the module.
-pub(super) struct Rolling {
-    /// The machines that are yet to be restarted, the current one last.
+/// The progress of a rolling restart.
+pub(super) struct RollingRestart {
+    /// The machines still to be restarted, with the current one last.
     machines: Vec<usize>,
     stage: Stage,
 }
 
 enum Stage {
     Running,
-    /// Set once it has handed over its ranges.
+    /// The flag is set once the node has handed over its ranges.
     SteppingDown(Arc<AtomicBool>),
-    /// It accepts no new clients.
+    /// The node accepts no new clients.
     Draining,
     Closing(Arc<AtomicBool>),
     Starting,
 }
 
-impl Rolling {
+impl RollingRestart {
     pub(super) fn new(machines: Vec<usize>) -> Self {
         let stage = Stage::Running;
         Self { machines, stage }
@@ -34,39 +34,39 @@ impl Rolling {
 }
 
 impl Simulation {
-    /// Takes the next step that is due. Returns whether every machine has been restarted.
-    pub(super) fn roll(&mut self, rolling: &mut Rolling) -> bool {
-        let Some(&index) = rolling.machines.last() else {
+    /// Advances the restart to its next stage, if that is due. Returns whether every machine has been restarted.
+    pub(super) fn advance_restart(&mut self, restart: &mut RollingRestart) -> bool {
+        let Some(&index) = restart.machines.last() else {
             return true;
         };
         let machine = &mut self.cluster.machines[index];
-        match &rolling.stage {
+        match &restart.stage {
             Stage::Running => {
                 let is_done = Arc::<AtomicBool>::default();
-                rolling.stage = Stage::SteppingDown(Arc::clone(&is_done));
+                restart.stage = Stage::SteppingDown(Arc::clone(&is_done));
                 machine.spawn(|node| async move {
                     node.step_down().await;
                     is_done.store(true, Relaxed);
                 });
             }
             Stage::SteppingDown(is_done) if is_done.load(Relaxed) => {
-                (machine.is_draining, rolling.stage) = (true, Stage::Draining);
+                (machine.is_draining, restart.stage) = (true, Stage::Draining);
             }
             Stage::Draining => {
                 let is_closed = Arc::<AtomicBool>::default();
-                rolling.stage = Stage::Closing(Arc::clone(&is_closed));
+                restart.stage = Stage::Closing(Arc::clone(&is_closed));
                 machine.spawn(|node| async move {
                     is_closed.store(node.close().await.is_ok(), Relaxed)
                 });
             }
             Stage::Closing(is_closed) if is_closed.load(Relaxed) => {
-                rolling.stage = Stage::Starting;
-                self.kill(index, CrashMode::PowerLoss, DOWN_MS);
+                restart.stage = Stage::Starting;
+                self.kill_and_restart(index, CrashMode::PowerLoss, DOWNTIME_MS);
             }
             Stage::Starting if machine.is_ready() => {
                 machine.is_draining = false;
-                rolling.machines.pop();
-                rolling.stage = Stage::Running;
+                restart.machines.pop();
+                restart.stage = Stage::Running;
             }
             Stage::SteppingDown(_) | Stage::Closing(_) | Stage::Starting => {}
         }

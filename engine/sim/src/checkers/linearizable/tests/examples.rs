@@ -2,17 +2,17 @@ use super::super::super::history::{Op, Outcome, Reply, Value};
 use super::super::super::testing::{append, get, history, incr, list, ok, set, unknown};
 use super::*;
 
-fn multi(from: u64, to: u64, parts: Vec<(Op, Reply)>) -> Line {
+fn multi(from: u64, to: u64, parts: Vec<(Op, Reply)>) -> Row {
     let (ops, replies) = parts.into_iter().unzip();
     ok(from, to, Op::Multi(ops), Reply::Many(replies))
 }
 
-fn set_both(from: u64, to: u64, value: u64) -> Line {
+fn set_both(from: u64, to: u64, value: u64) -> Row {
     let parts = [0, 1].map(|key| (Op::Set(key, value + u64::from(key)), Reply::Done));
     multi(from, to, parts.to_vec())
 }
 
-fn scan(from: u64, to: u64, values: &[(Key, u64)]) -> Line {
+fn scan(from: u64, to: u64, values: &[(Key, u64)]) -> Row {
     let values = values
         .iter()
         .map(|&(key, value)| (key, Value::Register(value)));
@@ -20,7 +20,7 @@ fn scan(from: u64, to: u64, values: &[(Key, u64)]) -> Line {
 }
 
 #[test]
-fn a_history_of_one_client_fits_only_as_it_was() {
+fn a_sequential_read_must_return_the_last_write() {
     assert!(is_linearizable(vec![
         set(0, 1, 0, 5),
         get(2, 3, 0, Some(5))
@@ -34,20 +34,20 @@ fn a_history_of_one_client_fits_only_as_it_was() {
 
 #[test]
 fn a_stale_read_is_a_violation_and_a_concurrent_one_is_not() {
-    let lines = |read_from| {
+    let rows = |read_from| {
         vec![
             set(0, 1, 0, 5),
             set(2, 6, 0, 6),
             get(read_from, 9, 0, Some(5)),
         ]
     };
-    assert!(is_linearizable(lines(4)));
-    assert!(!is_linearizable(lines(7)));
+    assert!(is_linearizable(rows(4)));
+    assert!(!is_linearizable(rows(7)));
 }
 
 #[test]
-fn reads_may_not_go_back_while_a_write_is_open() {
-    let lines = |first, second| {
+fn reads_must_be_monotonic_during_a_concurrent_write() {
+    let rows = |first, second| {
         vec![
             set(0, 1, 0, 5),
             set(2, 20, 0, 6),
@@ -55,12 +55,12 @@ fn reads_may_not_go_back_while_a_write_is_open() {
             get(5, 6, 0, Some(second)),
         ]
     };
-    assert!(is_linearizable(lines(5, 6)));
-    assert!(!is_linearizable(lines(6, 5)));
+    assert!(is_linearizable(rows(5, 6)));
+    assert!(!is_linearizable(rows(6, 5)));
 }
 
 #[test]
-fn a_read_before_the_write_it_saw_is_a_violation() {
+fn reading_a_future_write_is_a_violation() {
     assert!(!is_linearizable(vec![
         get(0, 1, 0, Some(5)),
         set(2, 3, 0, 5)
@@ -105,7 +105,7 @@ fn a_lost_update_is_a_violation() {
 }
 
 #[test]
-fn a_swap_fails_only_for_a_reason() {
+fn cas_fails_only_if_the_value_differs() {
     let failed = |from, to, expected| {
         let op = Op::Cas {
             key: 0,
@@ -123,16 +123,16 @@ fn a_swap_fails_only_for_a_reason() {
         failed(2, 3, Some(5))
     ]));
     // A write that no operation read explains the failure.
-    let hidden = unknown(0, Op::Set(0, 7));
+    let unread_write = unknown(0, Op::Set(0, 7));
     assert!(is_linearizable(vec![
         set(0, 1, 0, 5),
-        hidden,
+        unread_write,
         failed(2, 3, Some(5))
     ]));
 }
 
 #[test]
-fn an_unknown_write_may_be_seen_late_or_never_but_not_come_and_go() {
+fn an_unknown_write_may_apply_late_or_never_but_not_revert() {
     let lost = || {
         vec![
             set(0, 1, 0, 5),
@@ -143,20 +143,20 @@ fn an_unknown_write_may_be_seen_late_or_never_but_not_come_and_go() {
     assert!(is_linearizable(lost()));
     let late = [lost(), vec![get(50, 51, 0, Some(6))]].concat();
     assert!(is_linearizable(late.clone()));
-    let gone = [late, vec![get(52, 53, 0, Some(5))]].concat();
-    assert!(!is_linearizable(gone));
+    let reverted = [late, vec![get(52, 53, 0, Some(5))]].concat();
+    assert!(!is_linearizable(reverted));
 }
 
 #[test]
-fn a_refused_write_may_never_be_seen() {
-    let refused = (0, Some(1), Op::Set(0, 5), Outcome::Failed);
-    assert!(is_linearizable(vec![refused.clone(), get(2, 3, 0, None)]));
-    assert!(!is_linearizable(vec![refused, get(2, 3, 0, Some(5))]));
+fn a_rejected_write_must_not_be_observed() {
+    let rejected = (0, Some(1), Op::Set(0, 5), Outcome::Failed);
+    assert!(is_linearizable(vec![rejected.clone(), get(2, 3, 0, None)]));
+    assert!(!is_linearizable(vec![rejected, get(2, 3, 0, Some(5))]));
 }
 
 #[test]
-fn unknown_increments_fill_gaps_that_are_no_larger_than_they_are_many() {
-    let lines = |count| {
+fn each_unknown_increment_explains_a_gap_of_at_most_one() {
+    let rows = |count| {
         vec![
             unknown(0, Op::Incr(100)),
             unknown(0, Op::Incr(100)),
@@ -164,14 +164,14 @@ fn unknown_increments_fill_gaps_that_are_no_larger_than_they_are_many() {
             incr(4, 5, 100, count),
         ]
     };
-    assert!(is_linearizable(lines(1)));
-    assert!(is_linearizable(lines(3)));
-    assert!(!is_linearizable(lines(4)));
+    assert!(is_linearizable(rows(1)));
+    assert!(is_linearizable(rows(3)));
+    assert!(!is_linearizable(rows(4)));
 }
 
 #[test]
-fn unknown_appends_show_in_lengths() {
-    let lines = |len, seen: &[u64]| {
+fn unknown_appends_must_agree_with_returned_lengths() {
+    let rows = |len, seen: &[u64]| {
         vec![
             append(0, 1, 200, 1, 1),
             unknown(2, Op::Append(200, 2)),
@@ -180,84 +180,84 @@ fn unknown_appends_show_in_lengths() {
             list(6, 7, 200, seen),
         ]
     };
-    assert!(is_linearizable(lines(2, &[1, 4])));
-    assert!(is_linearizable(lines(2, &[1, 4, 3])));
-    assert!(is_linearizable(lines(4, &[1, 3, 2, 4])));
-    assert!(!is_linearizable(lines(3, &[1, 4, 2])));
-    assert!(!is_linearizable(lines(5, &[1, 3, 2, 4])));
+    assert!(is_linearizable(rows(2, &[1, 4])));
+    assert!(is_linearizable(rows(2, &[1, 4, 3])));
+    assert!(is_linearizable(rows(4, &[1, 3, 2, 4])));
+    assert!(!is_linearizable(rows(3, &[1, 4, 2])));
+    assert!(!is_linearizable(rows(5, &[1, 3, 2, 4])));
 }
 
 #[test]
 fn a_torn_transaction_is_a_violation() {
-    let read = |from, to, one, other| {
+    let read = |from, to, first, second| {
         let reply = |value: u64| Reply::Value(Some(Value::Register(value)));
         multi(
             from,
             to,
-            vec![(Op::Get(0), reply(one)), (Op::Get(1), reply(other))],
+            vec![(Op::Get(0), reply(first)), (Op::Get(1), reply(second))],
         )
     };
-    let lines = |one, other| {
+    let rows = |first, second| {
         vec![
             set_both(0, 1, 10),
             set_both(2, 9, 20),
-            read(3, 4, one, other),
+            read(3, 4, first, second),
         ]
     };
-    assert!(is_linearizable(lines(10, 11)));
-    assert!(is_linearizable(lines(20, 21)));
-    assert!(!is_linearizable(lines(20, 11)));
-    assert!(!is_linearizable(lines(10, 21)));
+    assert!(is_linearizable(rows(10, 11)));
+    assert!(is_linearizable(rows(20, 21)));
+    assert!(!is_linearizable(rows(20, 11)));
+    assert!(!is_linearizable(rows(10, 21)));
 }
 
 #[test]
-fn a_transaction_of_unknown_outcome_is_whole_or_absent() {
+fn a_transaction_with_unknown_outcome_is_atomic() {
     let both = Op::Multi(vec![Op::Set(0, 20), Op::Set(1, 21)]);
-    let lines = |one, other| {
+    let rows = |first, second| {
         vec![
             set_both(0, 1, 10),
             unknown(2, both.clone()),
-            get(3, 4, 0, Some(one)),
-            get(5, 6, 1, Some(other)),
+            get(3, 4, 0, Some(first)),
+            get(5, 6, 1, Some(second)),
         ]
     };
-    assert!(is_linearizable(lines(20, 21)));
-    assert!(is_linearizable(lines(10, 21)));
-    assert!(!is_linearizable(lines(20, 11)));
+    assert!(is_linearizable(rows(20, 21)));
+    assert!(is_linearizable(rows(10, 21)));
+    assert!(!is_linearizable(rows(20, 11)));
 }
 
 #[test]
 fn a_scan_sees_whole_transactions() {
-    let lines = |one, other| {
+    let rows = |first, second| {
         vec![
             set_both(0, 1, 10),
             set_both(2, 9, 20),
-            scan(3, 8, &[(0, one), (1, other)]),
+            scan(3, 8, &[(0, first), (1, second)]),
         ]
     };
-    assert!(is_linearizable(lines(10, 11)));
-    assert!(is_linearizable(lines(20, 21)));
-    assert!(!is_linearizable(lines(20, 11)));
+    assert!(is_linearizable(rows(10, 11)));
+    assert!(is_linearizable(rows(20, 21)));
+    assert!(!is_linearizable(rows(20, 11)));
     let missing = vec![set_both(0, 1, 10), scan(2, 3, &[(0, 10)])];
     assert!(!is_linearizable(missing));
 }
 
 #[test]
-fn keys_are_judged_together_only_where_they_are_tied() {
-    // Each key alone is in order, and so is any pair without a link; a scan links them.
-    let untied = vec![
+fn keys_are_checked_together_only_if_linked() {
+    // Each key's history is linearizable by itself. Only the scan links the keys.
+    let unlinked = vec![
         set(0, 9, 0, 1),
         set(0, 9, 1, 2),
         get(1, 2, 0, Some(1)),
         get(1, 2, 1, None),
     ];
-    let tied = |values: &[(Key, u64)]| [untied.clone(), vec![scan(10, 11, values)]].concat();
-    assert!(is_linearizable(tied(&[(0, 1), (1, 2)])));
-    assert!(!is_linearizable(tied(&[(0, 1)])));
+    let linked = |values: &[(Key, u64)]| [unlinked.clone(), vec![scan(10, 11, values)]].concat();
+    assert!(is_linearizable(linked(&[(0, 1), (1, 2)])));
+    assert!(!is_linearizable(linked(&[(0, 1)])));
 }
 
 #[test]
-fn a_watched_transaction_runs_only_on_what_was_seen() {
+fn exec_commits_only_if_watched_values_are_unchanged() {
     let exec = |from, to, seen: Option<u64>, reply| {
         let watched = vec![(0, seen.map(Value::Register))];
         let ops = vec![Op::Set(1, 9)];
@@ -293,7 +293,7 @@ fn a_watched_transaction_runs_only_on_what_was_seen() {
 }
 
 #[test]
-fn a_reply_of_another_kind_is_a_violation() {
+fn a_reply_of_the_wrong_type_is_a_violation() {
     assert!(!is_linearizable(vec![ok(
         0,
         1,
@@ -309,7 +309,7 @@ fn a_reply_of_another_kind_is_a_violation() {
 }
 
 #[test]
-fn slots_are_judged_apart() {
+fn slots_are_checked_independently() {
     let mut history = History::new();
     for slot in [1, 2] {
         let write = history.invoke(0, slot, Op::Set(u32::from(slot), 5), 0);
@@ -321,7 +321,7 @@ fn slots_are_judged_apart() {
     assert_eq!(check(&history, BUDGET), Verdict::Linearizable);
     history.set_reply(3, Reply::Scan(SortedMap::new()));
     let Verdict::Violation(violation) = check(&history, BUDGET) else {
-        panic!("not found");
+        panic!("expected a violation");
     };
     assert_eq!(violation.slot, 2);
 }
@@ -342,16 +342,16 @@ fn events_of_one_microsecond_keep_their_order() {
 
 #[test]
 fn a_violation_names_the_operations_and_their_times() {
-    let lines = vec![
+    let rows = vec![
         set(0, 1, 3, 5),
         set(100, 110, 3, 6),
         get(200, 210, 3, Some(5)),
         set(0, 1, 4, 8),
     ];
-    let violation = judge(&history(lines)).unwrap();
+    let violation = cross_check(&history(rows)).unwrap();
     assert_eq!(violation.keys, [3]);
     assert_eq!(
-        (violation.placed, violation.last.as_slice()),
+        (violation.linearized, violation.last.as_slice()),
         (1, [0].as_slice())
     );
     let text = violation.to_string();
@@ -366,26 +366,26 @@ fn a_violation_names_the_operations_and_their_times() {
 }
 
 #[test]
-fn too_small_a_budget_leaves_it_undecided() {
-    let lines = vec![
+fn an_exhausted_budget_gives_undecided() {
+    let rows = vec![
         set(0, 9, 0, 5),
         set(0, 9, 0, 6),
         get(0, 9, 0, Some(6)),
         get(0, 9, 0, Some(5)),
     ];
-    let history = history(lines);
+    let history = history(rows);
     assert_eq!(check(&history, 0), Verdict::Undecided);
     assert_eq!(check(&history, BUDGET), Verdict::Linearizable);
 }
 
 #[test]
-fn keys_that_expire_are_left_out() {
+fn keys_with_a_ttl_are_skipped() {
     let expiring = Op::SetWithTtl {
         key: 0,
         value: 5,
         ttl_ms: 1,
     };
-    let lines = |key| {
+    let rows = |key| {
         vec![
             ok(0, 1, expiring.clone(), Reply::Done),
             set(0, 1, 1, 6),
@@ -393,9 +393,9 @@ fn keys_that_expire_are_left_out() {
             get(4, 5, key, None),
         ]
     };
-    assert_eq!(check(&history(lines(0)), BUDGET), Verdict::Linearizable);
+    assert_eq!(check(&history(rows(0)), BUDGET), Verdict::Linearizable);
     assert!(matches!(
-        check(&history(lines(1)), BUDGET),
+        check(&history(rows(1)), BUDGET),
         Verdict::Violation(_)
     ));
 }

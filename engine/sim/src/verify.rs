@@ -1,6 +1,6 @@
-//! The verdict: the checkers' findings on what clients saw, and whether replicas are equal in the end.
+//! The final checks of a run: the checkers verify the clients' history, and all replicas must be equal.
 
-use super::checkers::overtaking::{self, Doubt};
+use super::checkers::overtaking::{self, UnknownCause};
 use super::checkers::{
     History, Key, Op, OpId, Outcome as Ended, Reply as Seen, Value, Verdict, durability, expiry,
     linearizable,
@@ -15,47 +15,51 @@ use trilith_cluster::ring::RangeId;
 use trilith_redis::command::{Command, CommandMachine, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-/// Choices that a search for an order may make.
-const BUDGET: u64 = 2_000_000;
-/// A write is appended within this time of its arrival, or never. The values here are too small to earn any slack.
-const WRITE_BOUND_US: u64 = 5_000_000;
-/// The client that reads everything in the end.
-const LAST_CLIENT: u32 = u32::MAX;
+/// The maximum number of choices that the linearizability search may make.
+const SEARCH_BUDGET: u64 = 2_000_000;
+/// A write is appended within this time of its arrival, or never. The simulator's values are too small to extend that
+/// deadline.
+const MAX_WRITE_DELAY_US: u64 = 5_000_000;
+/// The id of the client that performs the final reads.
+const FINAL_READ_CLIENT: u32 = u32::MAX;
 
 impl Simulation {
-    pub(super) fn judge(mut self, healed_ms: u64) -> Report {
-        let last = self.read_everything();
+    pub(super) fn final_checks(mut self, healed_ms: u64) -> Report {
+        let final_values = self.read_final_values();
         self.check_data_sizes();
-        let done = self.apps.judge(self.setup.promises(), &mut self.cluster);
+        let app_counts = self
+            .apps
+            .check(self.setup.has_guarantees(), &mut self.cluster);
         let since_us = self.health.deadlines_since_us.unwrap_or(u64::MAX);
-        let transactions = self.transactions.judge(&mut self.cluster, since_us);
+        let transactions = self.transactions.final_checks(&mut self.cluster, since_us);
         let history = &self.clients.history;
-        let lost = durability::lost_writes(history, &last);
+        let lost = durability::lost_writes(history, &final_values);
         let mut stale = durability::stale_reads(history);
-        // Reads of keys that expire are not judged as stale.
+        // Reads of expiring keys are exempt from the staleness check.
         let keys = self.clients.workload.keys();
-        stale.retain(|read| keys.all[read.key as usize].1 != Kind::Fleeting);
-        let verdict = linearizable::check(history, BUDGET);
-        let mut wrong = match self.setup.promises() {
-            true => self.broken_guarantees(&lost, &verdict),
+        stale.retain(|read| keys.all[read.key as usize].1 != Kind::Expiring);
+        let verdict = linearizable::check(history, SEARCH_BUDGET);
+        let mut violations = match self.setup.has_guarantees() {
+            true => self.guarantee_violations(&lost, &verdict),
             false => Vec::new(),
         };
-        wrong.extend(late_writes(
+        violations.extend(late_writes(
             history,
-            &self.clients.doubts,
+            &self.clients.unknown_writes,
             since_us,
-            self.setup.promises(),
+            self.setup.has_guarantees(),
         ));
-        let unnamed = self.unnamed(&lost);
-        // After a restart, a process no longer has in memory what is in its tables, so it cannot list those writes.
-        let forgets = |kind: &str| ["crash", "clone"].contains(&kind) || takes_files(kind);
-        if !self.inflicted.keys().any(|kind| forgets(kind)) {
-            wrong.extend(unnamed.iter().cloned());
+        let unrecorded = self.unrecorded_losses(&lost);
+        // A restarted process no longer has the writes in its SSTables in memory, so it cannot record them as lost.
+        let prevents_recording =
+            |kind: &str| ["crash", "clone"].contains(&kind) || may_destroy_files(kind);
+        if !self.injected.keys().any(|kind| prevents_recording(kind)) {
+            violations.extend(unrecorded.iter().cloned());
         }
-        wrong
+        violations
             .into_iter()
             .take(10)
-            .for_each(|what| self.cluster.invariants.violate(what));
+            .for_each(|violation| self.cluster.invariants.add_violation(violation));
         let invariants = &self.cluster.invariants;
         let commands = || self.cluster.nodes().map(|node| node.store().commands());
         Report {
@@ -65,16 +69,16 @@ impl Simulation {
             core_seconds: 0.0,
             operations: self.clients.operations,
             acknowledged: self.clients.acknowledged,
-            popped: done.popped,
-            locked: done.locked,
+            popped: app_counts.popped,
+            locked: app_counts.locked,
             evicted: commands().map(CommandMachine::evicted).sum(),
             expired_fields: commands().map(CommandMachine::expired_fields).sum(),
             transactions,
-            unknown: self.clients.doubts.len() as u64,
+            unknown: self.clients.unknown_writes.len() as u64,
             replaced: (self.cluster.newest_map())
                 .map_or(0, |map| map.replacements.replaced.len() as u64),
             lost: lost.len() as u64,
-            unnamed: unnamed.len() as u64,
+            unrecorded: unrecorded.len() as u64,
             stale: stale.len() as u64,
             linearizable: match verdict {
                 Verdict::Linearizable => Some(true),
@@ -83,12 +87,12 @@ impl Simulation {
             },
             healed_ms,
             elections: invariants.elections,
-            by_flagged: invariants.by_flagged,
+            amnesiac_elections: invariants.flagged_elections,
             snapshots: invariants.snapshots,
             recovered: invariants.recovered,
             mismatches: invariants.mismatches,
             violations: invariants.violations().to_vec(),
-            faults: self.inflicted.clone(),
+            faults: self.injected.clone(),
             phases: self
                 .growth
                 .take()
@@ -98,8 +102,12 @@ impl Simulation {
     }
 
     /// Describes the findings that are violations under a strong quorum.
-    fn broken_guarantees(&self, lost: &[durability::LostWrite], verdict: &Verdict) -> Vec<String> {
-        use expiry::Fault::{AliveAgain, Overdue, Vanished};
+    fn guarantee_violations(
+        &self,
+        lost: &[durability::LostWrite],
+        verdict: &Verdict,
+    ) -> Vec<String> {
+        use expiry::ExpiryViolation::{AliveAgain, Overdue, Vanished};
         let describe = |lost| format!("an acknowledged write was lost: {lost:?}");
         let mut violations: Vec<String> = lost.iter().map(describe).collect();
         if let Verdict::Violation(violation) = verdict {
@@ -108,28 +116,36 @@ impl Simulation {
         let history = &self.clients.history;
         for fault in expiry::check(history, self.expected_clock()) {
             let ops = match fault {
-                // It may have been evicted.
+                // The key may have been evicted.
                 Vanished { key, .. }
                     if self.setup.max_data != 0 && !self.clients.workload.is_field(key) =>
                 {
                     continue;
                 }
-                AliveAgain { gone, alive, .. } => [gone, alive],
+                AliveAgain {
+                    gone: absent,
+                    alive,
+                    ..
+                } => [absent, alive],
                 Overdue { write, alive, .. } => [write, alive],
-                Vanished { write, gone, .. } => [write, gone],
+                Vanished {
+                    write,
+                    gone: absent,
+                    ..
+                } => [write, absent],
             };
-            let [one, other] = ops.map(|op| history.operations().get(op));
-            violations.push(format!("TTL violation: {fault:?}: {one:?}, {other:?}"));
+            let [first, second] = ops.map(|op| history.operations().get(op));
+            violations.push(format!("TTL violation: {fault:?}: {first:?}, {second:?}"));
         }
         violations
     }
 
-    /// Reads every key in every replica: the replicas must be equal, and their contents are what the last client sees.
-    fn read_everything(&mut self) -> SortedMap<Key, Option<Value>> {
-        let mut last = SortedMap::new();
+    /// Reads every non-expiring key on every replica, checks that the replicas agree, and adds the reads to the history.
+    fn read_final_values(&mut self) -> SortedMap<Key, Option<Value>> {
+        let mut final_values = SortedMap::new();
         for key in 0..self.clients.workload.keys().all.len() {
             let (slot, kind) = self.clients.workload.keys().all[key];
-            if kind == Kind::Fleeting {
+            if kind == Kind::Expiring {
                 continue;
             }
             let (range, slot) = {
@@ -143,100 +159,101 @@ impl Simulation {
             let Some(value) = self.clients.workload.decode_get(key as Key, &reply) else {
                 self.cluster
                     .invariants
-                    .violate(format!("key {key} has an unexpected value: {reply:?}"));
+                    .add_violation(format!("key {key} has an unexpected value: {reply:?}"));
                 continue;
             };
             let now_us = self.cluster.now_us;
             let history = &mut self.clients.history;
-            let op = history.invoke(LAST_CLIENT, slot, Op::Get(key as Key), now_us);
+            let op = history.invoke(FINAL_READ_CLIENT, slot, Op::Get(key as Key), now_us);
             history.finish(op, Ended::Ok(Seen::Value(value.clone())), now_us);
-            last.insert(key as Key, value);
+            final_values.insert(key as Key, value);
         }
-        last
+        final_values
     }
 
-    /// Lost writes that no lost-writes file lists.
-    fn unnamed(&self, lost: &[durability::LostWrite]) -> Vec<String> {
-        if self.inflicted.keys().any(|kind| takes_files(kind)) {
+    /// Describes the lost writes that no lost-writes file records.
+    fn unrecorded_losses(&self, lost: &[durability::LostWrite]) -> Vec<String> {
+        if self.injected.keys().any(|kind| may_destroy_files(kind)) {
             return Vec::new();
         }
         let running = self.cluster.nodes();
         let files = running.filter_map(|node| poll_now(node.store().lost_writes())?.ok());
         let mut lines: Vec<String> = files.flatten().collect();
-        let (mut unnamed, mut named) = (Vec::new(), SortedSet::new());
+        let (mut unrecorded, mut recorded) = (Vec::new(), SortedSet::new());
         for lost in lost {
             // A write of several keys is listed once.
-            if named.contains(&lost.op) {
+            if recorded.contains(&lost.op) {
                 continue;
             }
-            let Some((range, command)) = self.clients.written.get(&lost.op) else {
+            let Some((range, command)) = self.clients.acknowledged_writes.get(&lost.op) else {
                 continue;
             };
             let (start, end) = (format!("range {range} "), format!(": {command:?}"));
-            let names = |line: &String| line.starts_with(&start) && line.ends_with(&end);
+            let is_match = |line: &String| line.starts_with(&start) && line.ends_with(&end);
             // Each line lists one write.
-            match lines.iter().position(names) {
+            match lines.iter().position(is_match) {
                 Some(position) => {
                     lines.swap_remove(position);
-                    named.insert(lost.op);
+                    recorded.insert(lost.op);
                 }
-                None => unnamed.push(format!(
+                None => unrecorded.push(format!(
                     "lost write is not recorded in any lost-writes file: {command:?} in range {range}, {lost:?}"
                 )),
             }
         }
-        unnamed
+        unrecorded
     }
 }
 
 /// Whether a kind of fault may destroy a lost-writes file.
-fn takes_files(kind: &str) -> bool {
-    let of_disks = ["disk-swap", "bit-rot", "power", "eio", "enospc"];
-    of_disks.contains(&kind) || ["wipe", "replace-after", "rollback"].contains(&kind)
+fn may_destroy_files(kind: &str) -> bool {
+    let disk_faults = ["disk-swap", "bit-rot", "power", "eio", "enospc"];
+    disk_faults.contains(&kind) || ["wipe", "replace-after", "rollback"].contains(&kind)
 }
 
-/// Describes the writes with an unknown outcome that were sent from `since_us` on, and have overtaken later ones. No quorum
-/// allows that.
+/// Describes the writes with an unknown outcome that were sent at or after `since_us` and took effect after a later write.
+/// This is a violation under every quorum.
 pub(super) fn late_writes(
     history: &History,
-    doubts: &SortedMap<OpId, Doubt>,
+    unknown_writes: &SortedMap<OpId, UnknownCause>,
     since_us: u64,
     trusts_reads: bool,
 ) -> Vec<String> {
-    let rules = overtaking::Rules {
-        bound_us: WRITE_BOUND_US,
+    let rules = overtaking::Assumptions {
+        bound_us: MAX_WRITE_DELAY_US,
         trusts_reads,
     };
-    let describe = |found: overtaking::Overtaking| {
-        let [late, overtaken] = [found.late, found.overtaken].map(|op| &history.operations()[op]);
-        let doubt = doubts.get(&found.late);
-        format!("a write took effect after a later one: {late:?} ({doubt:?}) follows {overtaken:?}")
+    let describe = |anomaly: overtaking::Overtaking| {
+        let [late, overtaken] =
+            [anomaly.late, anomaly.overtaken].map(|op| &history.operations()[op]);
+        let cause = unknown_writes.get(&anomaly.late);
+        format!("a write took effect after a later one: {late:?} ({cause:?}) follows {overtaken:?}")
     };
-    let mut found = overtaking::check(history, doubts, rules);
-    found.retain(|it| history.operations()[it.late].invoked_at >= since_us);
+    let mut found = overtaking::check(history, unknown_writes, rules);
+    found.retain(|anomaly| history.operations()[anomaly.late].invoked_at >= since_us);
     found.into_iter().map(describe).collect()
 }
 
-/// The leader's reply to a read, if there is a leader; a replica with another reply is a violation.
+/// Runs a read on every replica, and returns the leader's reply if there is a leader. A differing reply is a violation.
 pub(super) fn read_replicas(
     cluster: &mut Cluster<Simulation>,
     range: RangeId,
     command: &Command,
 ) -> Option<Reply> {
     let leader = cluster.leader_of(range)?.machine;
-    let first = cluster.machines[leader].read(command)?;
+    let expected = cluster.machines[leader].read(command)?;
     for (index, machine) in cluster.machines.iter().enumerate() {
         // A removed replica's keys stay in the store for a moment.
         if index == leader || !machine.has_replica(range) {
             continue;
         }
-        let other = machine.read(command);
-        if other.as_ref() != Some(&first) {
-            cluster.invariants.violate(format!(
-                "range {range}: {command:?} returns {other:?} on machine {} but {first:?} on the leader",
+        let actual = machine.read(command);
+        if actual.as_ref() != Some(&expected) {
+            cluster.invariants.add_violation(format!(
+                "range {range}: {command:?} returns {actual:?} on machine {} but {expected:?} on the leader",
                 machine.number
             ));
         }
     }
-    Some(first)
+    Some(expected)
 }
