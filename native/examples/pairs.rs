@@ -9,8 +9,8 @@ fn main() -> trilith::Result<()> {
         return Ok(());
     };
     let store = trilith_server::open(directory)?;
-    let words: Vec<String> = args.collect();
-    if let [verb, key, value] = &words[..]
+    let rest: Vec<String> = args.collect();
+    if let [verb, key, value] = &rest[..]
         && verb == "put"
     {
         store.put(key.as_bytes(), value.as_bytes())?;

@@ -19,20 +19,20 @@ const PURGE_DELAY_OPTION: libmimalloc_sys::mi_option_t = 15;
 /// added 60 MiB to the resident size. `MIMALLOC_PURGE_DELAY` overrides it.
 const PURGE_DELAY_MS: c_long = 25;
 
-/// The alignment of cached blocks, and the unit of their sizes. `mi_malloc` guarantees it. [`MiMalloc`] would add room to
-/// align each block, which moves it into the next size class.
+/// The alignment of cached blocks, and the unit of their sizes. `mi_malloc` guarantees it. [`MiMalloc`] would add padding
+/// to align each block, which moves it into the next size class.
 const ALIGN: usize = 16;
-/// The block size of each class. These are sizes of mimalloc too, so rounding up to them wastes nothing more.
+/// The block size of each size class. These match mimalloc's classes, so rounding up wastes no extra memory.
 const SIZES: [usize; 28] = [
     16, 32, 48, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320, 384, 448, 512, 640, 768, 896, 1024,
     1280, 1536, 1792, 2048, 2560, 3072, 3584, 4096,
 ];
 const MAX_SIZE: usize = SIZES[SIZES.len() - 1];
-/// The most that a thread keeps of each class: enough for a batch of commands, and about 2 MiB for all classes.
+/// Per-thread limits for each size class: enough for a batch of commands, and about 2 MiB for all classes.
 const MAX_BLOCKS: usize = 512;
 const MAX_CLASS_BYTES: usize = 96 << 10;
 
-/// The smallest class that holds each multiple of [`ALIGN`].
+/// The smallest size class that fits each multiple of [`ALIGN`].
 static CLASSES: [u8; MAX_SIZE / ALIGN + 1] = {
     let (mut classes, mut units, mut class) = ([0; _], 0, 0);
     while units <= MAX_SIZE / ALIGN {
@@ -50,7 +50,7 @@ fn class_of(size: usize, align: usize) -> Option<usize> {
     (size <= MAX_SIZE && align <= ALIGN).then(|| CLASSES[size.div_ceil(ALIGN)].into())
 }
 
-/// Free blocks of one class. It is not linked through the blocks, because a freed block may be cold.
+/// Free blocks of one size class. It is not an intrusive list, because a freed block may not be in the CPU cache.
 struct Stack {
     len: Cell<usize>,
     blocks: Box<[Cell<*mut u8>]>,
@@ -110,16 +110,16 @@ pub(crate) fn enable_thread_cache() {
     });
 }
 
-/// Calls `act` with this thread's stack for a layout, if there is one.
+/// Calls `f` with this thread's stack for `layout`, if there is one.
 #[inline]
-fn with_stack<T>(layout: Layout, act: impl FnOnce(&Stack) -> T) -> Option<T> {
+fn with_stack<T>(layout: Layout, f: impl FnOnce(&Stack) -> T) -> Option<T> {
     let class = class_of(layout.size(), layout.align())?;
     CACHE
-        .try_with(|cache| Some(act(&cache.get()?.0[class])))
+        .try_with(|cache| Some(f(&cache.get()?.0[class])))
         .ok()?
 }
 
-/// See the module.
+/// The global allocator: mimalloc behind optional per-thread caches.
 #[derive(Debug)]
 pub struct Allocator;
 
@@ -203,18 +203,18 @@ mod tests {
     impl Block {
         fn new(size: usize, align: usize, byte: u8) -> Self {
             let layout = Layout::from_size_align(size, align).unwrap();
-            // SAFETY: no test asks for zero bytes.
+            // SAFETY: no test requests zero bytes.
             let mut block = Self(unsafe { Allocator.alloc(layout) }, layout, byte);
             block.fill_from(0);
             block
         }
 
         fn resize(&mut self, size: usize) {
-            let kept = self.1.size().min(size);
+            let preserved = self.1.size().min(size);
             // SAFETY: the block has this layout.
             self.0 = unsafe { Allocator.realloc(self.0, self.1, size) };
             self.1 = Layout::from_size_align(size, self.1.align()).unwrap();
-            self.fill_from(kept);
+            self.fill_from(preserved);
         }
 
         fn fill_from(&mut self, start: usize) {
@@ -238,16 +238,16 @@ mod tests {
     }
 
     #[test]
-    fn the_block_that_was_freed_last_is_reused_first() {
+    fn freed_blocks_are_reused_in_lifo_order() {
         enable_thread_cache();
         let address = Block::new(100, 1, 0).0;
         assert_eq!(Block::new(112, 16, 0).0, address);
     }
 
     #[test]
-    fn a_block_takes_no_more_than_its_size_class() {
+    fn a_block_is_no_larger_than_its_size_class() {
         for size in SIZES {
-            // More than mimalloc has ready, so that its slow path runs too.
+            // More blocks than are in mimalloc's free list, so that its slow path runs too.
             for block in Vec::from_iter((0..1000).map(|_| Block::new(size, ALIGN, 0))) {
                 // SAFETY: the block is live.
                 let usable = unsafe { libmimalloc_sys::mi_usable_size(block.0.cast()) };
@@ -258,18 +258,18 @@ mod tests {
 
     #[test]
     fn blocks_keep_their_contents_and_alignment_through_reuse_and_resizing() {
-        let (mut random, mut blocks) = (Random::new(1), Vec::new());
-        for step in 0..60_000_usize {
-            // Some blocks are older than the cache, as are those that come from other threads.
-            if step == 5000 {
+        let (mut rng, mut blocks) = (Random::new(1), Vec::new());
+        for iteration in 0..60_000_usize {
+            // Some blocks predate the cache, which resembles blocks allocated by other threads.
+            if iteration == 5000 {
                 enable_thread_cache();
             }
-            let size = 1 + random.index((2 * MAX_SIZE) >> (step % 8));
-            let at = random.index(blocks.len().max(1));
-            match random.index(4) {
-                0 if !blocks.is_empty() => drop(blocks.swap_remove(at)),
-                1 if !blocks.is_empty() => Block::resize(&mut blocks[at], size),
-                _ => blocks.push(Block::new(size, 1 << random.index(7), step as u8)),
+            let size = 1 + rng.index((2 * MAX_SIZE) >> (iteration % 8));
+            let index = rng.index(blocks.len().max(1));
+            match rng.index(4) {
+                0 if !blocks.is_empty() => drop(blocks.swap_remove(index)),
+                1 if !blocks.is_empty() => Block::resize(&mut blocks[index], size),
+                _ => blocks.push(Block::new(size, 1 << rng.index(7), iteration as u8)),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! A node that is alone: one that is being restored, or that is only read from.
+//! Opens a node without peers, for restores and offline reads.
 
 use std::path::Path;
 
@@ -10,11 +10,11 @@ use trilith::{Options, Sync};
 
 use crate::{FileStorage, NativeRuntime};
 
-/// A node without others.
+/// A node without peers.
 pub type Node = Driver<FileStorage, NativeRuntime>;
 
-/// How a store is opened for loading: it is synced once, at the end, and keeps no archive meanwhile.
-pub fn to_be_loaded(options: Options) -> Options {
+/// Returns the options for a bulk load: no archive, and no fsync per write, as the store is synced once at the end.
+pub fn bulk_load_options(options: Options) -> Options {
     Options {
         sync: Sync::No,
         archive: ArchiveOptions::default(),
@@ -22,7 +22,7 @@ pub fn to_be_loaded(options: Options) -> Options {
     }
 }
 
-/// Opens the node in a directory, or founds one there.
+/// Opens the node in a directory, or bootstraps a new one there.
 ///
 /// # Errors
 /// As [`Driver::open`].
@@ -30,7 +30,7 @@ pub async fn open(path: &Path, options: DriverOptions) -> Result<Node> {
     open_in(FileStorage::new(path), options).await
 }
 
-/// Opens the node in a storage, or founds one there.
+/// Opens the node in `storage`, or bootstraps a new one there.
 ///
 /// # Errors
 /// As [`Driver::open`].

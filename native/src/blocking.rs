@@ -14,7 +14,7 @@ use std::thread::{self, Thread};
 
 thread_local! {
     static ALLOWED: Cell<bool> = const { Cell::new(false) };
-    static PARKED: Cell<Option<Parker>> = const { Cell::new(None) };
+    static PARKER: Cell<Option<Parker>> = const { Cell::new(None) };
 }
 
 /// Returns `true` if the current thread may block on disk I/O inside `poll`.
@@ -26,7 +26,7 @@ pub fn is_allowed() -> bool {
 /// Allows the current thread to block until the returned guard is dropped.
 pub fn allow() -> Allowed {
     Allowed {
-        before: ALLOWED.replace(true),
+        previous: ALLOWED.replace(true),
     }
 }
 
@@ -34,12 +34,12 @@ pub fn allow() -> Allowed {
 #[must_use]
 #[derive(Debug)]
 pub struct Allowed {
-    before: bool,
+    previous: bool,
 }
 
 impl Drop for Allowed {
     fn drop(&mut self) {
-        ALLOWED.set(self.before);
+        ALLOWED.set(self.previous);
     }
 }
 
@@ -55,8 +55,8 @@ impl Drop for Allowed {
 /// ```
 pub fn block_on<F: Future>(future: F) -> F::Output {
     let _allowed = allow();
-    // Taken rather than borrowed: a nested call makes its own and eats no wake-up of the outer one.
-    let parker = PARKED.take().unwrap_or_else(Parker::new);
+    // Take the parker, so that a nested call creates its own and cannot consume a wake-up meant for this one.
+    let parker = PARKER.take().unwrap_or_else(Parker::new);
     let mut future = pin!(future);
     let mut context = Context::from_waker(&parker.waker);
     let output = loop {
@@ -65,7 +65,7 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
         }
         parker.park();
     };
-    PARKED.set(Some(parker));
+    PARKER.set(Some(parker));
     output
 }
 
@@ -104,7 +104,7 @@ impl Wake for Signal {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        // The second of two wake-ups has nothing to add.
+        // If a wake-up is already pending, another unpark is unnecessary.
         if !self.woken.swap(true, Ordering::Release) {
             self.thread.unpark();
         }
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn a_wake_from_another_thread_resumes_the_future() {
         let mut started = false;
-        let answer = block_on(poll_fn(|context| {
+        let output = block_on(poll_fn(|context| {
             if started {
                 return Poll::Ready(7);
             }
@@ -133,11 +133,11 @@ mod tests {
             });
             Poll::Pending
         }));
-        assert_eq!(answer, 7);
+        assert_eq!(output, 7);
     }
 
     #[test]
-    fn nesting_eats_no_wake_up_of_the_outer_call() {
+    fn a_nested_call_does_not_consume_the_outer_wake_up() {
         let mut started = false;
         block_on(poll_fn(|context| {
             if started {
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn blocking_is_allowed_inside_only() {
+    fn blocking_is_allowed_only_inside_block_on() {
         assert!(!is_allowed());
         block_on(async {
             assert!(is_allowed());

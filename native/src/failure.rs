@@ -19,32 +19,32 @@ pub(crate) const CHECK_DISK: &str = "check the disk and the kernel log";
 /// A fatal error, with advice on how to resolve it. Displayed as two lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What failed, and why.
-    pub what: String,
-    /// What the user can do about it.
+    /// The description of the failure and its cause.
+    pub message: String,
+    /// Advice on how the user can resolve the failure.
     pub remedy: String,
 }
 
 impl Failure {
     /// Creates a failure from a description and advice.
-    pub fn new(what: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub fn new(message: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
-            what: what.into(),
+            message: message.into(),
             remedy: remedy.into(),
         }
     }
 
     /// Describes a failure to listen on `address`. `port_option` and `address_option` are the flags that set it.
-    pub fn of_bind(
+    pub fn from_bind(
         error: &io::Error,
         address: SocketAddr,
         port_option: &str,
         address_option: &str,
     ) -> Self {
         let (ip, port) = (address.ip(), address.port());
-        let what = format!("cannot listen on {address}: {error}");
+        let message = format!("cannot listen on {address}: {error}");
         match error.kind() {
-            _ if sys::is_out_of_descriptors(error) => Self::new(what, RAISE_FILE_LIMIT),
+            _ if sys::is_out_of_descriptors(error) => Self::new(message, RAISE_FILE_LIMIT),
             io::ErrorKind::AddrInUse => Self::new(
                 format!("port {port} on {ip} is in use by another program"),
                 format!(
@@ -54,19 +54,19 @@ impl Failure {
                 ),
             ),
             io::ErrorKind::PermissionDenied if port < 1024 => Self::new(
-                what,
+                message,
                 format!("ports below 1024 require privileges; choose a higher {port_option}"),
             ),
             io::ErrorKind::AddrNotAvailable => Self::new(
                 format!("cannot listen on {address}: {ip} is not an address of this machine"),
                 format!("use a local address, or {address_option} 0.0.0.0 for all interfaces"),
             ),
-            _ => Self::new(what, format!("check {address_option} and {port_option}")),
+            _ => Self::new(message, format!("check {address_option} and {port_option}")),
         }
     }
 
     /// Describes a failure to listen on the Unix socket at `path`.
-    pub fn of_socket(error: &io::Error, path: &Path) -> Self {
+    pub fn from_socket(error: &io::Error, path: &Path) -> Self {
         let remedy = match error.kind() {
             _ if sys::is_out_of_descriptors(error) => RAISE_FILE_LIMIT,
             io::ErrorKind::AddrInUse => {
@@ -87,7 +87,7 @@ impl Failure {
     }
 
     /// Describes a failure to read `file`, by its absolute path.
-    pub(crate) fn of_read(error: &io::Error, file: &Path) -> Self {
+    pub(crate) fn from_read(error: &io::Error, file: &Path) -> Self {
         let remedy = match sys::is_out_of_descriptors(error) {
             true => RAISE_FILE_LIMIT,
             false => "check that the file exists and is readable by this user",
@@ -98,7 +98,7 @@ impl Failure {
     }
 
     /// Describes a failure to start the async runtime, which needs threads and a few file descriptors.
-    pub(crate) fn of_runtime(error: &io::Error) -> Self {
+    pub(crate) fn from_runtime(error: &io::Error) -> Self {
         let remedy = match sys::is_out_of_descriptors(error) {
             true => RAISE_FILE_LIMIT,
             false => "raise this user's limit on processes (`ulimit -u`) or memory",
@@ -106,33 +106,33 @@ impl Failure {
         Self::new(format!("cannot start the server threads: {error}"), remedy)
     }
 
-    /// Describes a failure to open the store in the directory `data`.
-    pub fn of_open(error: &trilith::Error, data: &Path) -> Self {
-        let data = data.display();
+    /// Describes a failure to open the store in the directory `data_dir`.
+    pub fn from_open(error: &trilith::Error, data_dir: &Path) -> Self {
+        let data_dir = data_dir.display();
         let (cause, advice) = diagnose(error);
         let advice = advice.as_deref().unwrap_or(CHECK_DISK);
-        let what = format!("cannot open the store in \"{data}\": {cause}");
+        let message = format!("cannot open the store in \"{data_dir}\": {cause}");
         match error.kind() {
             ErrorKind::Locked => Self::new(
-                format!("the store in \"{data}\" is in use by another process"),
+                format!("the store in \"{data_dir}\" is in use by another process"),
                 "stop that process, or choose another directory with --data",
             ),
-            ErrorKind::Full => Self::new(what, format!("{advice}; nothing was changed")),
+            ErrorKind::Full => Self::new(message, format!("{advice}; nothing was changed")),
             ErrorKind::Corrupt | ErrorKind::Missing => Self::new(
-                format!("the store in \"{data}\" is corrupt: {error}"),
+                format!("the store in \"{data_dir}\" is corrupt: {error}"),
                 "check the disk; then replace this node if other nodes have its data, or else restore from a backup",
             ),
             ErrorKind::Newer => Self::new(
-                format!("the store in \"{data}\" was written by a newer version of Trilith"),
+                format!("the store in \"{data_dir}\" was written by a newer version of Trilith"),
                 "use that version or a later one; nothing was changed",
             ),
-            ErrorKind::Invalid => Self::new(what, "check --data and the other settings"),
-            _ => Self::new(what, advice),
+            ErrorKind::Invalid => Self::new(message, "check --data and the other settings"),
+            _ => Self::new(message, advice),
         }
     }
 
     /// Describes a failure to close the store.
-    pub fn of_close(error: &trilith::Error) -> Self {
+    pub fn from_close(error: &trilith::Error) -> Self {
         if error.kind() == ErrorKind::Lost {
             return Self::new(
                 format!("cannot close the store: {}", error.detail()),
@@ -167,7 +167,7 @@ pub(crate) fn diagnose(error: &trilith::Error) -> (String, Option<String>) {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}\n{}", self.what, self.remedy)
+        write!(f, "{}\n{}", self.message, self.remedy)
     }
 }
 
@@ -179,15 +179,15 @@ mod tests {
     #[cfg(unix)]
     use crate::files::failure as storage_error;
 
-    fn of_bind(error: &io::Error, port: u16) -> Failure {
+    fn bind_failure(error: &io::Error, port: u16) -> Failure {
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        Failure::of_bind(error, address, "--port", "--bind")
+        Failure::from_bind(error, address, "--port", "--bind")
     }
 
     #[test]
-    fn a_busy_port_says_how_to_choose_another() {
+    fn a_port_in_use_error_suggests_another_port() {
         assert_eq!(
-            of_bind(&io::ErrorKind::AddrInUse.into(), 6379).to_string(),
+            bind_failure(&io::ErrorKind::AddrInUse.into(), 6379).to_string(),
             "port 6379 on 127.0.0.1 is in use by another program\n\
              stop that program, or choose another port, such as --port 6389, or another address with --bind"
         );
@@ -195,9 +195,12 @@ mod tests {
 
     #[test]
     fn an_unreadable_file_is_named_by_its_absolute_path() {
-        let failure = Failure::of_read(&io::ErrorKind::NotFound.into(), Path::new("secret"));
+        let failure = Failure::from_read(&io::ErrorKind::NotFound.into(), Path::new("secret"));
         let file = std::env::current_dir().unwrap().join("secret");
-        assert!(failure.what.contains(file.to_str().unwrap()), "{failure}");
+        assert!(
+            failure.message.contains(file.to_str().unwrap()),
+            "{failure}"
+        );
     }
 
     #[cfg(unix)]
@@ -211,10 +214,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_low_port_is_said_to_require_privileges() {
+    fn only_errors_for_low_ports_mention_privileges() {
         let denied = io::Error::from(io::ErrorKind::PermissionDenied);
-        assert!(of_bind(&denied, 80).remedy.contains("privileges"));
-        assert!(!of_bind(&denied, 6379).remedy.contains("privileges"));
+        assert!(bind_failure(&denied, 80).remedy.contains("privileges"));
+        assert!(!bind_failure(&denied, 6379).remedy.contains("privileges"));
     }
 
     #[cfg(unix)]
@@ -227,12 +230,12 @@ mod tests {
             let cause = io::Error::from_raw_os_error(errno.raw_os_error());
             let error = storage_error("opening the store", &cause);
             for failure in [
-                of_bind(&cause, 6379),
-                Failure::of_socket(&cause, path),
-                Failure::of_runtime(&cause),
-                Failure::of_read(&cause, path),
-                Failure::of_open(&error, path),
-                Failure::of_close(&error),
+                bind_failure(&cause, 6379),
+                Failure::from_socket(&cause, path),
+                Failure::from_runtime(&cause),
+                Failure::from_read(&cause, path),
+                Failure::from_open(&error, path),
+                Failure::from_close(&error),
             ] {
                 assert!(failure.remedy.contains(advice), "{failure}");
                 assert!(!failure.to_string().contains("permission"), "{failure}");
@@ -254,8 +257,8 @@ mod tests {
         ] {
             let cause = io::Error::from_raw_os_error(errno.raw_os_error());
             let error = storage_error("opening the store", &cause);
-            let failure = Failure::of_open(&error, Path::new("data"));
-            assert!(failure.what.ends_with(&cause.to_string()), "{failure}");
+            let failure = Failure::from_open(&error, Path::new("data"));
+            assert!(failure.message.ends_with(&cause.to_string()), "{failure}");
             assert!(failure.remedy.contains(advice), "{failure}");
         }
     }

@@ -1,8 +1,8 @@
-//! The newest map that a node has known, in a file beside its store.
+//! Persists the newest cluster map that a node has seen, in a file beside its store.
 //!
-//! The ring's own copy is an entry of a log, which is read once there is a leader; to elect one, nodes have to reach
-//! each other. The file breaks the circle when all have ended at once: it tells where the others are, and which users
-//! there are. So a map is on disk before the node goes by it, and an older one never takes its place.
+//! The authoritative map is a log entry, which is read only once there is a leader, and an election needs the nodes to
+//! reach each other. After all nodes have stopped at once, this file breaks the cycle by supplying their addresses and the
+//! ACL users. A map is therefore persisted before the node uses it, and is never replaced by an older one.
 
 use std::io;
 use std::path::Path;
@@ -20,58 +20,57 @@ use trilith::ring::meta::ClusterMap;
 use crate::files::DataDir;
 use crate::node_files;
 
-/// Its name, which no object of a store has.
-const NAME: &str = "cluster";
+/// The file's stem, which does not collide with any object of a store.
+const FILE_STEM: &str = "cluster";
 
-/// How often it is compared with what is known, as the disk may have been full when that was news.
-const EVERY: Duration = Duration::from_millis(200);
+/// How often the file is compared with the current map, because an earlier write may have failed on a full disk.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What is in the file; `None` if there is none that can be read.
-pub fn read(data: &Path) -> Option<ClusterMap> {
-    node_files::read(data, NAME, "the saved cluster map")
+/// Returns the saved cluster map, or `None` if the file is missing or unreadable.
+pub fn read(data_dir: &Path) -> Option<ClusterMap> {
+    node_files::read(data_dir, FILE_STEM, "the saved cluster map")
 }
 
-/// The file of a node that runs.
+/// The saved cluster map of a running node.
 #[derive(Debug)]
 pub struct LastMap {
     dir: Arc<DataDir>,
-    /// The version in the file.
-    kept: AtomicU64,
-    writing: Mutex<()>,
-    /// Has the threads that may wait for the disk.
+    saved_version: AtomicU64,
+    write_lock: Mutex<()>,
+    /// The runtime whose blocking threads write the file.
     handle: Handle,
 }
 
 impl LastMap {
-    /// The file beside the store of this node, and the map in it. A map that does not know the node is of another
-    /// store. Must run within tokio.
+    /// Opens the file and returns the saved map. A map that does not list `node` belongs to another store, and is ignored.
+    /// Must be called within a tokio runtime.
     pub(crate) fn open(dir: Arc<DataDir>, node: NodeId) -> (Self, Option<ClusterMap>) {
-        let knows =
+        let lists_node =
             |map: &ClusterMap| map.members.contains_key(&node) || map.removed.contains(&node);
-        let map = read(dir.path()).filter(knows);
-        let this = Self {
+        let map = read(dir.path()).filter(lists_node);
+        let file = Self {
             dir,
-            kept: AtomicU64::new(map.as_ref().map_or(0, |map| map.version)),
-            writing: Mutex::new(()),
+            saved_version: AtomicU64::new(map.as_ref().map_or(0, |map| map.version)),
+            write_lock: Mutex::new(()),
             handle: Handle::current(),
         };
-        (this, map)
+        (file, map)
     }
 
-    /// Makes a map durable, unless one is that is as new. May wait for the disk.
+    /// Persists `map`, unless the saved map is at least as new. May block on disk I/O.
     fn write(&self, map: &ClusterMap) -> io::Result<()> {
-        let _writing = self.writing.lock();
-        if map.version > self.kept.load(SeqCst) {
+        let _guard = self.write_lock.lock();
+        if map.version > self.saved_version.load(SeqCst) {
             write_in(&self.dir, map)?;
-            self.kept.store(map.version, SeqCst);
+            self.saved_version.store(map.version, SeqCst);
         }
         Ok(())
     }
 
-    /// Ready when a map is durable, or one that is as new. A disk that takes nothing keeps no node from going by the
-    /// map: that is logged, and [`follow`](Self::follow) tries again.
-    pub async fn keep(self: Arc<Self>, map: ClusterMap) {
-        if map.version <= self.kept.load(SeqCst) {
+    /// Persists `map` on a blocking thread, unless the saved map is at least as new. A write error must not prevent the
+    /// node from using the map, so it is only logged, and [`keep_updated`](Self::keep_updated) retries.
+    pub async fn save(self: Arc<Self>, map: ClusterMap) {
+        if map.version <= self.saved_version.load(SeqCst) {
             return;
         }
         let handle = self.handle.clone();
@@ -81,29 +80,29 @@ impl LastMap {
         }
     }
 
-    /// Keeps the file up to date, for as long as the directory exists. `view` tells what is known.
-    pub async fn follow(self: Arc<Self>, view: impl Fn() -> Arc<View>) {
+    /// Keeps the file up to date with the map in `view`, for as long as the data directory exists.
+    pub async fn keep_updated(self: Arc<Self>, view: impl Fn() -> Arc<View>) {
         loop {
             if let Some(map) = &view().map
-                && map.version > self.kept.load(SeqCst)
+                && map.version > self.saved_version.load(SeqCst)
             {
                 if self.dir.check().is_err() {
                     return;
                 }
-                Arc::clone(&self).keep(map.clone()).await;
+                Arc::clone(&self).save(map.clone()).await;
             }
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }
 
-/// Replaces the file as a whole, so that after a crash either map is there.
-pub fn write(data: &Path, map: &ClusterMap) -> io::Result<()> {
-    write_in(&DataDir::open(data)?, map)
+/// Replaces the file atomically, so that a crash leaves either the old map or the new one.
+pub fn write(data_dir: &Path, map: &ClusterMap) -> io::Result<()> {
+    write_in(&DataDir::open(data_dir)?, map)
 }
 
 fn write_in(dir: &DataDir, map: &ClusterMap) -> io::Result<()> {
-    node_files::write(dir, NAME, map, Durability::Synced)
+    node_files::write(dir, FILE_STEM, map, Durability::Synced)
 }
 
 #[cfg(test)]
@@ -115,7 +114,7 @@ mod tests {
 
     const ME: NodeId = NodeId(7);
 
-    fn opened(directory: &tempfile::TempDir) -> Arc<DataDir> {
+    fn open_dir(directory: &tempfile::TempDir) -> Arc<DataDir> {
         Arc::new(DataDir::open(directory.path()).unwrap())
     }
 
@@ -130,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_and_what_is_broken_is_not() {
+    fn a_saved_map_round_trips_and_a_corrupt_file_is_ignored() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(read(directory.path()), None);
         write(directory.path(), &map(1)).unwrap();
@@ -140,26 +139,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_older_map_never_takes_the_place_of_a_newer_one() {
+    async fn an_older_map_never_replaces_a_newer_one() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, before) = LastMap::open(opened(&directory), ME);
-        assert_eq!(before, None);
-        for (given, kept) in [(map(2), map(2)), (map(1), map(2)), (map(3), map(3))] {
-            file.write(&given).unwrap();
-            assert_eq!(read(directory.path()), Some(kept));
+        let (file, loaded) = LastMap::open(open_dir(&directory), ME);
+        assert_eq!(loaded, None);
+        for (written, expected) in [(map(2), map(2)), (map(1), map(2)), (map(3), map(3))] {
+            file.write(&written).unwrap();
+            assert_eq!(read(directory.path()), Some(expected));
         }
-        let (file, before) = LastMap::open(opened(&directory), ME);
-        assert_eq!(before, Some(map(3)));
+        let (file, loaded) = LastMap::open(open_dir(&directory), ME);
+        assert_eq!(loaded, Some(map(3)));
         file.write(&map(2)).unwrap();
         assert_eq!(read(directory.path()), Some(map(3)));
     }
 
     #[tokio::test]
-    async fn a_map_of_another_store_does_not_count() {
+    async fn a_map_of_another_store_is_ignored() {
         let directory = tempfile::tempdir().unwrap();
         write(directory.path(), &map(3)).unwrap();
-        let (file, before) = LastMap::open(opened(&directory), NodeId(8));
-        assert_eq!(before, None);
+        let (file, loaded) = LastMap::open(open_dir(&directory), NodeId(8));
+        assert_eq!(loaded, None);
         file.write(&map(2)).unwrap();
         assert_eq!(read(directory.path()), Some(map(2)));
     }

@@ -1,33 +1,33 @@
-//! A rate limit for log lines that any client can cause: they must not fill the log.
+//! Rate-limits log messages that any client can trigger, so that they cannot flood the log.
 
 use std::time::{Duration, Instant};
 
-/// The shortest time between two lines about the same thing.
-const LOG_EVERY: Duration = Duration::from_secs(1);
+/// The initial interval between two messages about the same event.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// While it goes on, that time doubles up to this.
-const LOG_SELDOM: Duration = Duration::from_secs(60);
+/// The interval doubles up to this limit while the event keeps occurring.
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
-/// When something was last logged, and how long it is not to be logged again.
+/// Exponential backoff for one kind of log message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogLimit {
-    last: Option<Instant>,
-    pause: Duration,
+    last_logged: Option<Instant>,
+    interval: Duration,
 }
 
 impl LogLimit {
-    /// Whether to log it now.
+    /// Returns whether the message may be logged at `now`, and if so, records that it was.
     pub(crate) fn is_due(&mut self, now: Instant) -> bool {
-        let since = self.last.map(|last| now.duration_since(last));
-        if since.is_some_and(|since| since < self.pause) {
+        let elapsed = self.last_logged.map(|last| now.duration_since(last));
+        if elapsed.is_some_and(|elapsed| elapsed < self.interval) {
             return false;
         }
-        let is_new = since.is_none_or(|since| since > LOG_SELDOM + self.pause);
-        self.pause = match is_new {
-            true => LOG_EVERY,
-            false => (self.pause * 2).min(LOG_SELDOM),
+        let is_new_burst = elapsed.is_none_or(|elapsed| elapsed > MAX_INTERVAL + self.interval);
+        self.interval = match is_new_burst {
+            true => MIN_INTERVAL,
+            false => (self.interval * 2).min(MAX_INTERVAL),
         };
-        self.last = Some(now);
+        self.last_logged = Some(now);
         true
     }
 }
@@ -37,16 +37,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_goes_on_is_said_ever_more_seldom() {
+    fn a_recurring_message_backs_off_exponentially() {
         let mut limit = LogLimit::default();
         let start = Instant::now();
         let hour = (0..36_000).map(|tenth| start + Duration::from_millis(100 * tenth));
-        let said = hour.filter(|now| limit.is_due(*now)).count();
-        assert!((60..70).contains(&said), "{said}");
-        // After a while without any it is news again.
+        let logged = hour.filter(|now| limit.is_due(*now)).count();
+        assert!((60..70).contains(&logged), "{logged}");
+        // A quiet period resets the interval.
         let later = start + Duration::from_secs(2 * 3600);
         assert!(limit.is_due(later));
-        assert!(!limit.is_due(later + LOG_EVERY / 2));
-        assert!(limit.is_due(later + LOG_EVERY));
+        assert!(!limit.is_due(later + MIN_INTERVAL / 2));
+        assert!(limit.is_due(later + MIN_INTERVAL));
     }
 }

@@ -1,4 +1,4 @@
-//! The program `trilith`.
+//! The `trilith` binary.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ use trilith_server::archive;
 use trilith_server::bench::{command::run as bench, open_trilith};
 use trilith_server::cli::{Action, Cli, ServiceLinks, completions, man, print_warnings};
 use trilith_server::maintain;
-use trilith_server::operate::Problem;
+use trilith_server::operate::CliError;
 use trilith_server::server::{Failure, LogFormat, serve, template};
 use trilith_server::signals::{self, Role};
 
@@ -28,24 +28,26 @@ fn main() -> ExitCode {
     let cli = match signals::install(role).and_then(|()| Cli::read(&links)) {
         Ok(cli) => cli,
         Err(failure) => {
-            explain(&failure);
+            print_failure(&failure);
             return ExitCode::FAILURE;
         }
     };
     let config = match cli.action {
         None => cli.serve,
         Some(Action::Serve(config)) => config,
-        Some(Action::Bench(args)) => return judged(bench(&args, &open_trilith).map(|()| true)),
-        Some(Action::Sim(args)) => return judged(trilith_server::sim::run(&args)),
-        Some(Action::Cluster(args)) => return done(trilith_server::operate::run(&args)),
-        Some(Action::Backup(args)) => return done(archive::backup(&args)),
-        Some(Action::CheckArchive(args)) => return done(archive::check(&args)),
-        Some(Action::Restore(args)) => return done(archive::restore(&args)),
-        Some(Action::Import(args)) => return done(archive::import(&args)),
-        Some(Action::Follow(args)) => return done(trilith_server::follow::follow(&args)),
-        Some(Action::Export(args)) => return done(archive::export(&args)),
-        Some(Action::Verify(args)) => return done(maintain::verify(&args)),
-        Some(Action::Checkpoint(args)) => return done(maintain::checkpoint(&args)),
+        Some(Action::Bench(args)) => {
+            return run_exit_code(bench(&args, &open_trilith).map(|()| true));
+        }
+        Some(Action::Sim(args)) => return run_exit_code(trilith_server::sim::run(&args)),
+        Some(Action::Cluster(args)) => return tool_exit_code(trilith_server::operate::run(&args)),
+        Some(Action::Backup(args)) => return tool_exit_code(archive::backup(&args)),
+        Some(Action::CheckArchive(args)) => return tool_exit_code(archive::check(&args)),
+        Some(Action::Restore(args)) => return tool_exit_code(archive::restore(&args)),
+        Some(Action::Import(args)) => return tool_exit_code(archive::import(&args)),
+        Some(Action::Follow(args)) => return tool_exit_code(trilith_server::follow::follow(&args)),
+        Some(Action::Export(args)) => return tool_exit_code(archive::export(&args)),
+        Some(Action::Verify(args)) => return tool_exit_code(maintain::verify(&args)),
+        Some(Action::Checkpoint(args)) => return tool_exit_code(maintain::checkpoint(&args)),
         Some(Action::Config) => return print(Ok(template().into_bytes())),
         Some(Action::Completions(args)) => return print(Ok(completions(&args))),
         Some(Action::Man) => return print(man()),
@@ -56,40 +58,42 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             match format {
-                LogFormat::Text => explain(&failure),
-                LogFormat::Json => tracing::error!(remedy = failure.remedy, "{}", failure.what),
+                LogFormat::Text => print_failure(&failure),
+                LogFormat::Json => tracing::error!(remedy = failure.remedy, "{}", failure.message),
             }
             ExitCode::FAILURE
         }
     }
 }
 
-/// Prints a page that was made of the command line.
-fn print(page: io::Result<Vec<u8>>) -> ExitCode {
-    match page.and_then(|page| io::stdout().write_all(&page)) {
-        // The reader of the output has closed it.
+/// Writes generated output (the configuration template, completions or man page) to stdout.
+fn print(output: io::Result<Vec<u8>>) -> ExitCode {
+    match output.and_then(|output| io::stdout().write_all(&output)) {
+        // The pipe's reader has exited.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
-        written => judged(written.map(|()| true)),
+        result => run_exit_code(result.map(|()| true)),
     }
 }
 
-fn explain(failure: &Failure) {
-    let Failure { what, remedy, .. } = failure;
-    let _ = writeln!(io::stderr(), "trilith: {what}\n         {remedy}");
+fn print_failure(failure: &Failure) {
+    let Failure {
+        message, remedy, ..
+    } = failure;
+    let _ = writeln!(io::stderr(), "trilith: {message}\n         {remedy}");
 }
 
-fn done(outcome: Result<(), Problem>) -> ExitCode {
+fn tool_exit_code(outcome: Result<(), CliError>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(problem) => {
-            explain(&problem.failure);
-            ExitCode::from(problem.exit_code())
+        Err(error) => {
+            print_failure(&error.failure);
+            ExitCode::from(error.exit_code())
         }
     }
 }
 
-/// The exit code of a run that has passed, has failed, or could not be made.
-fn judged(outcome: Result<bool, impl Display>) -> ExitCode {
+/// Returns the exit code for a run that passed, failed or could not be performed. Prints the error, if any.
+fn run_exit_code(outcome: Result<bool, impl Display>) -> ExitCode {
     let has_passed = outcome.unwrap_or_else(|error| {
         let _ = writeln!(io::stderr(), "trilith: {error}");
         false

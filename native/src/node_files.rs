@@ -1,4 +1,4 @@
-//! The small JSON files that a node keeps beside its store. Each is replaced as a whole.
+//! The small JSON files that a node keeps beside its store. Each is replaced atomically.
 
 use std::fs;
 use std::io::{self, Write};
@@ -11,11 +11,17 @@ use trilith::Durability;
 use crate::files::{DataDir, NODE_FILES};
 use crate::sys::OpenMode;
 
-/// Reads the file `name`.json in `data`. Returns `None` if it is missing or, with a warning about `what`, invalid.
-pub(crate) fn read<T: DeserializeOwned>(data: &Path, name: &str, what: &str) -> Option<T> {
-    let path = data.join(format!("{name}.json"));
+/// Reads `name`.json in `data_dir`. Returns `None` if the file is missing or invalid. An invalid file is logged as a
+/// warning that names it by `description`.
+pub(crate) fn read<T: DeserializeOwned>(
+    data_dir: &Path,
+    name: &str,
+    description: &str,
+) -> Option<T> {
+    let path = data_dir.join(format!("{name}.json"));
     let parsed = serde_json::from_slice(&fs::read(&path).ok()?);
-    let warn = |error: &_| tracing::warn!(path = %path.display(), %error, "cannot parse {what}");
+    let warn =
+        |error: &_| tracing::warn!(path = %path.display(), %error, "cannot parse {description}");
     parsed.inspect_err(warn).ok()
 }
 
@@ -24,13 +30,13 @@ pub(crate) fn write(
     dir: &DataDir,
     name: &str,
     value: &impl Serialize,
-    to: Durability,
+    durability: Durability,
 ) -> io::Result<()> {
-    write_bytes(dir, name, &serde_json::to_vec_pretty(value)?, to)
+    write_bytes(dir, name, &serde_json::to_vec_pretty(value)?, durability)
 }
 
-/// Copies the files that exist to a copy of their store. Without its lineage, the other members would take a directory
-/// that has merely been moved for an older copy.
+/// Copies the existing node files to a copy of the store. Without the lineage file, the other members would mistake a
+/// directory that was only moved for a stale copy.
 #[cfg(feature = "operate")]
 pub(crate) fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
     let to = DataDir::open(to)?;
@@ -43,17 +49,17 @@ pub(crate) fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn write_bytes(dir: &DataDir, name: &str, bytes: &[u8], to: Durability) -> io::Result<()> {
+fn write_bytes(dir: &DataDir, name: &str, bytes: &[u8], durability: Durability) -> io::Result<()> {
     debug_assert!(NODE_FILES.contains(&name), "{name} is not in NODE_FILES");
-    let (draft, name) = (format!("{name}.new"), format!("{name}.json"));
-    let mut file = dir.run(|dir| dir.open_file(draft.as_ref(), OpenMode::CreatePrivate))?;
+    let (temp_name, name) = (format!("{name}.new"), format!("{name}.json"));
+    let mut file = dir.run(|dir| dir.open_file(temp_name.as_ref(), OpenMode::CreatePrivate))?;
     file.write_all(bytes)?;
-    if to == Durability::Synced {
+    if durability == Durability::Synced {
         file.sync_all()?;
     }
     dir.run(|dir| {
-        dir.rename(draft.as_ref(), name.as_ref())?;
-        match to {
+        dir.rename(temp_name.as_ref(), name.as_ref())?;
+        match durability {
             Durability::Synced => dir.sync(".".as_ref()),
             Durability::Written => Ok(()),
         }

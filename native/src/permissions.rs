@@ -8,12 +8,12 @@ use std::path::Path;
 /// Warns if unrelated users have access to a secret.
 #[cfg(unix)]
 pub(crate) fn warn_if_open_to_others(file: &Path) {
-    // systemd lets only the service into this directory; the mode of a file in it stands for an access control list.
+    // systemd restricts this directory to the service, and the mode bits of its files reflect an access control list.
     let credentials = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|path| !path.is_empty());
     if credentials.is_some_and(|directory| file.starts_with(directory)) {
         return;
     }
-    if let Some(access) = Access::of(file).filter(Access::is_open_to_others) {
+    if let Some(access) = FileAccess::of(file).filter(FileAccess::is_open_to_others) {
         tracing::warn!(
             file = %file.display(),
             "credentials file is accessible to other users; {}",
@@ -25,12 +25,12 @@ pub(crate) fn warn_if_open_to_others(file: &Path) {
 #[cfg(not(unix))]
 pub(crate) fn warn_if_open_to_others(_file: &Path) {}
 
-/// Advice on making `file` readable, if its permissions are what prevents that.
+/// Returns advice on making `file` readable, if its permissions deny read access.
 #[cfg(unix)]
 pub(crate) fn advice_if_unreadable(file: &Path) -> Option<String> {
     let access = rustix::fs::access(file, rustix::fs::Access::READ_OK);
     let is_denied = access == Err(rustix::io::Errno::ACCESS);
-    Some(Access::of(file).filter(|_| is_denied)?.advice())
+    Some(FileAccess::of(file).filter(|_| is_denied)?.advice())
 }
 
 #[cfg(not(unix))]
@@ -41,7 +41,7 @@ pub(crate) fn advice_if_unreadable(_file: &Path) -> Option<String> {
 /// A file's permissions, and the identity of the process that reads it.
 #[cfg(unix)]
 #[derive(Clone, Copy)]
-struct Access {
+struct FileAccess {
     mode: u32,
     file_uid: u32,
     file_gid: u32,
@@ -52,8 +52,8 @@ struct Access {
 }
 
 #[cfg(unix)]
-impl Access {
-    const ROOT: u32 = 0;
+impl FileAccess {
+    const ROOT_ID: u32 = 0;
     const GROUP_READ: u32 = 0o040;
 
     fn of(file: &Path) -> Option<Self> {
@@ -73,16 +73,17 @@ impl Access {
 
     fn is_open_to_others(&self) -> bool {
         // Kubernetes's `fsGroup` grants the group read access even if the process is root.
-        let is_from_root = self.file_uid == Self::ROOT && self.file_gid != Self::ROOT;
-        let is_shared = self.is_in_group && (self.file_uid != self.process_uid || is_from_root);
+        let is_shared_by_root = self.file_uid == Self::ROOT_ID && self.file_gid != Self::ROOT_ID;
+        let is_shared =
+            self.is_in_group && (self.file_uid != self.process_uid || is_shared_by_root);
         let allowed = if is_shared { Self::GROUP_READ } else { 0 };
         self.mode & 0o077 & !allowed != 0
     }
 
-    /// How to give access to this process and to no unrelated user.
+    /// Returns advice on granting access to this process, but not to unrelated users.
     fn advice(&self) -> String {
         let (owner, user, group) = (self.file_uid, self.process_uid, self.process_gid);
-        if user == owner || user == Self::ROOT {
+        if user == owner || user == Self::ROOT_ID {
             return "set its mode with chmod 600".to_owned();
         }
         format!(
@@ -97,9 +98,9 @@ impl Access {
 mod tests {
     use super::*;
 
-    /// The access of a process with the image's user and group.
-    fn in_container(file_uid: u32, file_gid: u32, mode: u32) -> Access {
-        Access {
+    /// Returns a file's access for a process that runs as the container image's user and group.
+    fn in_container(file_uid: u32, file_gid: u32, mode: u32) -> FileAccess {
+        FileAccess {
             mode,
             file_uid,
             file_gid,
@@ -123,7 +124,7 @@ mod tests {
             let access = in_container(uid, gid, mode);
             assert_eq!(access.is_open_to_others(), is_open, "{uid}:{gid} {mode:o}");
         }
-        let as_root = Access {
+        let as_root = FileAccess {
             process_uid: 0,
             ..in_container(0, 10001, 0o440)
         };
@@ -132,8 +133,8 @@ mod tests {
 
     #[test]
     fn the_advice_keeps_the_file_readable() {
-        let own = in_container(10001, 10001, 0o644).advice();
-        assert!(own.contains("chmod 600"), "{own}");
+        let owned = in_container(10001, 10001, 0o644).advice();
+        assert!(owned.contains("chmod 600"), "{owned}");
         let mounted = in_container(1000, 1000, 0o644).advice();
         assert!(mounted.contains("`chgrp 10001` and `chmod 640`"));
         assert!(!mounted.contains("chmod 600"), "{mounted}");

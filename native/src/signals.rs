@@ -18,7 +18,7 @@ const SIGINT: i32 = 2;
 #[cfg(unix)]
 const SIGTERM: i32 = 15;
 
-/// Shells report a process that a signal has terminated as this plus the signal's number.
+/// A shell reports the exit status of a process killed by a signal as this base plus the signal number.
 const SIGNAL_STATUS_BASE: i32 = 128;
 
 /// Whether the handlers are installed.
@@ -27,12 +27,12 @@ static IS_INSTALLED: Mutex<bool> = Mutex::new(false);
 /// Notifies the callers of [`signalled`]; `None` until the first call.
 static GRACEFUL_STOP: Mutex<Option<watch::Sender<()>>> = Mutex::new(None);
 
-/// What the process runs.
+/// The kind of process, which determines how it handles signals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// A node. A stop is its normal end, with status 0, and it ignores SIGHUP.
+    /// A node. It exits with status 0 on a stop signal, and ignores SIGHUP.
     Server,
-    /// Any other subcommand. A stop leaves its work incomplete, so its status is not 0.
+    /// Any other subcommand. A stop signal leaves its work incomplete, so it exits with a non-zero status.
     Tool,
 }
 
@@ -45,7 +45,7 @@ pub fn install(role: Role) -> Result<(), Failure> {
     if role == Role::Tool && process::id() != 1 {
         return Ok(());
     }
-    start_thread(role).map_err(|error| Failure::of_runtime(&error))
+    start_thread(role).map_err(|error| Failure::from_runtime(&error))
 }
 
 /// Returns a future that completes on the next SIGTERM or SIGINT (Ctrl-C on Windows) after this call. From then on,
@@ -61,13 +61,13 @@ pub fn signalled() -> impl Future<Output = ()> {
     }
 }
 
-/// Does nothing if the thread is already running.
+/// Starts the signal thread and installs the handlers, unless that is already done.
 fn start_thread(role: Role) -> io::Result<()> {
     let mut is_installed = IS_INSTALLED.lock();
     if *is_installed {
         return Ok(());
     }
-    // The thread comes first: handlers without it would discard the signals.
+    // Start the thread first: without it, the handlers would discard the signals.
     let (sender, receiver) = mpsc::channel::<(Runtime, StopSignals)>();
     let builder = thread::Builder::new().name("trilith-signals".into());
     builder.spawn(move || {
@@ -91,7 +91,7 @@ fn start_thread(role: Role) -> io::Result<()> {
 }
 
 fn stop(role: Role, signal: i32) {
-    // Stays locked during the exit, so that no graceful phase can begin.
+    // Hold the lock during the exit, so that no graceful shutdown can begin.
     let graceful = GRACEFUL_STOP.lock();
     match (&*graceful, role) {
         (Some(sender), _) => sender.send_replace(()),

@@ -1,4 +1,4 @@
-//! `trilith sim`: runs the simulator, shows how far it is, and says what it found.
+//! `trilith sim`: runs the simulator, shows its progress, and reports the results.
 
 use std::io::Read;
 use std::time::Instant;
@@ -133,20 +133,20 @@ pub struct SimArgs {
     pub json: bool,
 }
 
-fn parse_scenario(word: &str) -> Result<Scenario, String> {
-    match word {
+fn parse_scenario(text: &str) -> Result<Scenario, String> {
+    match text {
         "storm" => Ok(Scenario::Storm),
         "grow" => Ok(Scenario::Grow),
         _ => Err("expected storm or grow".into()),
     }
 }
 
-fn parse_mode(word: &str) -> Result<Mode, String> {
-    Mode::from_name(word.as_bytes()).ok_or_else(|| "expected cluster or standalone".into())
+fn parse_mode(text: &str) -> Result<Mode, String> {
+    Mode::from_name(text.as_bytes()).ok_or_else(|| "expected cluster or standalone".into())
 }
 
-fn parse_sync(word: &str) -> Result<Sync, String> {
-    match word {
+fn parse_sync(text: &str) -> Result<Sync, String> {
+    match text {
         "always" => Ok(Sync::Always),
         "everysec" => Ok(Sync::EverySecond),
         "no" => Ok(Sync::No),
@@ -205,11 +205,11 @@ impl SimArgs {
     }
 }
 
-/// Runs. Whether everything that was promised was kept.
+/// Runs the simulations. Returns whether all consistency guarantees held.
 ///
 /// # Errors
 ///
-/// A sentence, if the arguments make no sense.
+/// Returns a message for invalid arguments.
 pub fn run(args: &SimArgs) -> Result<bool, String> {
     if let Some(script) = &args.script {
         return replay(script, args.json);
@@ -230,7 +230,7 @@ pub fn run(args: &SimArgs) -> Result<bool, String> {
         if !report.is_clean() {
             clean = false;
             if args.shrink {
-                print_smaller(&setup)?;
+                shrink_and_print(&setup)?;
                 break;
             }
         }
@@ -249,10 +249,10 @@ pub fn run(args: &SimArgs) -> Result<bool, String> {
     Ok(clean)
 }
 
-/// What a script's text begins with, and no file's name.
-const SCRIPT_HEAD: &str = "trilith-ring ";
+/// The prefix that distinguishes a script's text from a file name.
+const SCRIPT_PREFIX: &str = "trilith-ring ";
 
-/// Replays a script. Whether what was promised was kept.
+/// Replays a script. Returns whether all consistency guarantees held.
 fn replay(script: &str, json: bool) -> Result<bool, String> {
     let text = match script {
         "-" => {
@@ -261,7 +261,7 @@ fn replay(script: &str, json: bool) -> Result<bool, String> {
             read.map_err(|error| format!("cannot read the script from standard input: {error}"))?;
             text
         }
-        text if text.trim_start().starts_with(SCRIPT_HEAD) => text.to_owned(),
+        text if text.trim_start().starts_with(SCRIPT_PREFIX) => text.to_owned(),
         file => std::fs::read_to_string(file)
             .map_err(|error| format!("cannot read script {file:?}: {error}"))?,
     };
@@ -286,7 +286,7 @@ fn print_verdict(
     hash: &str,
     start: Instant,
 ) -> Result<(), String> {
-    let said = match (verdict.green, verdict.has_guarantees, verdict.linearizable) {
+    let summary = match (verdict.green, verdict.has_guarantees, verdict.linearizable) {
         (true, _, Some(true)) => "linearizable",
         (true, ..) => "undecided (linearizability check hit its search limit)",
         (false, true, _) => "VIOLATION",
@@ -294,7 +294,7 @@ fn print_verdict(
     };
     let seconds = script.end_us as f64 / 1e6;
     try_println!(
-        "seed {} ({}): {said}; {seconds:.1} s simulated at {:.0}x real time; {} operations, {} acknowledged, {} \
+        "seed {} ({}): {summary}; {seconds:.1} s simulated at {:.0}x real time; {} operations, {} acknowledged, {} \
          lost, {} stale, {} unknown, {} rejected; trace hash {hash}",
         script.options.seed,
         script.options.quorum,
@@ -312,8 +312,8 @@ fn print_verdict(
     for violation in &verdict.violations {
         try_println!("  {}", violation.replace('\n', "\n    "))?;
     }
-    if let Some(paid) = &verdict.accepted_risk {
-        try_println!("  outside the guarantees: {paid}")?;
+    if let Some(actions) = &verdict.accepted_risk {
+        try_println!("  outside the guarantees: {actions}")?;
     }
     Ok(())
 }
@@ -424,10 +424,10 @@ fn print_transactions(counts: &TransactionCounts) -> Result<(), String> {
     )
 }
 
-fn print_smaller(setup: &Setup) -> Result<(), String> {
+fn shrink_and_print(setup: &Setup) -> Result<(), String> {
     let bar = ProgressBar::new_spinner();
     bar.set_message("shrinking");
-    let smaller = shrink(setup, |setup| {
+    let minimised = shrink(setup, |setup| {
         let faults = setup.schedule.as_ref().map_or(0, Vec::len);
         bar.set_message(format!(
             "shrinking: fails with {faults} faults in {} ms",
@@ -436,7 +436,7 @@ fn print_smaller(setup: &Setup) -> Result<(), String> {
         bar.tick();
     });
     bar.finish_and_clear();
-    if let Some((setup, report)) = smaller {
+    if let Some((setup, report)) = minimised {
         try_println!("minimized run:")?;
         print(&setup, &report)?;
     }

@@ -126,12 +126,12 @@ impl Store {
     /// ```
     #[inline]
     pub fn get_into(&self, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
-        let now = {
-            // Blocks are read where they are asked for.
+        let immediate = {
+            // Read blocks on the calling thread.
             let _allowed = blocking::allow();
             self.db.get_now(key, out)?
         };
-        if let Some(found) = now {
+        if let Some(found) = immediate {
             return Ok(found);
         }
         let found = block_on(self.db.get(key))?;
@@ -409,12 +409,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_that_was_closed_can_be_opened_again_at_once() {
+    fn a_closed_store_can_be_reopened_immediately() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("data");
         let is_done = AtomicBool::new(false);
         thread::scope(|scope| {
-            // So that the store's own threads are stopped anywhere.
+            // Load the CPUs, so that the store's threads are preempted at arbitrary points.
             for _ in 0..3 {
                 scope.spawn(|| {
                     while !is_done.load(Ordering::Relaxed) {

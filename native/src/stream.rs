@@ -1,5 +1,4 @@
-//! A connection: over TCP, plain or within TLS, by a socket of this machine, or from a page. Nothing above it knows
-//! which.
+//! A connection's byte stream, which hides the transport from the layers above.
 
 mod web_socket;
 
@@ -19,23 +18,22 @@ use trilith::ring::driver::Client;
 use crate::sys;
 pub(crate) use web_socket::WebSocket;
 
-/// See the module.
+/// A connection over plaintext TCP, TLS, a WebSocket or a Unix domain socket.
 pub enum Stream {
-    Plain(TcpStream),
-    Private(Box<TlsStream<TcpStream>>),
-    Page(Box<WebSocket>),
+    Tcp(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+    WebSocket(Box<WebSocket>),
     #[cfg(unix)]
-    Local(UnixStream),
+    Unix(UnixStream),
 }
 
 impl Stream {
-    /// Whether it is within TLS: no third party can read what passes.
-    pub(crate) fn is_private(&self) -> bool {
-        matches!(self, Self::Private(_))
+    pub(crate) fn is_tls(&self) -> bool {
+        matches!(self, Self::Tls(_))
     }
 }
 
-/// The socket of a stream. A page has none, and the console does not retry writes.
+/// A stream's socket, for detecting a disconnected client. `None` for a WebSocket: the console does not retry writes.
 struct Socket<'a>(Option<SockRef<'a>>);
 
 impl Client for Socket<'_> {
@@ -48,11 +46,11 @@ impl trilith_frontend::Stream for Stream {
     #[inline]
     fn client(&self) -> impl Client {
         Socket(match self {
-            Self::Plain(stream) => Some(stream.into()),
-            Self::Private(stream) => Some(stream.get_ref().0.into()),
+            Self::Tcp(stream) => Some(stream.into()),
+            Self::Tls(stream) => Some(stream.get_ref().0.into()),
             #[cfg(unix)]
-            Self::Local(stream) => Some(stream.into()),
-            Self::Page(_) => None,
+            Self::Unix(stream) => Some(stream.into()),
+            Self::WebSocket(_) => None,
         })
     }
 
@@ -66,10 +64,10 @@ impl trilith_frontend::Stream for Stream {
 
     fn poll_readable(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
-            Self::Plain(stream) => stream.poll_read_ready(cx),
+            Self::Tcp(stream) => stream.poll_read_ready(cx),
             #[cfg(unix)]
-            Self::Local(stream) => stream.poll_read_ready(cx),
-            Self::Private(_) | Self::Page(_) => Poll::Ready(Ok(())),
+            Self::Unix(stream) => stream.poll_read_ready(cx),
+            Self::Tls(_) | Self::WebSocket(_) => Poll::Ready(Ok(())),
         }
     }
 
@@ -78,7 +76,7 @@ impl trilith_frontend::Stream for Stream {
     }
 
     fn is_buffered(&self) -> bool {
-        matches!(self, Self::Private(_) | Self::Page(_))
+        matches!(self, Self::Tls(_) | Self::WebSocket(_))
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -93,11 +91,11 @@ impl AsyncRead for Stream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
-            Self::Private(stream) => Pin::new(stream).poll_read(cx, buf),
-            Self::Page(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::WebSocket(stream) => Pin::new(stream).poll_read(cx, buf),
             #[cfg(unix)]
-            Self::Local(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::Unix(stream) => Pin::new(stream).poll_read(cx, buf),
         }
     }
 }
@@ -109,31 +107,31 @@ impl AsyncWrite for Stream {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write(cx, buf),
-            Self::Private(stream) => Pin::new(stream).poll_write(cx, buf),
-            Self::Page(stream) => Pin::new(stream).poll_write(cx, buf),
+            Self::Tcp(stream) => Pin::new(stream).poll_write(cx, buf),
+            Self::Tls(stream) => Pin::new(stream).poll_write(cx, buf),
+            Self::WebSocket(stream) => Pin::new(stream).poll_write(cx, buf),
             #[cfg(unix)]
-            Self::Local(stream) => Pin::new(stream).poll_write(cx, buf),
+            Self::Unix(stream) => Pin::new(stream).poll_write(cx, buf),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Private(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Page(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            Self::WebSocket(stream) => Pin::new(stream).poll_flush(cx),
             #[cfg(unix)]
-            Self::Local(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Unix(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Private(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Page(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::WebSocket(stream) => Pin::new(stream).poll_shutdown(cx),
             #[cfg(unix)]
-            Self::Local(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

@@ -1,62 +1,64 @@
-//! Starting threads.
+//! Spawns threads with the default scheduling policy.
 //!
-//! A new thread inherits the scheduling policy of the one that starts it. Threads of all kinds are started when they are
-//! first needed, which may be by background work, so one thread with the default policy starts them all.
+//! A new thread inherits the scheduling policy of its parent. Threads are started on first use, possibly by a background
+//! thread, so a single spawner thread with the default policy starts all of them.
 
 use std::io;
 use std::sync::OnceLock;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{Builder, JoinHandle};
 
-/// The stack of a thread. Scripts need the most.
+/// The stack size of each thread, sized for Lua scripts.
 pub(crate) const STACK_BYTES: usize = 8 << 20;
 #[cfg(feature = "server")]
 const _: () = assert!(STACK_BYTES >= trilith_lua::STACK_BYTES);
 
 type Work = Box<dyn FnOnce() + Send>;
 
-/// A thread that is wanted, and the channel to the caller that waits for it.
-struct Order {
+/// A request to the spawner thread, with a channel for the result.
+struct SpawnRequest {
     name: String,
     work: Work,
-    started: Sender<io::Result<JoinHandle<()>>>,
+    result_sender: Sender<io::Result<JoinHandle<()>>>,
 }
 
-/// `None` where it could not be started: then callers start their own.
-static STARTER: OnceLock<Option<Sender<Order>>> = OnceLock::new();
+/// The channel to the spawner thread. `None` if it could not be started, in which case callers spawn threads directly.
+static SPAWNER: OnceLock<Option<Sender<SpawnRequest>>> = OnceLock::new();
 
-/// Starts a thread of the process's own priority.
+/// Starts a thread with the process's default priority.
 ///
 /// # Errors
-/// The system has no more threads to give.
+/// Fails if the OS cannot create another thread.
 pub(crate) fn start(
     name: &str,
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
-    let Some(starter) = STARTER.get_or_init(begin) else {
+    let Some(spawner) = SPAWNER.get_or_init(start_spawner) else {
         return Builder::new()
             .name(name.to_owned())
             .stack_size(STACK_BYTES)
             .spawn(work);
     };
-    let (started, thread) = mpsc::channel();
-    let order = Order {
+    let (result_sender, result_receiver) = mpsc::channel();
+    let request = SpawnRequest {
         name: name.to_owned(),
         work: Box::new(work),
-        started,
+        result_sender,
     };
-    let gone = |_| io::Error::other("the thread spawner has exited");
-    starter
-        .send(order)
-        .map_err(|error| gone(error.to_string()))?;
-    thread.recv().map_err(|error| gone(error.to_string()))?
+    let spawner_exited = |_| io::Error::other("the thread spawner has exited");
+    spawner
+        .send(request)
+        .map_err(|error| spawner_exited(error.to_string()))?;
+    result_receiver
+        .recv()
+        .map_err(|error| spawner_exited(error.to_string()))?
 }
 
-fn begin() -> Option<Sender<Order>> {
-    let (starter, orders) = mpsc::channel();
+fn start_spawner() -> Option<Sender<SpawnRequest>> {
+    let (spawner, requests) = mpsc::channel();
     let builder = Builder::new().name("trilith-threads".to_owned());
-    match builder.spawn(move || serve(&orders)) {
-        Ok(_never_ends) => Some(starter),
+    match builder.spawn(move || run_spawner(&requests)) {
+        Ok(_detached) => Some(spawner),
         Err(error) => {
             tracing::warn!(%error, "cannot start the thread spawner; new threads may inherit a low priority");
             None
@@ -64,13 +66,13 @@ fn begin() -> Option<Sender<Order>> {
     }
 }
 
-fn serve(orders: &Receiver<Order>) {
-    for order in orders {
-        let started = Builder::new()
-            .name(order.name)
+fn run_spawner(requests: &Receiver<SpawnRequest>) {
+    for request in requests {
+        let result = Builder::new()
+            .name(request.name)
             .stack_size(STACK_BYTES)
-            .spawn(order.work);
-        // The caller waits for it.
-        let _ = order.started.send(started);
+            .spawn(request.work);
+        // The caller is waiting for the result, so this cannot fail.
+        let _ = request.result_sender.send(result);
     }
 }

@@ -1,30 +1,30 @@
-//! Seconds of Unix time, read and written as RFC 3339.
+//! Parses and formats Unix timestamps as RFC 3339.
 
 /// Parses an RFC 3339 time (`2026-11-22T10:00:00Z`, `2026-11-22 11:00:00+01:00`) or a Unix timestamp into Unix
 /// seconds. Fractional seconds are discarded.
-pub fn parse_moment(text: &str) -> Result<u64, String> {
+pub fn parse_time(text: &str) -> Result<u64, String> {
     let text = text.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text
             .parse()
             .map_err(|_| "Unix timestamp is out of range".to_owned());
     }
-    rfc3339(text).ok_or_else(|| {
+    parse_rfc3339(text).ok_or_else(|| {
         "expected an RFC 3339 time or Unix timestamp, such as 2026-11-22T10:00:00Z, 2026-11-22T11:00:00+01:00 or \
          1795341600".to_owned()
     })
 }
 
-fn rfc3339(text: &str) -> Option<u64> {
+fn parse_rfc3339(text: &str) -> Option<u64> {
     let (date, rest) = text.split_at_checked(10)?;
-    let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
+    let [year, month, day] = parse_fields(date, '-', [4, 2, 2])?;
     let rest = rest.strip_prefix(['T', 't', ' '])?;
-    let (clock, rest) = rest.split_at_checked(8)?;
-    let [hour, minute, second] = numbers(clock, ':', [2, 2, 2])?;
+    let (time, rest) = rest.split_at_checked(8)?;
+    let [hour, minute, second] = parse_fields(time, ':', [2, 2, 2])?;
     let rest = match rest.strip_prefix('.') {
         Some(fraction) => {
-            let behind = fraction.trim_start_matches(|digit: char| digit.is_ascii_digit());
-            (behind.len() < fraction.len()).then_some(behind)?
+            let after_digits = fraction.trim_start_matches(|digit: char| digit.is_ascii_digit());
+            (after_digits.len() < fraction.len()).then_some(after_digits)?
         }
         None => rest,
     };
@@ -36,23 +36,28 @@ fn rfc3339(text: &str) -> Option<u64> {
                 "-" => -1,
                 _ => return None,
             };
-            let [hours, minutes] = numbers(&rest[1..], ':', [2, 2])?;
+            let [hours, minutes] = parse_fields(&rest[1..], ':', [2, 2])?;
             (hours < 24 && minutes < 60).then_some(sign * (hours * 3600 + minutes * 60))?
         }
     };
-    // A leap second counts as the one behind it.
-    let is_clock = hour < 24 && minute < 60 && second <= 60;
-    let is_date = (1..=12).contains(&month) && (1..=days_in(year, month)).contains(&day);
-    if !is_clock || !is_date {
+    // A leap second is treated as the following second.
+    let is_valid_time = hour < 24 && minute < 60 && second <= 60;
+    let is_valid_date =
+        (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day);
+    if !is_valid_time || !is_valid_date {
         return None;
     }
     let seconds = days_since_1970(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second;
     u64::try_from(seconds - offset).ok()
 }
 
-/// Numbers of so many digits with `between` between them, and nothing else.
-fn numbers<const N: usize>(text: &str, between: char, digits: [usize; N]) -> Option<[i64; N]> {
-    let mut parts = text.split(between);
+/// Parses exactly `N` numbers with the given digit counts, separated by `separator`.
+fn parse_fields<const N: usize>(
+    text: &str,
+    separator: char,
+    digits: [usize; N],
+) -> Option<[i64; N]> {
+    let mut parts = text.split(separator);
     let mut found = [0; N];
     for (number, digits) in found.iter_mut().zip(digits) {
         let part = parts.next()?;
@@ -66,7 +71,7 @@ fn is_leap(year: i64) -> bool {
     year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
 }
 
-fn days_in(year: i64, month: i64) -> i64 {
+fn days_in_month(year: i64, month: i64) -> i64 {
     match month {
         2 if is_leap(year) => 29,
         2 => 28,
@@ -75,7 +80,7 @@ fn days_in(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Days from the first of January 1970; years count from March, so that the leap day comes last.
+/// Returns the days since 1970-01-01. Years are counted from March, so that the leap day comes last.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
@@ -84,7 +89,7 @@ fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
 }
 
 /// Formats Unix seconds as an RFC 3339 time in UTC.
-pub fn show(seconds: u64) -> String {
+pub fn format_time(seconds: u64) -> String {
     let (days, rest) = (seconds / 86_400, seconds % 86_400);
     // Beyond this, years have more than four digits.
     if days > 2_932_896 {
@@ -109,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_read_as_rfc_3339_has_them() {
+    fn rfc_3339_times_and_unix_timestamps_are_parsed() {
         for (text, seconds) in [
             ("1970-01-01T00:00:00Z", 0),
             ("2000-02-29T23:59:59Z", 951_868_799),
@@ -123,12 +128,12 @@ mod tests {
             ("1795341600", 1_795_341_600),
             ("0", 0),
         ] {
-            assert_eq!(parse_moment(text), Ok(seconds), "{text}");
+            assert_eq!(parse_time(text), Ok(seconds), "{text}");
         }
     }
 
     #[test]
-    fn what_is_no_moment_is_refused() {
+    fn invalid_times_are_rejected() {
         for text in [
             "",
             "now",
@@ -149,12 +154,12 @@ mod tests {
             "2026-11-22T10:00:00+24:00",
             "ääääääääää",
         ] {
-            assert!(parse_moment(text).is_err(), "{text}");
+            assert!(parse_time(text).is_err(), "{text}");
         }
     }
 
     #[test]
-    fn seconds_are_shown_as_they_are_read() {
+    fn formatting_and_parsing_round_trip() {
         for seconds in [
             0,
             86_399,
@@ -165,17 +170,17 @@ mod tests {
             253_402_300_799,
         ] {
             assert_eq!(
-                parse_moment(&show(seconds)),
+                parse_time(&format_time(seconds)),
                 Ok(seconds),
                 "{}",
-                show(seconds)
+                format_time(seconds)
             );
         }
         let mut seconds = 1;
         while seconds < 253_402_300_799 {
-            assert_eq!(parse_moment(&show(seconds)), Ok(seconds));
+            assert_eq!(parse_time(&format_time(seconds)), Ok(seconds));
             seconds += 86_400 * 29 + 12_345;
         }
-        assert_eq!(show(253_402_300_800), "253402300800");
+        assert_eq!(format_time(253_402_300_800), "253402300800");
     }
 }

@@ -1,7 +1,7 @@
-//! A few threads that run jobs which wait for the disk, for callers that must not.
+//! A small thread pool that runs blocking disk I/O for callers that must not block.
 //!
-//! Started when first needed, ended (after the jobs that are queued) when the owner is dropped. A job
-//! that cannot be handed over runs where it was submitted: late is better than never.
+//! Threads start on demand. When the pool is dropped, they finish the queued jobs and exit. A job that no thread can take
+//! runs on the submitting thread instead.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -18,19 +18,19 @@ use crate::threads;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Owns the threads; dropping it ends them.
+/// A thread pool. Dropping it stops its threads.
 pub(crate) struct Workers {
     queue: Arc<Queue>,
-    /// Whether dropping it waits for the threads.
-    joins: bool,
+    /// Whether `drop` waits for the threads.
+    join_on_drop: bool,
 }
 
-/// What jobs are submitted to. Outlives its threads: then jobs run where they are submitted.
+/// The pool's job queue. It may outlive the threads, in which case jobs run on the submitting thread.
 pub(crate) struct Queue {
     name: &'static str,
-    threads_max: usize,
+    max_threads: usize,
     state: Mutex<State>,
-    work: Condvar,
+    job_available: Condvar,
 }
 
 #[derive(Default)]
@@ -42,23 +42,23 @@ struct State {
 }
 
 impl Workers {
-    pub fn new(name: &'static str, threads_max: usize) -> Self {
+    pub fn new(name: &'static str, max_threads: usize) -> Self {
         let queue = Queue {
             name,
-            threads_max,
+            max_threads,
             state: Mutex::default(),
-            work: Condvar::new(),
+            job_available: Condvar::new(),
         };
         Self {
             queue: Arc::new(queue),
-            joins: true,
+            join_on_drop: true,
         }
     }
 
-    /// Workers for jobs that may hang. Dropping them does not wait for the threads, which end after their jobs.
-    pub fn detached(name: &'static str, threads_max: usize) -> Self {
-        let mut workers = Self::new(name, threads_max);
-        workers.joins = false;
+    /// Creates a pool for jobs that may hang. Dropping it does not wait for the threads, which exit after their jobs.
+    pub fn detached(name: &'static str, max_threads: usize) -> Self {
+        let mut workers = Self::new(name, max_threads);
+        workers.join_on_drop = false;
         workers
     }
 
@@ -74,11 +74,11 @@ impl Drop for Workers {
             state.is_closed = true;
             std::mem::take(&mut state.threads)
         };
-        self.queue.work.notify_all();
+        self.queue.job_available.notify_all();
         for thread in threads {
             // The last owner may be dropped by a task that one of these threads has just woken.
-            if self.joins && thread.thread().id() != thread::current().id() {
-                // A panic was reported where it happened.
+            if self.join_on_drop && thread.thread().id() != thread::current().id() {
+                // A panic has already been reported on its own thread.
                 let _ = thread.join();
             }
         }
@@ -90,8 +90,8 @@ impl Queue {
         let job: Job = Box::new(job);
         let mut state = self.state.lock();
         let busy = state.idle <= state.jobs.len();
-        if !state.is_closed && busy && state.threads.len() < self.threads_max {
-            self.start(&mut state);
+        if !state.is_closed && busy && state.threads.len() < self.max_threads {
+            self.start_thread(&mut state);
         }
         if state.is_closed || state.threads.is_empty() {
             drop(state);
@@ -99,10 +99,10 @@ impl Queue {
         }
         state.jobs.push_back(job);
         drop(state);
-        self.work.notify_one();
+        self.job_available.notify_one();
     }
 
-    /// Runs `job` on one of the threads; ready with what it returned.
+    /// Runs `job` on one of the threads, and returns a future of its result.
     pub fn run<T: Send + 'static>(
         self: &Arc<Self>,
         job: impl FnOnce() -> Result<T> + Send + 'static,
@@ -115,7 +115,7 @@ impl Queue {
             outcome: outcome.clone(),
         };
         self.submit(move || {
-            // The call consumes the job: what it held is released before the caller goes on.
+            // The call consumes the job, so its captures are released before the caller resumes.
             let value = panic::catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
                 let detail = "a storage job panicked";
                 Err(Error::new(
@@ -136,16 +136,16 @@ impl Queue {
         completion
     }
 
-    /// Starts one more thread; where that fails the queue is only longer.
-    fn start(self: &Arc<Self>, state: &mut State) {
+    /// Starts another thread. If that fails, jobs only wait longer.
+    fn start_thread(self: &Arc<Self>, state: &mut State) {
         let queue = self.clone();
-        match threads::start(self.name, move || queue.serve()) {
+        match threads::start(self.name, move || queue.run_worker()) {
             Ok(thread) => state.threads.push(thread),
             Err(error) => tracing::warn!(%error, name = self.name, "cannot start worker thread"),
         }
     }
 
-    fn serve(&self) {
+    fn run_worker(&self) {
         let _allowed = crate::blocking::allow();
         let mut state = self.state.lock();
         loop {
@@ -157,7 +157,7 @@ impl Queue {
                 return;
             } else {
                 state.idle += 1;
-                self.work.wait(&mut state);
+                self.job_available.wait(&mut state);
                 state.idle -= 1;
             }
         }
@@ -169,7 +169,7 @@ struct Outcome<T> {
     waker: Option<Waker>,
 }
 
-/// The result of a job. Dropping it abandons the wait, not the job.
+/// A future of a job's result. Dropping it does not cancel the job.
 pub(crate) struct Completion<T> {
     outcome: Arc<Mutex<Outcome<T>>>,
 }
@@ -222,13 +222,13 @@ mod tests {
     }
 
     #[test]
-    fn without_threads_a_job_runs_where_it_is_submitted() {
+    fn without_threads_a_job_runs_on_the_submitting_thread() {
         let workers = Workers::new("test", 1);
         let queue = workers.queue().clone();
         drop(workers);
-        let here = thread::current().id();
-        let there = block_on(queue.run(move || Ok(thread::current().id())));
-        assert_eq!(there.unwrap(), here);
+        let caller_id = thread::current().id();
+        let job_thread_id = block_on(queue.run(move || Ok(thread::current().id())));
+        assert_eq!(job_thread_id.unwrap(), caller_id);
     }
 
     #[test]

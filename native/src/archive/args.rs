@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use trilith::ring::Mode;
 
 use crate::server::parse_size;
-use crate::timestamp::parse_moment;
+use crate::timestamp::parse_time;
 
 const BACKUP_NOTES: &str = "\
     The backup contains every write acknowledged before it started. Each range is a consistent\n\
@@ -73,8 +73,8 @@ pub struct CheckArchiveArgs {
     pub fix: bool,
 }
 
-/// The flags that name a target server instead of a directory.
-const SERVER: [&str; 3] = ["at", "host", "port"];
+/// The flags that select a target server instead of a directory.
+const SERVER_FLAGS: [&str; 3] = ["at", "host", "port"];
 
 const RESTORE_NOTES: &str = "\
     When several data directories are given, each range is restored from its most complete\n\
@@ -94,11 +94,11 @@ pub struct RestoreArgs {
     /// Point in time to restore to, such as 2026-11-22T10:00:00Z or 1795341600. Defaults to the latest state.
     ///
     /// Writes made during that second are included. Requires an AOF with timestamps; a backup has no history.
-    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub to: Option<u64>,
 
     /// Data directory to create. Start it with `trilith serve --data DIR`; other nodes can then join.
-    #[arg(long, value_name = "DIR", required_unless_present_any = SERVER, conflicts_with_all = SERVER)]
+    #[arg(long, value_name = "DIR", required_unless_present_any = SERVER_FLAGS, conflicts_with_all = SERVER_FLAGS)]
     pub into: Option<PathBuf>,
 
     /// Address of any node in the target cluster, which must be empty (alternative to --into).
@@ -124,7 +124,7 @@ pub struct RestoreArgs {
 
     /// Options for the ACL users and settings in a backup.
     #[command(flatten)]
-    pub carried: CarriedArgs,
+    pub carried: MetadataArgs,
 
     /// Options shared by `restore` and `import`.
     #[command(flatten)]
@@ -133,24 +133,24 @@ pub struct RestoreArgs {
 
 /// Options for the ACL users and settings in a backup.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct CarriedArgs {
+pub struct MetadataArgs {
     /// When to restore a backup's ACL users and their passwords.
     ///
     /// `auto` keeps existing users; `yes` replaces users of the same name. A user is always skipped if restoring it
     /// would lock you out, or allow access without a password to a cluster that requires one.
-    #[arg(long, value_name = "WHEN", value_enum, default_value_t = Take::Auto)]
-    pub users: Take,
+    #[arg(long, value_name = "WHEN", value_enum, default_value_t = RestorePolicy::Auto)]
+    pub users: RestorePolicy,
 
     /// When to restore a backup's replication factor, quorums, rebalancing rate and runtime settings.
     ///
     /// `auto` changes only settings that still have their default values; `yes` overwrites all of them.
-    #[arg(long, value_name = "WHEN", value_enum, default_value_t = Take::Auto)]
-    pub settings: Take,
+    #[arg(long, value_name = "WHEN", value_enum, default_value_t = RestorePolicy::Auto)]
+    pub settings: RestorePolicy,
 }
 
 /// When to restore the users or settings in a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Take {
+pub enum RestorePolicy {
     /// Only if the target has no keys.
     Auto,
     /// Always.
@@ -163,7 +163,7 @@ pub enum Take {
 #[derive(Clone, Debug, clap::Args)]
 pub struct LoadingArgs {
     /// Mode of the data directory to create. Defaults to the mode of the source, and to `cluster` for Redis's files.
-    #[arg(long, value_name = "MODE", value_parser = crate::server::mode_parser(), conflicts_with_all = SERVER)]
+    #[arg(long, value_name = "MODE", value_parser = crate::server::mode_parser(), conflicts_with_all = SERVER_FLAGS)]
     pub mode: Option<Mode>,
 
     /// Skip unsupported data, such as module types, and list it in the report instead of failing.
@@ -186,7 +186,7 @@ pub struct ImportArgs {
     pub source: PathBuf,
 
     /// Data directory to create. Start it with `trilith serve --data DIR`.
-    #[arg(long, value_name = "DIR", required_unless_present_any = SERVER, conflicts_with_all = SERVER)]
+    #[arg(long, value_name = "DIR", required_unless_present_any = SERVER_FLAGS, conflicts_with_all = SERVER_FLAGS)]
     pub into: Option<PathBuf>,
 
     /// Address of the target server, or of any node in the target cluster.
@@ -212,7 +212,7 @@ pub struct ImportArgs {
 
     /// Options for the ACL users and settings in a backup.
     #[command(flatten)]
-    pub carried: CarriedArgs,
+    pub carried: MetadataArgs,
 
     /// Options shared by `restore` and `import`.
     #[command(flatten)]
@@ -250,9 +250,9 @@ pub struct ExportArgs {
 impl BackupArgs {
     /// The address of the node to connect to.
     pub fn address(&self) -> String {
-        let is_named = (self.host.as_str(), self.port) != ("127.0.0.1", 6379);
-        let variable = || std::env::var("TRILITH_AT").ok().filter(|_| !is_named);
-        let at = self.at.clone().or_else(variable);
+        let is_explicit = (self.host.as_str(), self.port) != ("127.0.0.1", 6379);
+        let from_env = || std::env::var("TRILITH_AT").ok().filter(|_| !is_explicit);
+        let at = self.at.clone().or_else(from_env);
         at.unwrap_or_else(|| format!("{}:{}", self.host, self.port))
     }
 }
@@ -279,9 +279,9 @@ mod tests {
 
     use crate::cli::{Action, Cli};
 
-    fn address(words: &str) -> Result<String, String> {
-        let words = ["trilith"].into_iter().chain(words.split(' '));
-        let cli = Cli::try_parse_from(words).map_err(|error| error.to_string())?;
+    fn address(args: &str) -> Result<String, String> {
+        let args = ["trilith"].into_iter().chain(args.split(' '));
+        let cli = Cli::try_parse_from(args).map_err(|error| error.to_string())?;
         match cli.action {
             Some(Action::Backup(args)) => Ok(args.address()),
             Some(Action::Import(args)) => Ok(args.address()),
@@ -291,8 +291,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_named_as_for_all_tools_or_by_host_and_port() {
-        for (words, wanted) in [
+    fn the_address_is_taken_from_at_or_from_host_and_port() {
+        for (args, expected) in [
             ("backup --to d --at 10.0.0.1:7001", "10.0.0.1:7001"),
             ("backup --to d --host 10.0.0.1 --port 7001", "10.0.0.1:7001"),
             ("backup --to d --port 7001", "127.0.0.1:7001"),
@@ -304,12 +304,12 @@ mod tests {
             ("restore --from d --at 10.0.0.1:7001", "10.0.0.1:7001"),
             ("restore --from d --host h --port 7001", "h:7001"),
         ] {
-            assert_eq!(address(words).as_deref(), Ok(wanted), "{words}");
+            assert_eq!(address(args).as_deref(), Ok(expected), "{args}");
         }
     }
 
     #[test]
-    fn a_host_without_a_port_asks_for_the_port() {
+    fn host_requires_port() {
         for command in ["restore --from d", "import x.rdb"] {
             let error = address(&format!("{command} --host h")).unwrap_err();
             let (missing, _usage) = error.split_once("Usage:").unwrap();
@@ -336,8 +336,8 @@ mod tests {
     }
 
     #[test]
-    fn two_names_for_a_node_or_none_are_refused() {
-        for words in [
+    fn conflicting_or_missing_targets_are_rejected() {
+        for args in [
             "backup --to d --at a:1 --port 2",
             "restore --from d",
             "restore --from d --at a:1 --into e",
@@ -347,7 +347,7 @@ mod tests {
             "import x.rdb --into d --allow-flush",
             "import x.rdb --at a:1 --mode standalone",
         ] {
-            assert!(address(words).is_err(), "{words}");
+            assert!(address(args).is_err(), "{args}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A blocking connection that sends many commands before it reads their replies.
+//! A blocking RESP connection that supports pipelining.
 
 use std::io::{self, Read, Write};
 use std::time::Duration;
@@ -10,21 +10,20 @@ use trilith::command::Reply;
 use crate::operate::Link;
 use crate::resp::read_reply;
 
-pub const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// A server whose disk is slow may take its time over a large batch.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(120);
-/// The longest line that is waited for.
-const LINE_BYTES_MAX: usize = 64 << 10;
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Generous, because a server with a slow disk can take long to execute a large batch.
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
+const MAX_LINE_BYTES: usize = 64 << 10;
 
-/// See the module.
+/// A stream to a server, with a buffer of unparsed input.
 pub struct Connection<L = Link> {
     pub link: L,
     input: BytesMut,
 }
 
-/// The error for bytes or a reply that cannot be.
-pub fn unexpected(what: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.into())
+/// Builds the error for malformed input or an unexpected reply.
+pub fn unexpected(message: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 
 impl<L: Read + Write> Connection<L> {
@@ -36,20 +35,19 @@ impl<L: Read + Write> Connection<L> {
     }
 
     /// Sends one command.
-    pub fn send(&mut self, words: &[impl AsRef<[u8]>]) -> io::Result<()> {
+    pub fn send(&mut self, args: &[impl AsRef<[u8]>]) -> io::Result<()> {
         let mut request = Vec::new();
-        encode::command(&mut request, words);
+        encode::command(&mut request, args);
         self.link.write_all(&request)
     }
 
     /// Sends one command and reads its reply.
-    pub fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> io::Result<Reply> {
-        self.send(words)?;
-        self.reply()
+    pub fn request(&mut self, args: &[impl AsRef<[u8]>]) -> io::Result<Reply> {
+        self.send(args)?;
+        self.read_reply()
     }
 
-    /// The next reply.
-    pub fn reply(&mut self) -> io::Result<Reply> {
+    pub fn read_reply(&mut self) -> io::Result<Reply> {
         loop {
             if let Some((reply, len)) = read_reply(&self.input).map_err(unexpected)? {
                 self.input.advance(len);
@@ -59,9 +57,9 @@ impl<L: Read + Write> Connection<L> {
         }
     }
 
-    /// The next line that is not empty, without its end.
-    pub fn line(&mut self) -> io::Result<String> {
-        while self.input.len() < LINE_BYTES_MAX || self.input.contains(&b'\n') {
+    /// Reads the next non-empty line, without its line terminator.
+    pub fn read_line(&mut self) -> io::Result<String> {
+        while self.input.len() < MAX_LINE_BYTES || self.input.contains(&b'\n') {
             match self.input.iter().position(|&byte| byte == b'\n') {
                 None => self.fill()?,
                 Some(0) => self.input.advance(1),
@@ -76,20 +74,20 @@ impl<L: Read + Write> Connection<L> {
         Err(unexpected("reply line is too long"))
     }
 
-    /// The next bytes as they are: at least one, and at most `bytes_max`.
-    pub fn bytes(&mut self, bytes_max: u64) -> io::Result<Bytes> {
+    /// Reads raw bytes: at least one, and at most `max_bytes`.
+    pub fn read_bytes(&mut self, max_bytes: u64) -> io::Result<Bytes> {
         while self.input.is_empty() {
             self.fill()?;
         }
-        let len = bytes_max.min(self.input.len() as u64);
+        let len = max_bytes.min(self.input.len() as u64);
         Ok(self.input.split_to(len as usize).freeze())
     }
 
     fn fill(&mut self) -> io::Result<()> {
-        let mut piece = [0; 64 * 1024];
-        match self.link.read(&mut piece) {
+        let mut buffer = [0; 64 * 1024];
+        match self.link.read(&mut buffer) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(len) => self.input.extend_from_slice(&piece[..len]),
+            Ok(len) => self.input.extend_from_slice(&buffer[..len]),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! Where what is restored or imported goes: a directory that is being made, or a server that runs.
+//! The destination of a restore or import: a new data directory, or a running server.
 
 use std::path::PathBuf;
 
@@ -6,90 +6,95 @@ use trilith::command::{Command, Reply};
 use trilith::restore::{BulkSink, Libraries, NewNode, Sink};
 use trilith::ring::Mode;
 
-use super::live::Live;
 use super::node;
+use super::server_sink::ServerSink;
 use crate::files::draft::Draft;
-use crate::operate::{Problem, advice, count, in_words, put_out};
+use crate::operate::{CliError, advice, count, describe_io_error, print_line};
 use crate::{FileStorage, NativeRuntime, last_map};
 
-/// How it is said where something goes.
-pub struct Where {
-    /// The directory to make; without one it goes to the server.
+/// The destination as specified on the command line.
+pub struct DestinationSpec {
+    /// The data directory to create; `None` to load into the server.
     pub into: Option<PathBuf>,
-    /// The server, HOST:PORT.
+    /// The server's address, as HOST:PORT.
     pub address: String,
-    /// Memory for a directory's store.
+    /// The memory budget of the new directory's store, in bytes.
     pub memory: u64,
-    /// The mode of a directory's store, if it is not to be that of the source.
+    /// The mode of the new directory's store; `None` for the source's mode.
     pub mode: Option<Mode>,
 }
 
-impl Where {
-    /// In words, behind "loaded".
-    pub fn name(&self) -> String {
+impl DestinationSpec {
+    /// Describes the destination for the report, such as "into DIR".
+    pub fn describe(&self) -> String {
         match &self.into {
             Some(into) => format!("into {}", into.display()),
             None => format!("into the server at {}", self.address),
         }
     }
 
-    /// Opens it. What a server holds may be removed only if `may_flush`.
-    pub async fn open(&self, of_source: Mode, may_flush: bool) -> Result<Destination, Problem> {
+    /// Creates the directory or connects to the server. Existing keys may be flushed only if `may_flush` is set.
+    pub async fn open(&self, source_mode: Mode, may_flush: bool) -> Result<Destination, CliError> {
         let Some(into) = &self.into else {
-            let live = Live::connect(&self.address, may_flush);
-            let live = live.map_err(|error| unreached(&self.address, &error))?;
-            return Ok(Destination::Server(live));
+            let server = ServerSink::connect(&self.address, may_flush);
+            let server = server.map_err(|error| unreachable_error(&self.address, &error))?;
+            return Ok(Destination::Server(server));
         };
-        let draft = Draft::begin(into).map_err(Problem::of)?;
-        let node = node::open(&draft.path(), self.memory, self.mode.unwrap_or(of_source)).await?;
+        let staging = Draft::begin(into).map_err(CliError::from_failure)?;
+        let node = node::open(
+            &staging.path(),
+            self.memory,
+            self.mode.unwrap_or(source_mode),
+        )
+        .await?;
         Ok(Destination::Directory {
-            draft,
+            staging,
             node: NewNode::new(node),
         })
     }
 }
 
-/// The outcome of installing libraries of functions.
+/// The outcome of installing function libraries.
 #[derive(Default)]
-pub struct Installed {
-    /// What was done, in words.
-    pub remarks: Vec<String>,
-    /// Whether any library is missing.
-    pub has_refusals: bool,
+pub struct LibraryReport {
+    /// Lines for the report.
+    pub messages: Vec<String>,
+    /// Whether any library failed to load.
+    pub has_failures: bool,
 }
 
-impl Installed {
+impl LibraryReport {
     /// Returns the report, or prints it and fails if libraries are missing and may not be skipped.
-    pub fn conclude(&self, report: String, may_skip: bool) -> Result<String, Problem> {
-        if !self.has_refusals || may_skip {
+    pub fn finish_report(&self, report: String, may_skip: bool) -> Result<String, CliError> {
+        if !self.has_failures || may_skip {
             return Ok(report);
         }
-        put_out(report)?;
-        Err(Problem::incomplete(
+        print_line(report)?;
+        Err(CliError::incomplete(
             "the keys were loaded, but some function libraries were not",
             "load them with FUNCTION LOAD, or accept their loss with --skip-unsupported",
         ))
     }
 }
 
-/// See the module.
+/// An open destination, which accepts commands as a `Sink`.
 pub enum Destination {
-    /// A node's directory.
+    /// A new data directory.
     Directory {
-        /// Removed unless it is finished.
-        draft: Draft,
-        /// The node in it, which is alone.
+        /// The temporary directory, which is deleted unless it is committed.
+        staging: Draft,
+        /// The single node opened in the temporary directory.
         node: NewNode<FileStorage, NativeRuntime>,
     },
-    /// A server, by one of its nodes if it is a cluster.
-    Server(Live),
+    /// A running server, or any node of a cluster.
+    Server(ServerSink),
 }
 
 impl Sink for Destination {
     async fn run(&mut self, batch: Vec<Command>) -> trilith::Result<Vec<Reply>> {
         match self {
             Self::Directory { node, .. } => node.run(batch).await,
-            Self::Server(live) => live.run(batch).await,
+            Self::Server(server) => server.run(batch).await,
         }
     }
 
@@ -105,55 +110,55 @@ impl Sink for Destination {
     }
 
     fn needs_stand_ins(&self) -> bool {
-        matches!(self, Self::Server(live) if live.needs_stand_ins())
+        matches!(self, Self::Server(server) if server.needs_stand_ins())
     }
 
     fn mode(&self) -> Mode {
         match self {
             Self::Directory { node, .. } => node.mode(),
-            Self::Server(live) => live.mode(),
+            Self::Server(server) => server.mode(),
         }
     }
 }
 
 impl Destination {
-    /// Names the mode of a new directory, which cannot be changed later.
-    pub fn remark_on_mode(&self) -> Option<String> {
+    /// Returns a report line with the mode of a new data directory, which cannot be changed later.
+    pub fn mode_message(&self) -> Option<String> {
         let mode = self.mode();
         matches!(self, Self::Directory { .. })
             .then(|| format!("The data directory is in {mode} mode."))
     }
 
-    /// The server's address, if it is one.
+    /// The server's address; `None` for a directory.
     pub fn address(&self) -> Option<&str> {
         match self {
-            Self::Server(live) => Some(live.address()),
+            Self::Server(server) => Some(server.address()),
             Self::Directory { .. } => None,
         }
     }
 
-    /// Whether it is known to hold nothing.
+    /// Whether the destination is known to have no keys.
     pub fn is_empty(&mut self) -> bool {
         match self {
-            Self::Server(live) => live.keys().is_ok_and(|keys| keys == 0),
+            Self::Server(server) => server.count_keys().is_ok_and(|keys| keys == 0),
             Self::Directory { .. } => true,
         }
     }
 
-    /// Fails if a server holds anything.
-    pub fn check_empty(&mut self) -> Result<(), Problem> {
-        let Self::Server(live) = self else {
+    /// Fails if the destination is a server that has keys.
+    pub fn check_empty(&mut self) -> Result<(), CliError> {
+        let Self::Server(server) = self else {
             return Ok(());
         };
-        match live
-            .keys()
-            .map_err(|error| unreached(live.address(), &error))?
+        match server
+            .count_keys()
+            .map_err(|error| unreachable_error(server.address(), &error))?
         {
             0 => Ok(()),
-            keys => Err(Problem::failed(
+            keys => Err(CliError::failed(
                 format!(
                     "the cluster at {} is not empty ({}); nothing was restored",
-                    live.address(),
+                    server.address(),
                     count(keys, "key")
                 ),
                 "restore into a new, empty cluster, or use trilith import to add to existing data",
@@ -161,15 +166,14 @@ impl Destination {
         }
     }
 
-    /// Installs libraries of functions.
-    pub async fn install(&mut self, libraries: &Libraries) -> Installed {
+    pub async fn install_libraries(&mut self, libraries: &Libraries) -> LibraryReport {
         let names: Vec<&str> = libraries.iter().map(|(name, _)| name).collect();
         if names.is_empty() {
-            return Installed::default();
+            return LibraryReport::default();
         }
-        let refusals = match self {
-            Self::Server(live) => super::libraries::load(&mut live.connection, libraries)
-                .map_err(|error| in_words(&error)),
+        let failures = match self {
+            Self::Server(server) => super::libraries::load(&mut server.connection, libraries)
+                .map_err(|error| describe_io_error(&error)),
             Self::Directory { node, .. } => {
                 let proposed = node.node().propose(libraries.proposal()).await;
                 proposed
@@ -177,65 +181,73 @@ impl Destination {
                     .map_err(|error| error.to_string())
             }
         };
-        let refusals = refusals.unwrap_or_else(|why| vec![format!("libraries ({why})")]);
-        let mut said = vec![format!("Function libraries: {}.", names.join(", "))];
-        said.extend(
-            refusals
+        let failures = failures.unwrap_or_else(|reason| vec![format!("libraries ({reason})")]);
+        let mut messages = vec![format!("Function libraries: {}.", names.join(", "))];
+        messages.extend(
+            failures
                 .iter()
-                .map(|refusal| format!("NOT loaded: {refusal}.")),
+                .map(|failure| format!("NOT loaded: {failure}.")),
         );
-        Installed {
-            remarks: said,
-            has_refusals: !refusals.is_empty(),
+        LibraryReport {
+            messages,
+            has_failures: !failures.is_empty(),
         }
     }
 
-    /// Ends it: a directory gets its name if all went well. Gives back what came of it, and the number of keys there.
-    pub async fn end<T>(self, loaded: Result<T, Problem>) -> Result<(T, u64), Problem> {
+    /// Closes the destination, and renames a new directory into place if `loaded` is `Ok`. Returns the value of `loaded`
+    /// and the destination's key count.
+    pub async fn finish<T>(self, loaded: Result<T, CliError>) -> Result<(T, u64), CliError> {
         match self {
-            Self::Server(mut live) => {
+            Self::Server(mut server) => {
                 let loaded = loaded?;
-                // Some nodes of a cluster may not be reached from here.
-                let keys = live.keys().or_else(|_| live.own_keys());
-                let keys = keys.map_err(|error| unreached(live.address(), &error))?;
+                // Some nodes of a cluster may be unreachable from this machine.
+                let keys = server.count_keys().or_else(|_| server.count_local_keys());
+                let keys = keys.map_err(|error| unreachable_error(server.address(), &error))?;
                 Ok((loaded, keys))
             }
             Self::Directory {
-                draft,
-                node: mut new,
+                staging,
+                node: mut new_node,
             } => {
                 let finished = if loaded.is_ok() {
-                    new.finish().await
+                    new_node.finish().await
                 } else {
                     Ok(())
                 };
-                let node = new.node().clone();
-                drop(new);
+                let node = new_node.node().clone();
+                drop(new_node);
                 let keys = node.store().dbsize();
                 let view = node.view();
                 let closed = finished
                     .and(node.close().await)
                     .map_err(|error| error.to_string());
                 let loaded = loaded?;
-                // With this file the node knows its users and functions from its first moment on.
-                let write_map =
-                    |map| last_map::write(&draft.path(), map).map_err(|error| in_words(&error));
+                // This file gives the node its users and functions immediately at startup.
+                let write_map = |map| {
+                    last_map::write(&staging.path(), map).map_err(|error| describe_io_error(&error))
+                };
                 let closed = closed.and_then(|()| view.map.as_ref().map_or(Ok(()), write_map));
                 closed.map_err(|error| {
-                    let what = format!("cannot finish writing {}: {error}", draft.path().display());
-                    Problem::failed(what, "check free disk space and try again")
+                    let message = format!(
+                        "cannot finish writing {}: {error}",
+                        staging.path().display()
+                    );
+                    CliError::failed(message, "check free disk space and try again")
                 })?;
                 drop(node);
-                draft.commit().map_err(Problem::of)?;
+                staging.commit().map_err(CliError::from_failure)?;
                 Ok((loaded, keys))
             }
         }
     }
 }
 
-fn unreached(address: &str, error: &std::io::Error) -> Problem {
-    Problem::failed(
-        format!("cannot reach the server at {address}: {}", in_words(error)),
+fn unreachable_error(address: &str, error: &std::io::Error) -> CliError {
+    CliError::failed(
+        format!(
+            "cannot reach the server at {address}: {}",
+            describe_io_error(error)
+        ),
         advice(error)
             .unwrap_or("check that the server is running and that this is its client address"),
     )

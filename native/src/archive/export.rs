@@ -13,13 +13,13 @@ use trilith::{Durability, Error, Object, Result, Runtime, Storage, Writer};
 use super::args::ExportArgs;
 use super::node::Node;
 use super::progress::Bar;
-use super::reading::Reading;
+use super::read_only::ReadOnlyDir;
+use crate::files::archive_dir::ArchiveDir;
 use crate::files::draft::Draft;
-use crate::files::durable::folder_of;
+use crate::files::durable::parent_dir;
 use crate::files::failure;
-use crate::files::folder::Folder;
 use crate::last_map;
-use crate::operate::{Problem, count, put_out};
+use crate::operate::{CliError, count, print_line};
 use crate::server::format_size;
 use crate::{NativeRuntime, block_on, sys};
 
@@ -27,9 +27,9 @@ use crate::{NativeRuntime, block_on, sys};
 ///
 /// # Errors
 /// The data directory cannot be read, or the destination cannot be created.
-pub fn export(args: &ExportArgs) -> Result<(), Problem> {
+pub fn export(args: &ExportArgs) -> Result<(), CliError> {
     if !args.from.join("META").is_file() {
-        return Err(Problem::failed(
+        return Err(CliError::failed(
             format!("{} is not a Trilith data directory", args.from.display()),
             "specify the directory that was passed to trilith serve --data",
         ));
@@ -39,14 +39,14 @@ pub fn export(args: &ExportArgs) -> Result<(), Problem> {
         .extension()
         .is_some_and(|extension| extension == "rdb");
     if to_file && args.to.exists() {
-        return Err(Problem::failed(
+        return Err(CliError::failed(
             format!("{} already exists", args.to.display()),
             "choose a new file name; nothing was changed",
         ));
     }
     let exported = block_on(run(args, to_file))?;
     let (bytes, keys) = (exported.written.bytes, exported.written.keys);
-    put_out(match args.json {
+    print_line(match args.json {
         true => serde_json::json!({
             "to": args.to.display().to_string(),
             "keys": keys,
@@ -63,18 +63,18 @@ pub fn export(args: &ExportArgs) -> Result<(), Problem> {
     })
 }
 
-async fn run(args: &ExportArgs, to_file: bool) -> Result<ExportStats, Problem> {
-    let draft = match to_file {
+async fn run(args: &ExportArgs, to_file: bool) -> Result<ExportStats, CliError> {
+    let staging = match to_file {
         true => None,
-        false => Some(Draft::begin(&args.to).map_err(Problem::of)?),
+        false => Some(Draft::begin(&args.to).map_err(CliError::from_failure)?),
     };
-    let reading = Reading::of(&args.from)?;
-    let node = reading.open(args.memory).await?;
+    let read_only_dir = ReadOnlyDir::new(&args.from)?;
+    let node = read_only_dir.open(args.memory).await?;
     if has_unapplied_writes(&node) {
         if let Err(error) = node.close().await {
             tracing::debug!(%error, "cannot close the store cleanly");
         }
-        return Err(Problem::failed(
+        return Err(CliError::failed(
             format!(
                 "cannot export {}: it is a member of a cluster, and only a leader can tell which of its latest writes \
                  are committed",
@@ -83,35 +83,35 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<ExportStats, Problem> {
             "restore a backup or the nodes' archives with trilith restore --into DIR, and export that directory",
         ));
     }
-    let exported = match &draft {
-        None => to_rdb(&node, args, &args.to).await,
-        Some(draft) => to_log(&node, args, &draft.path()).await,
+    let exported = match &staging {
+        None => export_to_rdb(&node, args, &args.to).await,
+        Some(staging) => export_to_aof(&node, args, &staging.path()).await,
     };
     let closed = node.close().await;
     let fail = |error: Error| {
-        Problem::failed(
+        CliError::failed(
             format!("cannot export {}: {error}", args.from.display()),
             "check free disk space and permissions",
         )
     };
     let exported = exported.map_err(fail)?;
     closed.map_err(fail)?;
-    if let Some(draft) = draft {
-        draft.commit().map_err(Problem::of)?;
+    if let Some(staging) = staging {
+        staging.commit().map_err(CliError::from_failure)?;
     }
     Ok(exported)
 }
 
 /// Whether the log of a replicated range has writes that an export would leave out.
 fn has_unapplied_writes(node: &Node) -> bool {
-    let has_some = |replica: &Replica| {
+    let has_unapplied = |replica: &Replica| {
         let entries = replica.entries_from(replica.applied().index + 1);
         !replica.is_sole_voter() && entries.iter().any(|entry| entry.is_command())
     };
-    (node.mode().ranges()).any(|range| node.inspect(range, has_some) == Some(true))
+    (node.mode().ranges()).any(|range| node.inspect(range, has_unapplied) == Some(true))
 }
 
-async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats> {
+async fn export_to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats> {
     let name = to.file_name().unwrap_or_default().to_string_lossy();
     let options = EncodeOptions {
         version: args.rdb_version,
@@ -119,8 +119,8 @@ async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats
     };
     let now_ms = NativeRuntime::new().wall_ms();
     let bar = Bar::unbounded("Exporting");
-    let tell = |progress| bar.show(progress);
-    // The store has the map only if the node held a replica of the meta range, and that may be behind.
+    let on_progress = |progress| bar.update(progress);
+    // The store has the cluster map only if the node held a replica of the meta range, and that replica may be stale.
     let (view, last) = (node.view(), last_map::read(&args.from));
     let map = view.map.iter().chain(&last).max_by_key(|map| map.version);
     let libraries: Vec<_> = map
@@ -130,19 +130,19 @@ async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats
     export_rdb(
         node.store(),
         &libraries,
-        Folder::new(folder_of(to)),
+        ArchiveDir::new(parent_dir(to)),
         &name,
         options,
         now_ms,
-        tell,
+        on_progress,
     )
     .await
 }
 
-/// A base, an incremental file that holds nothing yet, and the manifest, which is written last.
-async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats> {
-    let folder = to.join(names::DIRECTORY);
-    fs::create_dir_all(&folder).map_err(|error| {
+/// Writes an AOF directory: a base file, an empty incremental file, and finally the manifest.
+async fn export_to_aof(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats> {
+    let dir = to.join(names::DIRECTORY);
+    fs::create_dir_all(&dir).map_err(|error| {
         Error::new(
             trilith::ErrorKind::Failed,
             "creating the AOF directory",
@@ -151,8 +151,8 @@ async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats
     })?;
     let (base, increment) = (names::base(1), names::incremental(1));
     let seconds = NativeRuntime::new().wall_ms() / 1000;
-    let exported = to_rdb(node, args, &folder.join(&base)).await?;
-    let storage = Folder::new(&folder);
+    let exported = export_to_rdb(node, args, &dir.join(&base)).await?;
+    let storage = ArchiveDir::new(&dir);
     write(&storage, &increment, b"").await?;
     let manifest = Manifest {
         base: Some(File {
@@ -169,11 +169,11 @@ async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats
         &manifest.encode(),
     )
     .await?;
-    sys::sync_dir(&folder).map_err(|error| failure("syncing the AOF directory", &error))?;
+    sys::sync_dir(&dir).map_err(|error| failure("syncing the AOF directory", &error))?;
     Ok(exported)
 }
 
-async fn write(storage: &Folder, name: &str, bytes: &[u8]) -> Result<()> {
+async fn write(storage: &ArchiveDir, name: &str, bytes: &[u8]) -> Result<()> {
     let mut writer = storage.create(Object::Archive(name.into())).await?;
     let end = writer.append(bytes)?;
     writer.settle(end, Durability::Synced).await

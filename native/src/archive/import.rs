@@ -1,33 +1,33 @@
 //! `trilith import`.
 
 use super::args::ImportArgs;
-use super::bring::Bringing;
-use super::destination::Where;
-use super::restore::Wanted;
+use super::destination::DestinationSpec;
+use super::load_job::LoadJob;
+use super::restore::LoadRequest;
 use crate::block_on;
-use crate::operate::{Problem, put_out};
+use crate::operate::{CliError, print_line};
 
 /// Runs `trilith import` and prints the report.
 ///
 /// # Errors
 /// The source cannot be read, the target cannot be written, or some data was not loaded.
-pub fn import(args: &ImportArgs) -> Result<(), Problem> {
-    let bringing = Bringing {
+pub fn import(args: &ImportArgs) -> Result<(), CliError> {
+    let job = LoadJob {
         from: &args.source,
-        wanted: Wanted {
+        request: LoadRequest {
             to: None,
             skip_unsupported: args.loading.skip_unsupported,
         },
-        to: Where {
+        destination: DestinationSpec {
             into: args.into.clone(),
             address: args.address(),
             memory: args.loading.memory,
             mode: args.loading.mode,
         },
-        carried: args.carried,
+        metadata_args: args.carried,
         may_flush: args.allow_flush,
         must_be_empty: false,
-        in_json: args.loading.json,
+        as_json: args.loading.json,
     };
-    put_out(block_on(bringing.run())?)
+    print_line(block_on(job.run())?)
 }

@@ -1,4 +1,4 @@
-//! Libraries of functions: from and to a server that runs, and from the directory of a node.
+//! Reads function libraries from a server or a data directory, and loads them into a server.
 
 use std::io;
 use std::path::Path;
@@ -9,35 +9,38 @@ use trilith::restore::Libraries;
 use super::connection::Connection;
 use crate::last_map;
 
-/// Reported when neither an archive nor a `cluster.json` says which libraries there were.
+/// Reported when neither an archive nor a `cluster.json` records the libraries.
 pub const NOT_RECORDED: &str = "Function libraries were NOT restored because these files do not record them. \
     Reload them with FUNCTION LOAD.";
 
-/// How far above a file of its archive a node's directory can be: `DIR/archive/appendonlydir/FILE`.
+/// The maximum depth of an archive file below its data directory: `DIR/archive/appendonlydir/FILE`.
 const ARCHIVE_DEPTH: usize = 3;
 
-/// The libraries to restore from `from`, whose files have `archived`. `None` if nothing records them.
+/// Chooses the libraries to restore from `from`, whose archive contains `archived`. `None` if no file records them.
 ///
 /// A node's `cluster.json` is synced before a change is acknowledged, so it is preferred for the newest state of a whole
 /// directory. It is also the fallback for archives of older versions.
 pub fn to_restore(from: &Path, archived: &Libraries, is_newest: bool) -> Option<Libraries> {
-    let of_directory = |directory| last_map::read(directory).map(|map| Libraries::from_map(&map));
-    let newest = is_newest.then(|| of_directory(from)).flatten();
+    let from_cluster_map =
+        |directory| last_map::read(directory).map(|map| Libraries::from_map(&map));
+    let newest = is_newest.then(|| from_cluster_map(from)).flatten();
     let archived = || archived.is_recorded().then(|| archived.clone());
-    let beside = || {
+    let from_ancestor = || {
         from.ancestors()
             .take(1 + ARCHIVE_DEPTH)
-            .find_map(of_directory)
+            .find_map(from_cluster_map)
     };
-    newest.or_else(archived).or_else(beside)
+    newest.or_else(archived).or_else(from_ancestor)
 }
 
-/// The libraries that a server has, or the error that it answers.
+/// Returns a server's function libraries, or its error reply.
 pub fn list(connection: &mut Connection) -> io::Result<Result<Libraries, String>> {
     let mut libraries = Libraries::default();
-    let listed = match connection.ask(&["FUNCTION", "LIST", "WITHCODE"])? {
+    let listed = match connection.request(&["FUNCTION", "LIST", "WITHCODE"])? {
         Reply::Array(listed) => listed,
-        Reply::Error(why) if !why.contains("unknown command") => return Ok(Err(why.into())),
+        Reply::Error(reason) if !reason.contains("unknown command") => {
+            return Ok(Err(reason.into()));
+        }
         _ => Vec::new(),
     };
     for library in listed {
@@ -55,13 +58,15 @@ pub fn list(connection: &mut Connection) -> io::Result<Result<Libraries, String>
     Ok(Ok(libraries))
 }
 
-/// Loads libraries, in the place of those with their names. Returns each that the server refuses, and why, in words.
+/// Loads libraries, replacing any of the same name. Returns the name and error of each one that the server rejects.
 pub fn load(connection: &mut Connection, libraries: &Libraries) -> io::Result<Vec<String>> {
-    let mut refusals = Vec::new();
+    let mut rejections = Vec::new();
     for (name, code) in libraries.iter() {
-        if let Reply::Error(why) = connection.ask(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", code])? {
-            refusals.push(format!("library {name} ({why})"));
+        if let Reply::Error(reason) =
+            connection.request(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", code])?
+        {
+            rejections.push(format!("library {name} ({reason})"));
         }
     }
-    Ok(refusals)
+    Ok(rejections)
 }

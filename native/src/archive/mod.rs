@@ -5,30 +5,30 @@
 
 mod args;
 mod backup;
-mod bring;
-mod check;
+mod check_archive;
 mod cluster;
 pub(crate) mod connection;
 mod destination;
 mod export;
 mod import;
 pub(crate) mod libraries;
-pub(crate) mod live;
+mod load_job;
 mod newest;
 mod node;
-mod part;
 mod progress;
-mod reading;
+mod provenance;
+mod read_only;
+mod report;
 mod restore;
-mod show;
+pub(crate) mod server_sink;
 mod source;
 
 pub use args::{BackupArgs, CheckArchiveArgs, ExportArgs, ImportArgs, RestoreArgs};
 pub use backup::backup;
 #[doc(hidden)]
 pub use backup::fuzz as backup_fuzz;
-pub use check::check;
+pub use check_archive::check;
 pub use export::export;
 pub use import::import;
-pub(crate) use reading::Reading;
+pub(crate) use read_only::ReadOnlyDir;
 pub use restore::restore;

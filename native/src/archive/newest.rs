@@ -1,10 +1,10 @@
-//! Which of the files in a folder has the newest state: a log and a snapshot may lie side by side.
+//! Chooses between an AOF and an RDB snapshot in the same directory, by which has the newer state.
 //!
-//! Redis loads the log if it is told to write one, and else the snapshot. What it is told stands in no file. But a log
-//! that is written has all that the snapshot has, and one that was switched off ends before it. So it is a matter of
-//! time. Files of our own tell of every second in which something changed, whatever became of the files. Of Redis's,
-//! the snapshot says when it was made, and the log's files when they were last written to. Where copying has changed
-//! that, and the log says nothing itself, the caller has to choose.
+//! Redis loads the AOF if `appendonly` is on, and otherwise the snapshot, but that setting is not in the files. An active
+//! AOF contains everything in the snapshot, and a disabled one ends before it, so timestamps decide. Trilith's files record
+//! every second in which data changed, independently of file system metadata. For Redis's files, the snapshot records its
+//! creation time, and the AOF is dated by its modification time. If copying has changed that time and the AOF has no
+//! timestamps, the user must choose.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,24 +17,24 @@ use trilith::{Result, Storage};
 
 use super::source::Source;
 use crate::block_on;
-use crate::operate::Problem;
+use crate::operate::CliError;
 
-/// When a snapshot was made, or the newest second that a log tells of.
+/// A snapshot's creation time, or the latest timestamp in an AOF.
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct RecordedTime {
     seconds: u64,
-    /// Whether Trilith has written it: then that is the second of its newest change.
-    is_ours: bool,
+    /// Whether Trilith wrote the file, in which case `seconds` is the time of the latest write.
+    is_trilith: bool,
 }
 
-/// When a file was last written to, and when it was created, where that is known.
+/// A file's modification time and, if the file system records it, its creation time.
 #[derive(Clone, Copy, Debug)]
-struct Times {
-    changed: SystemTime,
+struct FileTimes {
+    modified: SystemTime,
     created: Option<SystemTime>,
 }
 
-/// What is newer.
+/// Indicates which of the two sources has the newer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Newer {
     Log,
@@ -43,30 +43,30 @@ enum Newer {
 }
 
 impl Source {
-    /// What has the newest state in a directory, or the file that is named.
+    /// Returns the source with the newest state in a directory, or `path` itself if it is a file.
     ///
     /// # Errors
-    /// There is nothing, or it cannot be known what is the newest.
-    pub fn newest(path: &Path) -> std::result::Result<Self, Problem> {
+    /// There is no source, or the newest cannot be determined.
+    pub fn newest(path: &Path) -> std::result::Result<Self, CliError> {
         let first = Self::find(path)?;
         if path.is_file() || matches!(first, Self::Backup(_)) {
             return Ok(first);
         }
-        let mut snapshots = Self::all(path)?;
+        let mut snapshots = Self::find_all(path)?;
         snapshots.retain(|source| matches!(source, Self::Rdb(_)));
         let is_dump = |source: &Self| source.path().ends_with(RDB_FILE);
-        let place = snapshots.iter().position(is_dump).unwrap_or(0);
-        let Some(snapshot) = snapshots.into_iter().nth(place) else {
+        let index = snapshots.iter().position(is_dump).unwrap_or(0);
+        let Some(snapshot) = snapshots.into_iter().nth(index) else {
             return Ok(first);
         };
         if matches!(first, Self::Rdb(_)) {
             return Ok(snapshot);
         }
         match compare(&first, &snapshot) {
-            // What is wrong with a file is said when it is loaded.
+            // An invalid file is reported when it is loaded.
             Newer::Log => Ok(first),
             Newer::Snapshot => Ok(snapshot),
-            Newer::Unclear => Err(Problem::failed(
+            Newer::Unclear => Err(CliError::failed(
                 format!(
                     "{} contains both an AOF ({}) and an RDB snapshot ({}); cannot determine which is newer",
                     path.display(),
@@ -80,66 +80,73 @@ impl Source {
 }
 
 fn compare(log: &Source, snapshot: &Source) -> Newer {
-    let Some(made) = block_on(made(snapshot)) else {
+    let Some(snapshot_time) = block_on(read_snapshot_time(snapshot)) else {
         return Newer::Log;
     };
-    let told = block_on(told(log)).ok().flatten();
-    if let Some(told) = told.filter(|told| told.is_ours && made.is_ours) {
-        return if told.seconds >= made.seconds {
+    let aof_time = block_on(read_aof_time(log)).ok().flatten();
+    if let Some(aof_time) =
+        aof_time.filter(|aof_time| aof_time.is_trilith && snapshot_time.is_trilith)
+    {
+        return if aof_time.seconds >= snapshot_time.seconds {
             Newer::Log
         } else {
             Newer::Snapshot
         };
     }
-    let (Some(log_times), Some(snapshot_times)) = (log_times(log), times(snapshot.path())) else {
+    let (Some(log_times), Some(snapshot_times)) = (log_times(log), file_times(snapshot.path()))
+    else {
         return Newer::Log;
     };
-    match newer(made.seconds, snapshot_times, log_times) {
-        Newer::Unclear if told.is_some_and(|told| told.seconds > made.seconds) => Newer::Log,
+    match compare_file_times(snapshot_time.seconds, snapshot_times, log_times) {
+        Newer::Unclear
+            if aof_time.is_some_and(|aof_time| aof_time.seconds > snapshot_time.seconds) =>
+        {
+            Newer::Log
+        }
         newer => newer,
     }
 }
 
-/// Compares a snapshot that was made in this second with a log, by their files' times.
-fn newer(made: u64, snapshot: Times, log: Times) -> Newer {
-    // Copying makes a file younger, never older.
-    if seconds(log.changed) < made {
+/// Compares a snapshot created in the second `snapshot_secs` with an AOF, by their file times.
+fn compare_file_times(snapshot_secs: u64, snapshot: FileTimes, log: FileTimes) -> Newer {
+    // Copying can only make a file's modification time later.
+    if unix_seconds(log.modified) < snapshot_secs {
         return Newer::Snapshot;
     }
-    // Written where it was before the snapshot was made, or copied with its times.
-    let is_true = log
+    // The modification time is reliable if the file existed before the snapshot, or was copied with its times preserved.
+    let is_reliable = log
         .created
-        .is_none_or(|created| seconds(created) < made || log.changed < created);
-    if !is_true {
+        .is_none_or(|created| unix_seconds(created) < snapshot_secs || log.modified < created);
+    if !is_reliable {
         return Newer::Unclear;
     }
-    let begun = snapshot.created.filter(|&created| {
-        let created = seconds(created);
-        created == made || created + 1 == made
+    let snapshot_start = snapshot.created.filter(|&created| {
+        let created = unix_seconds(created);
+        created == snapshot_secs || created + 1 == snapshot_secs
     });
-    match begun {
-        Some(begun) if log.changed < begun => Newer::Snapshot,
+    match snapshot_start {
+        Some(snapshot_start) if log.modified < snapshot_start => Newer::Snapshot,
         Some(_) => Newer::Log,
-        None if seconds(log.changed) > made => Newer::Log,
+        None if unix_seconds(log.modified) > snapshot_secs => Newer::Log,
         None => Newer::Unclear,
     }
 }
 
-fn seconds(time: SystemTime) -> u64 {
+fn unix_seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH)
         .map_or(0, |since| since.as_secs())
 }
 
-fn times(path: &Path) -> Option<Times> {
+fn file_times(path: &Path) -> Option<FileTimes> {
     let metadata = fs::metadata(path).ok()?;
-    Some(Times {
-        changed: metadata.modified().ok()?,
+    Some(FileTimes {
+        modified: metadata.modified().ok()?,
         created: metadata.created().ok(),
     })
 }
 
-/// Those of the file of a log that was written to last.
-fn log_times(log: &Source) -> Option<Times> {
+/// Returns the times of the most recently modified file of an AOF.
+fn log_times(log: &Source) -> Option<FileTimes> {
     let files: Vec<PathBuf> = match log {
         Source::Log(path) => {
             let manifest = Manifest::decode(&fs::read(path).ok()?).ok()?;
@@ -149,50 +156,61 @@ fn log_times(log: &Source) -> Option<Times> {
         }
         other => vec![other.path().to_owned()],
     };
-    let times = files.iter().filter_map(|path| times(path));
-    times.max_by_key(|times| times.changed)
+    let times = files.iter().filter_map(|path| file_times(path));
+    times.max_by_key(|times| times.modified)
 }
 
-/// When a snapshot was made, by what it says itself.
-async fn made(snapshot: &Source) -> Option<Told> {
-    let (folder, object) = snapshot.open().ok()?;
-    let reader = folder.open(object.clone()).await.ok()?;
+/// Reads a snapshot's creation time from its `ctime` field.
+async fn read_snapshot_time(snapshot: &Source) -> Option<RecordedTime> {
+    let (dir, object) = snapshot.open().ok()?;
+    let reader = dir.open(object.clone()).await.ok()?;
     let mut file = rdb::Reader::open(reader, object).await.ok()?;
-    let (mut seconds, mut is_ours) = (None, false);
+    let (mut seconds, mut is_trilith) = (None, false);
     while let Ok(Some(rdb::Item::Aux { name, value })) = file.next().await {
         if name == b"ctime" {
             seconds = std::str::from_utf8(value).ok()?.parse().ok();
         }
-        is_ours |= name == POSITIONS_FIELD.as_bytes();
+        is_trilith |= name == POSITIONS_FIELD.as_bytes();
     }
-    // Redis before version 3.2 said nothing of it.
-    let seconds = seconds.or_else(|| Some(self::seconds(times(snapshot.path())?.changed)))?;
-    Some(Told { seconds, is_ours })
+    // Redis before 3.2 did not record `ctime`.
+    let seconds =
+        seconds.or_else(|| Some(self::unix_seconds(file_times(snapshot.path())?.modified)))?;
+    Some(RecordedTime {
+        seconds,
+        is_trilith,
+    })
 }
 
-/// The newest second that a log tells of, if it does: that of its base, or an annotation.
-async fn told(log: &Source) -> Result<Option<Told>> {
-    let (folder, object) = log.open().map_err(|problem| {
+/// Reads the latest time recorded in an AOF, either in its base file or in a timestamp annotation.
+async fn read_aof_time(log: &Source) -> Result<Option<RecordedTime>> {
+    let (dir, object) = log.open().map_err(|error| {
         trilith::Error::new(
             trilith::ErrorKind::Failed,
             "opening the AOF",
-            problem.to_string(),
+            error.to_string(),
         )
     })?;
-    let found = if let Source::Log(_) = log {
-        let log = AofDir::open(folder, object).await?;
-        let survey = log.scan(ScanDepth::Newest, None, |_| {}).await?;
-        let files = survey.files.into_iter();
+    let summaries = if let Source::Log(_) = log {
+        let log = AofDir::open(dir, object).await?;
+        let inventory = log.scan(ScanDepth::Newest, None, |_| {}).await?;
+        let files = inventory.files.into_iter();
         files.filter_map(|file| file.summary.ok()).collect()
     } else {
-        let reader = folder.open(object.clone()).await?;
+        let reader = dir.open(object.clone()).await?;
         vec![inspect(reader, object, false, |_| {}).await?]
     };
-    let snapshots = || found.iter().filter_map(|found| found.snapshot.as_ref());
-    let newest = found.iter().filter_map(FileSummary::last_timestamp).max();
-    Ok(newest.map(|seconds| Told {
+    let snapshots = || {
+        summaries
+            .iter()
+            .filter_map(|summary| summary.snapshot.as_ref())
+    };
+    let newest = summaries
+        .iter()
+        .filter_map(FileSummary::last_timestamp)
+        .max();
+    Ok(newest.map(|seconds| RecordedTime {
         seconds,
-        is_ours: snapshots().any(|snapshot| snapshot.positions.is_some()),
+        is_trilith: snapshots().any(|snapshot| snapshot.positions.is_some()),
     }))
 }
 
@@ -206,38 +224,38 @@ mod tests {
         UNIX_EPOCH + Duration::from_millis(milliseconds)
     }
 
-    fn times(changed: u64, created: u64) -> Times {
-        Times {
-            changed: at(changed),
+    fn times(modified: u64, created: u64) -> FileTimes {
+        FileTimes {
+            modified: at(modified),
             created: Some(at(created)),
         }
     }
 
     #[test]
-    fn the_log_counts_unless_it_ended_before_the_snapshot_was_made() {
+    fn the_aof_wins_unless_it_ended_before_the_snapshot() {
         // The snapshot was written from 100.200 to 100.300.
         let snapshot = times(100_300, 100_200);
         for (log, expected) in [
-            // Switched off before, long ago or just now.
+            // The AOF was disabled long before the snapshot, or just before it.
             (times(90_000, 50_000), Newer::Snapshot),
             (times(100_100, 50_000), Newer::Snapshot),
-            // Written to meanwhile, and since.
+            // The AOF was written during the snapshot, or after it.
             (times(100_250, 50_000), Newer::Log),
             (times(200_000, 50_000), Newer::Log),
-            // Copied with its times, and without.
+            // The AOF was copied with its times preserved, or without.
             (times(100_250, 300_000), Newer::Log),
             (times(300_000, 300_000), Newer::Unclear),
         ] {
-            assert_eq!(newer(100, snapshot, log), expected, "{log:?}");
+            assert_eq!(compare_file_times(100, snapshot, log), expected, "{log:?}");
         }
-        // The snapshot was copied: only its second is known.
+        // The snapshot was copied, so only its `ctime` second is known.
         let copied = times(300_000, 300_000);
         for (log, expected) in [
             (times(99_999, 50_000), Newer::Snapshot),
             (times(100_500, 50_000), Newer::Unclear),
             (times(101_000, 50_000), Newer::Log),
         ] {
-            assert_eq!(newer(100, copied, log), expected, "{log:?}");
+            assert_eq!(compare_file_times(100, copied, log), expected, "{log:?}");
         }
     }
 }

@@ -1,49 +1,48 @@
-//! Progress, as a terminal shows it.
+//! Progress bars for the terminal.
 
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use trilith::restore::Progress;
 
-/// A bar of bytes, with the keys and commands so far.
+/// A progress bar that also shows the number of keys and commands processed.
 pub struct Bar {
     bar: ProgressBar,
 }
 
 impl Bar {
-    /// A bar for something whose length is told with its progress.
-    pub fn new(doing: &str) -> Self {
+    /// Creates a bar that counts bytes, and takes the total from each update.
+    pub fn new(label: &str) -> Self {
         let template =
             "{msg} {wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}{prefix}, {eta} left";
-        Self::styled(doing, template)
+        Self::styled(label, template)
     }
 
-    /// One for something of unknown length.
-    pub fn unbounded(doing: &str) -> Self {
-        Self::styled(doing, "{msg} {spinner} {bytes}, {bytes_per_sec}{prefix}")
+    /// Creates a spinner, for work of unknown length.
+    pub fn unbounded(label: &str) -> Self {
+        Self::styled(label, "{msg} {spinner} {bytes}, {bytes_per_sec}{prefix}")
     }
 
-    /// One of ranges.
-    pub fn of_ranges(doing: &str) -> Self {
+    /// Creates a bar that counts ranges.
+    pub fn for_ranges(label: &str) -> Self {
         Self::styled(
-            doing,
+            label,
             "{msg} {wide_bar} {pos} of {len} ranges{prefix}, {eta} left",
         )
     }
 
-    fn styled(doing: &str, template: &str) -> Self {
+    fn styled(label: &str, template: &str) -> Self {
         let bar = ProgressBar::new(0);
         bar.set_draw_target(ProgressDrawTarget::stderr());
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
-        bar.set_message(doing.to_owned());
+        bar.set_message(label.to_owned());
         bar.enable_steady_tick(Duration::from_millis(250));
         Self { bar }
     }
 
-    /// Shows how far it is.
-    pub fn show(&self, progress: Progress) {
+    pub fn update(&self, progress: Progress) {
         self.bar.set_length(progress.total_bytes);
         self.bar.set_position(progress.bytes);
         if progress.items > 0 {

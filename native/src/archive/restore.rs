@@ -8,14 +8,14 @@ use trilith::restore::{AofDir, Inventory, Options, Report, ScanDepth, Sink, load
 use trilith::{Error, ErrorKind, Storage};
 
 use super::args::RestoreArgs;
-use super::bring::Bringing;
-use super::destination::{Installed, Where};
+use super::destination::{DestinationSpec, LibraryReport};
 use super::libraries::NOT_RECORDED;
-use super::part::{Origin, other_ways};
+use super::load_job::LoadJob;
 use super::progress::Bar;
+use super::provenance::{Provenance, other_nodes_hint};
 use super::source::Source;
-use super::{backup, cluster, show};
-use crate::operate::{Problem, put_out};
+use super::{backup, cluster, report};
+use crate::operate::{CliError, print_line};
 use crate::timestamp;
 use crate::{NativeRuntime, block_on};
 
@@ -23,149 +23,155 @@ use crate::{NativeRuntime, block_on};
 ///
 /// # Errors
 /// The source cannot be restored to the requested time, or the target is not empty or cannot be written.
-pub fn restore(args: &RestoreArgs) -> Result<(), Problem> {
-    let wanted = Wanted {
+pub fn restore(args: &RestoreArgs) -> Result<(), CliError> {
+    let request = LoadRequest {
         to: args.to,
         skip_unsupported: args.loading.skip_unsupported,
     };
-    let to = Where {
+    let spec = DestinationSpec {
         into: args.into.clone(),
         address: args.address(),
         memory: args.loading.memory,
         mode: args.loading.mode,
     };
-    let is_part = |directory: &Path| args.partial && Origin::of(directory).nodes() > 1;
-    let text = match &cluster::directories(&args.from)[..] {
-        [one] if !is_part(one) => {
-            let bringing = Bringing {
-                from: one,
-                wanted,
-                to,
-                carried: args.carried,
+    let is_partial =
+        |directory: &Path| args.partial && Provenance::read(directory).node_count() > 1;
+    let text = match &cluster::data_directories(&args.from)[..] {
+        [directory] if !is_partial(directory) => {
+            let job = LoadJob {
+                from: directory,
+                request,
+                destination: spec,
+                metadata_args: args.carried,
                 may_flush: false,
                 must_be_empty: true,
-                in_json: args.loading.json,
+                as_json: args.loading.json,
             };
-            block_on(bringing.run())?
+            block_on(job.run())?
         }
-        several => block_on(restore_cluster(several, wanted, &to, args))?,
+        directories => block_on(restore_cluster(directories, request, &spec, args))?,
     };
-    put_out(text)
+    print_line(text)
 }
 
 async fn restore_cluster(
     from: &[PathBuf],
-    wanted: Wanted,
-    to: &Where,
+    request: LoadRequest,
+    spec: &DestinationSpec,
     args: &RestoreArgs,
-) -> Result<String, Problem> {
-    let mut plan = cluster::Plan::of(from, wanted, args.partial).await?;
+) -> Result<String, CliError> {
+    let mut plan = cluster::Plan::build(from, request, args.partial).await?;
     let libraries = plan.libraries().await?;
-    let mut destination = to.open(plan.mode, false).await?;
+    let mut destination = spec.open(plan.mode, false).await?;
     destination.check_empty()?;
     let loaded = plan.load(&mut destination).await;
-    let mut installed = Installed::default();
+    let mut installed = LibraryReport::default();
     match (&loaded, libraries) {
-        (Ok(_), Some(libraries)) => installed = destination.install(&libraries).await,
-        (Ok(_), None) => plan.remarks.push(NOT_RECORDED.to_owned()),
+        (Ok(_), Some(libraries)) => installed = destination.install_libraries(&libraries).await,
+        (Ok(_), None) => plan.messages.push(NOT_RECORDED.to_owned()),
         (Err(_), _) => {}
     }
-    plan.remarks.extend(destination.remark_on_mode());
-    plan.remarks.append(&mut installed.remarks);
-    let (report, keys) = destination.end(loaded).await?;
+    plan.messages.extend(destination.mode_message());
+    plan.messages.append(&mut installed.messages);
+    let (report, keys) = destination.finish(loaded).await?;
     let text = match args.loading.json {
         true => cluster::json(&plan, &report, keys).to_string(),
-        false => cluster::text(&plan, &report, keys, &to.name()),
+        false => cluster::text(&plan, &report, keys, &spec.describe()),
     };
-    installed.conclude(text, wanted.skip_unsupported)
+    installed.finish_report(text, request.skip_unsupported)
 }
 
-/// What is to be loaded.
+/// The restore point and options of a load.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Wanted {
-    /// The second whose end is wanted.
+pub struct LoadRequest {
+    /// The restore point in Unix seconds, inclusive; `None` for the latest state.
     pub to: Option<u64>,
-    /// Whether what is not held here is passed over.
+    /// Whether to skip unsupported data instead of failing.
     pub skip_unsupported: bool,
 }
 
-/// Loads a source, which was named as `from`, into a sink.
+/// Loads `source` into `sink`. `from` is the path given on the command line.
 pub async fn load<K: Sink>(
     from: &Path,
     source: &Source,
-    wanted: Wanted,
+    request: LoadRequest,
     sink: &mut K,
-) -> Result<Report, Problem> {
-    if let Source::Backup(folder) = source {
-        return backup::load(folder, wanted, sink).await;
+) -> Result<Report, CliError> {
+    if let Source::Backup(dir) = source {
+        return backup::load(dir, request, sink).await;
     }
-    let (folder, object) = source.open()?;
-    let fail = |error: Error| failed(source, &error);
+    let (dir, object) = source.open()?;
+    let fail = |error: Error| load_error(source, &error);
     let options = Options {
-        skip_unsupported: wanted.skip_unsupported,
-        until: wanted.to,
+        skip_unsupported: request.skip_unsupported,
+        until: request.to,
         now_ms: NativeRuntime::new().wall_ms(),
     };
-    if let (Some(to), Source::Rdb(path) | Source::Aof(path)) = (wanted.to, source) {
-        return Err(Problem::failed(
+    if let (Some(to), Source::Rdb(path) | Source::Aof(path)) = (request.to, source) {
+        return Err(CliError::failed(
             format!(
                 "cannot restore {} to {}: point-in-time restore requires an AOF manifest",
                 path.display(),
-                timestamp::show(to)
+                timestamp::format_time(to)
             ),
             "specify a directory with an AOF manifest (*.manifest), or omit --to",
         ));
     }
-    let reader = folder.open(object.clone()).await.map_err(fail)?;
+    let reader = dir.open(object.clone()).await.map_err(fail)?;
     if let Source::Log(_) = source {
-        let log = AofDir::open(folder, object).await.map_err(fail)?;
-        let depth = wanted.to.map_or(ScanDepth::Newest, |_| ScanDepth::Times);
-        let survey = {
+        let log = AofDir::open(dir, object).await.map_err(fail)?;
+        let depth = request.to.map_or(ScanDepth::Newest, |_| ScanDepth::Times);
+        let inventory = {
             let bar = Bar::new("Scanning");
-            log.scan(depth, wanted.to, |progress| bar.show(progress))
+            log.scan(depth, request.to, |progress| bar.update(progress))
                 .await
                 .map_err(fail)?
         };
-        if wanted.to.is_some() {
-            show::warn_of_future_timestamps(source, &survey);
+        if request.to.is_some() {
+            report::warn_of_future_timestamps(source, &inventory);
         }
-        let is_whole = match wanted.to {
-            Some(_) => survey.chain(wanted.to).is_some(),
-            None => has_newest(&survey),
+        let is_covered = match request.to {
+            Some(_) => inventory.chain(request.to).is_some(),
+            None => covers_latest_state(&inventory),
         };
-        if !is_whole {
-            return Err(not_covered(from, source, wanted.to, &survey));
+        if !is_covered {
+            return Err(not_covered_error(from, source, request.to, &inventory));
         }
         let bar = Bar::new("Loading");
         let loaded = log
-            .load(&survey, options, sink, |progress| bar.show(progress))
+            .load(&inventory, options, sink, |progress| bar.update(progress))
             .await;
         return loaded.map_err(fail);
     }
     let bar = Bar::new("Loading");
-    let tell = |progress| bar.show(progress);
+    let on_progress = |progress| bar.update(progress);
     let loaded = match source {
-        Source::Rdb(_) => load_rdb(reader, object, options, sink, tell).await,
-        _ => load_aof(reader, object, options, sink, tell).await,
+        Source::Rdb(_) => load_rdb(reader, object, options, sink, on_progress).await,
+        _ => load_aof(reader, object, options, sink, on_progress).await,
     };
     loaded.map_err(fail)
 }
 
-/// Whether commands tell everything up to the newest state.
-fn has_newest(survey: &Inventory) -> bool {
-    let files = survey.chain(None).into_iter().flat_map(Chain::files);
-    let found = files.filter_map(|file| survey.file(&file.name)?.summary.as_ref().ok());
-    let mut scans = found.filter_map(|found| found.commands.as_ref());
+/// Whether the AOF has no gap before its last command, so that the latest state can be restored.
+fn covers_latest_state(inventory: &Inventory) -> bool {
+    let files = inventory.chain(None).into_iter().flat_map(Chain::files);
+    let summaries = files.filter_map(|file| inventory.file(&file.name)?.summary.as_ref().ok());
+    let mut scans = summaries.filter_map(|summary| summary.commands.as_ref());
     scans.all(|scan| scan.gaps.iter().all(|gap| gap.offset >= scan.end()))
 }
 
-fn not_covered(from: &Path, source: &Source, to: Option<u64>, survey: &Inventory) -> Problem {
-    let lacks = match to {
-        Some(to) => format!("to {}", timestamp::show(to)),
+fn not_covered_error(
+    from: &Path,
+    source: &Source,
+    to: Option<u64>,
+    inventory: &Inventory,
+) -> CliError {
+    let target = match to {
+        Some(to) => format!("to {}", timestamp::format_time(to)),
         None => "to the latest state because the AOF has a gap".to_owned(),
     };
-    let covered = show::covered(&survey.covered());
-    let (covers, remedy) = match (&covered[..], to) {
+    let covered = report::format_intervals(&inventory.covered());
+    let (coverage, hint) = match (&covered[..], to) {
         ("", Some(_)) => (
             "has no usable timestamps".to_owned(),
             "omit --to to restore the latest state",
@@ -184,17 +190,17 @@ fn not_covered(from: &Path, source: &Source, to: Option<u64>, survey: &Inventory
         ),
     };
     let path = source.path().display();
-    Problem::failed(
-        format!("cannot restore {path} {lacks}; the archive {covers}"),
-        format!("{remedy}{}", other_ways(from)),
+    CliError::failed(
+        format!("cannot restore {path} {target}; the archive {coverage}"),
+        format!("{hint}{}", other_nodes_hint(from)),
     )
 }
 
-/// What to do about an error of the engine.
-pub fn failed(source: &Source, error: &Error) -> Problem {
+/// Converts an engine error into a CLI error with a hint.
+pub fn load_error(source: &Source, error: &Error) -> CliError {
     let path = source.path().display();
-    let remedy = match error.kind() {
-        // Only an error in what is read has an offset.
+    let hint = match error.kind() {
+        // Only errors in the input files have an offset.
         ErrorKind::Invalid if error.offset().is_some() => {
             "use --skip-unsupported to skip unsupported data and list it in the report"
                 .to_owned()
@@ -215,5 +221,5 @@ pub fn failed(source: &Source, error: &Error) -> Problem {
         }
         _ => "fix the cause and try again".to_owned(),
     };
-    Problem::failed(format!("cannot process {path}: {error}"), remedy)
+    CliError::failed(format!("cannot process {path}: {error}"), hint)
 }

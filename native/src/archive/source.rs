@@ -1,4 +1,4 @@
-//! Finding the files of the archive in the path that a user gives.
+//! Finds AOF files, RDB snapshots and backups at a path given by the user.
 
 use std::fs;
 use std::io::Read;
@@ -10,69 +10,70 @@ use trilith::ring::Mode;
 use trilith::sorted::sort_cold;
 
 use super::backup::{self, is_backup};
-use crate::files::folder::Folder;
-use crate::operate::Problem;
+use crate::files::archive_dir::ArchiveDir;
+use crate::operate::CliError;
 
-/// Where files of the archive are looked for in a directory: as in a node's, as in Redis's, and in itself.
-const FOLDERS: [&str; 4] = ["", "appendonlydir", "archive", "archive/appendonlydir"];
-const MANIFEST: &str = ".manifest";
+/// The subdirectories to search: the directory itself, and the layouts of Redis and of a Trilith node.
+const SEARCH_DIRS: [&str; 4] = ["", "appendonlydir", "archive", "archive/appendonlydir"];
+const MANIFEST_SUFFIX: &str = ".manifest";
 
-/// Files of one kind.
+/// A file or set of files that can be loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Append-only files, by their manifest.
+    /// A multi-part AOF, identified by the path of its manifest.
     Log(PathBuf),
-    /// A snapshot.
+    /// An RDB snapshot.
     Rdb(PathBuf),
-    /// One file of commands.
+    /// A single-file AOF.
     Aof(PathBuf),
-    /// A backup of a cluster, by its folder.
+    /// A cluster backup, identified by its directory.
     Backup(PathBuf),
 }
 
 impl Source {
-    /// The file that it is known by, or the folder.
+    /// The path of the manifest, file or backup directory.
     pub fn path(&self) -> &Path {
         match self {
             Self::Log(path) | Self::Rdb(path) | Self::Aof(path) | Self::Backup(path) => path,
         }
     }
 
-    /// Its folder, and the file in it.
-    pub fn open(&self) -> Result<(Folder, Object), Problem> {
+    /// Returns the parent directory as a storage, and the source's file as an object in it.
+    pub fn open(&self) -> Result<(ArchiveDir, Object), CliError> {
         let path = self.path();
-        let folder = match path.parent() {
-            Some(folder) if folder != Path::new("") => folder,
+        let dir = match path.parent() {
+            Some(dir) if dir != Path::new("") => dir,
             _ => Path::new("."),
         };
         let name = path.file_name().and_then(|name| name.to_str());
-        let name = name.ok_or_else(|| unreadable(path, "the file name is not valid UTF-8"))?;
-        Ok((Folder::new(folder), Object::Archive(name.into())))
+        let name =
+            name.ok_or_else(|| unreadable_error(path, "the file name is not valid UTF-8"))?;
+        Ok((ArchiveDir::new(dir), Object::Archive(name.into())))
     }
 
-    /// The mode of the cluster that wrote it: cluster mode unless it records another. Faults are reported when it is
-    /// loaded or checked.
+    /// The mode of the cluster that wrote the source; cluster mode unless another is recorded. Read errors are left for the
+    /// load or check to report.
     pub async fn mode(&self) -> Mode {
         self.recorded_mode().await.unwrap_or_default()
     }
 
     async fn recorded_mode(&self) -> Option<Mode> {
-        if let Self::Backup(folder) = self {
-            return backup::mode_of(folder);
+        if let Self::Backup(dir) = self {
+            return backup::mode_of(dir);
         }
-        let (folder, object) = self.open().ok()?;
+        let (dir, object) = self.open().ok()?;
         match self {
-            Self::Log(_) => AofDir::open(folder, object).await.ok()?.mode().await,
-            _ => detect_mode(&folder, vec![object]).await,
+            Self::Log(_) => AofDir::open(dir, object).await.ok()?.mode().await,
+            _ => detect_mode(&dir, vec![object]).await,
         }
     }
 
-    /// What is restored from in a directory, or the file that is named: append-only files rather than a snapshot, as
-    /// they know more.
-    pub fn find(path: &Path) -> Result<Self, Problem> {
-        let mut found = Self::all(path)?;
+    /// Returns the preferred source in a directory, or `path` itself if it is a file. A multi-part AOF is preferred to a
+    /// snapshot, because it has history.
+    pub fn find(path: &Path) -> Result<Self, CliError> {
+        let mut found = Self::find_all(path)?;
         if found.is_empty() {
-            return Err(Problem::failed(
+            return Err(CliError::failed(
                 format!("no AOF, RDB snapshot or backup found in {}", path.display()),
                 "specify a data directory, a backup, a directory with an AOF manifest, an .rdb file or an .aof file",
             ));
@@ -80,20 +81,21 @@ impl Source {
         Ok(found.remove(0))
     }
 
-    /// Everything that is to be found, the best first.
-    pub fn all(path: &Path) -> Result<Vec<Self>, Problem> {
-        let metadata = fs::metadata(path).map_err(|error| unreadable(path, &error.to_string()))?;
+    /// Returns all sources at `path`, in order of preference.
+    pub fn find_all(path: &Path) -> Result<Vec<Self>, CliError> {
+        let metadata =
+            fs::metadata(path).map_err(|error| unreadable_error(path, &error.to_string()))?;
         if metadata.is_file() {
-            return Self::of_file(path).map(|source| vec![source]);
+            return Self::from_file(path).map(|source| vec![source]);
         }
         if is_backup(path) {
             return Ok(vec![Self::Backup(path.to_owned())]);
         }
         let (mut logs, mut files) = (Vec::new(), Vec::new());
-        for folder in FOLDERS {
-            for path in entries(&path.join(folder)) {
+        for dir in SEARCH_DIRS {
+            for path in list_files(&path.join(dir)) {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
-                if name.ends_with(MANIFEST) {
+                if name.ends_with(MANIFEST_SUFFIX) {
                     logs.push(Self::Log(path));
                 } else if name.ends_with(".rdb") && !name.contains(".base.") {
                     files.push(Self::Rdb(path));
@@ -106,20 +108,20 @@ impl Source {
         Ok(logs)
     }
 
-    fn of_file(path: &Path) -> Result<Self, Problem> {
+    fn from_file(path: &Path) -> Result<Self, CliError> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if name.ends_with(MANIFEST) {
+        if name.ends_with(MANIFEST_SUFFIX) {
             return Ok(Self::Log(path.to_owned()));
         }
-        let mut begin = Vec::new();
-        let read = fs::File::open(path).and_then(|file| file.take(5).read_to_end(&mut begin));
-        read.map_err(|error| unreadable(path, &error.to_string()))?;
-        let is_rdb = trilith::archive::rdb::is_rdb(&begin) && !name.ends_with(".aof");
-        let is_aof = name.ends_with(".aof") || matches!(begin.first(), Some(b'*' | b'#'));
+        let mut magic = Vec::new();
+        let read = fs::File::open(path).and_then(|file| file.take(5).read_to_end(&mut magic));
+        read.map_err(|error| unreadable_error(path, &error.to_string()))?;
+        let is_rdb = trilith::archive::rdb::is_rdb(&magic) && !name.ends_with(".aof");
+        let is_aof = name.ends_with(".aof") || matches!(magic.first(), Some(b'*' | b'#'));
         match (is_rdb, is_aof) {
             (true, _) => Ok(Self::Rdb(path.to_owned())),
             (_, true) => Ok(Self::Aof(path.to_owned())),
-            _ => Err(Problem::failed(
+            _ => Err(CliError::failed(
                 format!(
                     "{} is neither an RDB file nor an append-only file",
                     path.display()
@@ -130,9 +132,9 @@ impl Source {
     }
 }
 
-/// The files of a folder, in order of name; none if it is none.
-fn entries(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// Lists the files in `dir`, sorted by name; empty if it is not a readable directory.
+fn list_files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let mut files: Vec<PathBuf> = entries
         .map(|entry| entry.path())
         .filter(|path| path.is_file())
@@ -141,9 +143,9 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn unreadable(path: &Path, why: &str) -> Problem {
-    Problem::failed(
-        format!("cannot read {}: {why}", path.display()),
+fn unreadable_error(path: &Path, reason: &str) -> CliError {
+    CliError::failed(
+        format!("cannot read {}: {reason}", path.display()),
         "check the path and permissions",
     )
 }

@@ -9,18 +9,18 @@ use trilith::Options;
 use trilith::command::{Command, Parsed, parse};
 use trilith::ring::driver::Consistency;
 
-use super::command::{empty, parse_bytes, scratch};
+use super::command::{clear_dir, parse_bytes, scratch_dir};
 use super::keys::mix;
-use super::reopen::{node_options, text};
-use super::report::bytes;
+use super::reopen::{error_text, node_options};
+use super::report::format_bytes;
 use crate::alone::{Node, open};
 use crate::block_on;
 use crate::output::try_println;
 
-/// A command's name, the prefix of its keys, and its other words for the element of a number.
+/// A command's name, its key prefix, and a function from an element's number to the remaining arguments.
 type Workload = (&'static str, &'static str, fn(u64) -> String);
 
-/// In an order in which each finds what it reads or removes.
+/// Ordered so that each command finds the elements that it reads or removes.
 const WORKLOADS: [Workload; 7] = [
     ("LPUSH", "list", |number| format!("{number:016}")),
     ("LRANGE", "list", |_| "0 9".into()),
@@ -65,13 +65,13 @@ pub fn run(args: &CollectionsArgs) -> Result<(), String> {
     } = *args;
     try_println!(
         "collections: {keys}, elements each: {elements}, batch size: {pipeline}, memory: {}",
-        bytes(memory)
+        format_bytes(memory)
     )?;
     try_println!("command        ops/s  batch p50 us  batch p99 us")?;
-    let path = scratch("collections");
-    empty(&path)?;
+    let path = scratch_dir("collections");
+    clear_dir(&path)?;
     let measured = block_on(measure_all(args, &path));
-    measured.and(std::fs::remove_dir_all(&path).map_err(text))
+    measured.and(std::fs::remove_dir_all(&path).map_err(error_text))
 }
 
 async fn measure_all(args: &CollectionsArgs, path: &Path) -> Result<(), String> {
@@ -79,38 +79,42 @@ async fn measure_all(args: &CollectionsArgs, path: &Path) -> Result<(), String> 
         memory_bytes: usize::try_from(args.memory).unwrap_or(usize::MAX),
         ..Options::default()
     };
-    let node = open(path, node_options(options)).await.map_err(text)?;
+    let node = open(path, node_options(options))
+        .await
+        .map_err(error_text)?;
     for workload in WORKLOADS {
         measure(args, &node, workload).await?;
     }
-    node.close().await.map_err(text)
+    node.close().await.map_err(error_text)
 }
 
-/// Runs one command for each element, and prints its line. Making the commands is not timed.
+/// Runs one command per element, and prints the result line. Building the commands is not timed.
 async fn measure(args: &CollectionsArgs, node: &Node, workload: Workload) -> Result<(), String> {
-    let (name, prefix, words) = workload;
+    let (name, prefix, make_args) = workload;
     let keys = u64::from(args.keys);
     let count = keys * u64::from(args.elements);
-    let mut latencies = Histogram::<u64>::new(3).map_err(text)?;
+    let mut latencies = Histogram::<u64>::new(3).map_err(error_text)?;
     let mut total = Duration::ZERO;
     for from in (0..count).step_by(args.pipeline.into()) {
         let numbers = from..count.min(from + u64::from(args.pipeline));
         let batch = numbers.map(|number| {
-            command(&format!(
+            parse_command(&format!(
                 "{name} {prefix}:{} {}",
                 number % keys,
-                words(number)
+                make_args(number)
             ))
         });
         let batch = batch.collect::<Result<_, _>>()?;
         let start = Instant::now();
         let replies = node.execute(batch, Consistency::default()).await;
-        let took = start.elapsed();
+        let elapsed = start.elapsed();
         if let Some(error) = replies.iter().find(|reply| reply.is_error()) {
             return Err(format!("{name} failed: {error:?}"));
         }
-        total += took;
-        latencies.record(took.as_nanos() as u64).map_err(text)?;
+        total += elapsed;
+        latencies
+            .record(elapsed.as_nanos() as u64)
+            .map_err(error_text)?;
     }
     let per_second = count as f64 / total.as_secs_f64();
     let [p50, p99] = [0.5, 0.99].map(|quantile| latencies.value_at_quantile(quantile) as f64 / 1e3);
@@ -118,12 +122,12 @@ async fn measure(args: &CollectionsArgs, node: &Node, workload: Workload) -> Res
     Ok(())
 }
 
-fn command(line: &str) -> Result<Command, String> {
-    let words = line.split_whitespace();
-    let mut words: Vec<Bytes> = words
-        .map(|word| Bytes::copy_from_slice(word.as_bytes()))
+fn parse_command(line: &str) -> Result<Command, String> {
+    let args = line.split_whitespace();
+    let mut args: Vec<Bytes> = args
+        .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
         .collect();
-    match parse(&mut words) {
+    match parse(&mut args) {
         Ok(Parsed::Store(command)) => Ok(command),
         _ => Err(format!(
             "cannot benchmark {line:?}: not a valid data command"

@@ -1,4 +1,4 @@
-//! `trilith bench`: its options, its directory and what it prints.
+//! The command line, data directory and output of `trilith bench`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::driver::{Extent, Session, Settings};
-use super::report::{PhaseReport, bytes};
-use super::target::{Open, Sync, Target, TargetOptions};
+use super::driver::{RunLimits, Session, Settings};
+use super::report::{PhaseReport, format_bytes};
+use super::target::{OpenFn, Sync, Target, TargetOptions};
 use super::workload::Workload;
 use crate::output::try_println;
 
@@ -18,7 +18,7 @@ use crate::output::try_println;
 pub struct BenchArgs {
     /// What cannot be measured as a workload of an embedded store.
     #[command(subcommand)]
-    pub apart: Option<Apart>,
+    pub apart: Option<BenchCommand>,
 
     /// Comma-separated workloads, run in the order given: fillseq, fillrandom, overwrite, readrandom, readhot,
     /// readmissing, readseq, seekrandom, readwhilewriting, ycsb-a to ycsb-f, deleterandom. Fill workloads start from
@@ -56,7 +56,7 @@ pub struct BenchArgs {
 
 /// Measurements that need a node, or processes of their own.
 #[derive(Clone, Debug, clap::Subcommand)]
-pub enum Apart {
+pub enum BenchCommand {
     /// Measure the time to first reply when restarting after `kill -9` with full memtables.
     Reopen(super::reopen::ReopenArgs),
     /// Benchmark LPUSH, LRANGE, RPOP, SADD, HSET, ZADD and ZPOPMIN on an in-process node.
@@ -109,7 +109,7 @@ pub struct SizeArgs {
 }
 
 impl SizeArgs {
-    /// What a session needs.
+    /// Returns the settings for a `Session`.
     #[must_use]
     pub fn settings(&self) -> Settings {
         Settings {
@@ -121,17 +121,17 @@ impl SizeArgs {
         }
     }
 
-    /// How far each workload goes.
+    /// Returns the thread count and limits for each workload.
     #[must_use]
-    pub fn extent(&self, threads: usize) -> Extent {
-        Extent {
+    pub fn limits(&self, threads: usize) -> RunLimits {
+        RunLimits {
             threads,
             operations: self.operations,
             seconds: self.seconds,
         }
     }
 
-    /// What a store is opened with.
+    /// Returns the options for opening the store.
     #[must_use]
     pub fn options(&self) -> TargetOptions {
         TargetOptions {
@@ -143,7 +143,7 @@ impl SizeArgs {
     }
 }
 
-/// Reads `4096`, `64k`, `512MiB` or `1G`: powers of 1024.
+/// Parses a size such as `4096`, `64k`, `512MiB` or `1G`. Units are powers of 1024.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let shift = match text[digits.len()..].to_ascii_lowercase().as_str() {
@@ -165,13 +165,13 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 }
 
 /// Runs `trilith bench`.
-pub fn run(args: &BenchArgs, open: &Open<'_>) -> Result<(), String> {
+pub fn run(args: &BenchArgs, open: &OpenFn<'_>) -> Result<(), String> {
     match &args.apart {
-        Some(Apart::Reopen(args)) => return super::reopen::run(args),
-        Some(Apart::Collections(args)) => return super::collections::run(args),
+        Some(BenchCommand::Reopen(args)) => return super::reopen::run(args),
+        Some(BenchCommand::Collections(args)) => return super::collections::run(args),
         None => {}
     }
-    let directory = Directory::choose(args)?;
+    let directory = BenchDir::choose(args)?;
     let result = Bench::new(args, open, &directory).and_then(|mut bench| bench.run());
     directory.remove();
     result
@@ -179,8 +179,8 @@ pub fn run(args: &BenchArgs, open: &Open<'_>) -> Result<(), String> {
 
 struct Bench<'a> {
     args: &'a BenchArgs,
-    open: &'a Open<'a>,
-    directory: &'a Directory,
+    open: &'a OpenFn<'a>,
+    directory: &'a BenchDir,
     session: Session,
     target: Option<Box<dyn Target>>,
     /// Whether the store holds every key.
@@ -190,8 +190,8 @@ struct Bench<'a> {
 impl<'a> Bench<'a> {
     fn new(
         args: &'a BenchArgs,
-        open: &'a Open<'a>,
-        directory: &'a Directory,
+        open: &'a OpenFn<'a>,
+        directory: &'a BenchDir,
     ) -> Result<Self, String> {
         let session = Session::new(args.size.settings())?;
         Ok(Self {
@@ -200,7 +200,7 @@ impl<'a> Bench<'a> {
             directory,
             session,
             target: None,
-            filled: directory.holds_a_store,
+            filled: directory.has_existing_store,
         })
     }
 
@@ -210,37 +210,41 @@ impl<'a> Bench<'a> {
         }
         for workload in self.args.workloads.clone() {
             if !workload.fills() && !self.filled {
-                self.phase(Workload::FillRandom, "prefill")?;
+                self.run_phase(Workload::FillRandom, "prefill")?;
             }
-            let report = self.phase(workload, workload.name())?;
+            let report = self.run_phase(workload, workload.name())?;
             self.filled = workload != Workload::DeleteRandom;
             self.print(&report)?;
         }
         let peak = super::process::peak_resident_bytes();
         if !self.args.json && peak > 0 {
-            try_println!("peak resident memory: {}", bytes(peak))?;
+            try_println!("peak resident memory: {}", format_bytes(peak))?;
         }
         Ok(())
     }
 
-    fn phase(&mut self, workload: Workload, label: &'static str) -> Result<PhaseReport, String> {
+    fn run_phase(
+        &mut self,
+        workload: Workload,
+        label: &'static str,
+    ) -> Result<PhaseReport, String> {
         let path = &self.directory.path;
         if workload.fills() {
-            if self.directory.holds_a_store {
-                return Err(refusal(path));
+            if self.directory.has_existing_store {
+                return Err(not_empty_error(path));
             }
             self.target = None;
-            empty(path)?;
+            clear_dir(path)?;
         }
         let target = match &mut self.target {
             Some(target) => target,
             none => none.insert((self.open)(path, &self.args.size.options())?),
         };
-        let extent = self.args.size.extent(self.args.threads);
-        let bar = progress_bar(self.session.operations(workload, &extent), label);
+        let limits = self.args.size.limits(self.args.threads);
+        let bar = progress_bar(self.session.operations(workload, &limits), label);
         let report = self
             .session
-            .run(&**target, path, workload, &extent, &mut |done| {
+            .run(&**target, path, workload, &limits, &mut |done| {
                 bar.set_position(done)
             });
         bar.finish_and_clear();
@@ -256,7 +260,7 @@ impl<'a> Bench<'a> {
             size.key_bytes,
             size.value_bytes,
             self.args.threads,
-            bytes(size.memory),
+            format_bytes(size.memory),
             size.sync
         )?;
         try_println!("{}", PhaseReport::heading())
@@ -276,7 +280,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// Hidden where there is no terminal to draw on.
+/// Creates a workload's progress bar, which is hidden if stderr is not a terminal.
 #[must_use]
 pub fn progress_bar(operations: u64, label: &'static str) -> ProgressBar {
     let bar = if operations == u64::MAX {
@@ -294,48 +298,48 @@ pub fn progress_bar(operations: u64, label: &'static str) -> ProgressBar {
     bar
 }
 
-fn refusal(directory: &Path) -> String {
+fn not_empty_error(directory: &Path) -> String {
     format!(
         "cannot run a fill workload in {}: the directory is not empty; pass an empty directory to --data",
         directory.display()
     )
 }
 
-/// Where a store is measured.
-struct Directory {
+/// The data directory of the benchmarked store.
+struct BenchDir {
     path: PathBuf,
-    holds_a_store: bool,
+    has_existing_store: bool,
     remove: bool,
 }
 
-impl Directory {
+impl BenchDir {
     fn choose(args: &BenchArgs) -> Result<Self, String> {
-        let path = args.data.clone().unwrap_or_else(|| scratch("bench"));
+        let path = args.data.clone().unwrap_or_else(|| scratch_dir("bench"));
         let occupied = fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_some());
         if occupied && args.workloads.iter().any(|workload| workload.fills()) {
-            return Err(refusal(&path));
+            return Err(not_empty_error(&path));
         }
         fs::create_dir_all(&path)
             .map_err(|error| format!("cannot create directory {}: {error}", path.display()))?;
         Ok(Self {
             remove: !args.keep && !occupied,
-            holds_a_store: occupied,
+            has_existing_store: occupied,
             path,
         })
     }
 
     fn remove(&self) {
         if self.remove {
-            // What stays behind is in the way of nothing.
+            // Leftover files are harmless, so a failure is ignored.
             let _ = fs::remove_dir_all(&self.path);
         }
     }
 }
 
-/// A name for a directory that is this process's alone: below `target` if there is one here, so that a
-/// measurement runs on the disk that one works on rather than in a temporary file system in memory.
+/// Returns a directory path unique to this process. It is under `./target` if that exists, so that the benchmark runs on
+/// the working disk and not on a tmpfs.
 #[must_use]
-pub fn scratch(label: &str) -> PathBuf {
+pub fn scratch_dir(label: &str) -> PathBuf {
     let target = Path::new("target");
     let parent = if target.is_dir() {
         target.to_owned()
@@ -345,8 +349,8 @@ pub fn scratch(label: &str) -> PathBuf {
     parent.join(format!("trilith-{label}-{}", std::process::id()))
 }
 
-/// Removes everything in a directory, and makes it if it is not there.
-pub fn empty(directory: &Path) -> Result<(), String> {
+/// Empties a directory, creating it if necessary.
+pub fn clear_dir(directory: &Path) -> Result<(), String> {
     let describe =
         |error: std::io::Error| format!("cannot clear directory {}: {error}", directory.display());
     match fs::remove_dir_all(directory) {
@@ -370,25 +374,25 @@ mod tests {
     }
 
     fn bench(label: &str, options: &[&str]) -> (PathBuf, Result<(), String>) {
-        let directory = scratch(label);
+        let directory = scratch_dir(label);
         let data = directory.to_string_lossy().into_owned();
-        let words = ["bench", "--keys", "100", "--json", "--data", &data];
-        let args = CommandLine::parse_from(words.iter().chain(options)).bench;
+        let argv = ["bench", "--keys", "100", "--json", "--data", &data];
+        let args = CommandLine::parse_from(argv.iter().chain(options)).bench;
         let open = |_: &Path, _: &TargetOptions| Ok(Box::<Model>::default() as Box<dyn Target>);
         let result = run(&args, &open);
         (directory, result)
     }
 
     #[test]
-    fn a_measurement_leaves_nothing_behind() {
+    fn the_data_directory_is_removed_after_a_run() {
         let (directory, result) = bench("test-clean", &["--workloads", "fillseq,readrandom"]);
         assert_eq!(result, Ok(()));
         assert!(!directory.exists());
     }
 
     #[test]
-    fn files_that_were_there_before_are_never_removed() {
-        let directory = scratch("test-occupied");
+    fn existing_files_are_never_removed() {
+        let directory = scratch_dir("test-occupied");
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join("letter"), "dear").unwrap();
         for workloads in [
@@ -407,7 +411,7 @@ mod tests {
     #[test]
     fn a_bare_sync_flag_means_always() {
         let parse =
-            |words: &[&str]| CommandLine::try_parse_from(words).map(|line| line.bench.size.sync);
+            |argv: &[&str]| CommandLine::try_parse_from(argv).map(|line| line.bench.size.sync);
         assert_eq!(parse(&["bench"]).unwrap(), Sync::Written);
         assert_eq!(parse(&["bench", "--sync"]).unwrap(), Sync::Always);
         assert_eq!(parse(&["bench", "--sync", "no"]).unwrap(), Sync::No);

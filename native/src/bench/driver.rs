@@ -14,38 +14,38 @@ use super::process;
 use super::report::{Latency, PhaseReport};
 use super::target::{Target, WriteStats};
 use super::values::Values;
-use super::worker::{Shared, Tally, Worker};
+use super::worker::{Shared, Worker, WorkerStats};
 use super::workload::Workload;
 
-const PROGRESS_EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What all workloads of a session have in common.
+/// Settings shared by all workloads of a session.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Settings {
-    /// How many keys a fill writes.
+    /// The number of keys that a fill writes.
     pub keys: u64,
     /// The length of a key.
     pub key_bytes: usize,
     /// The length of a value.
     pub value_bytes: usize,
-    /// Determines every choice.
+    /// The seed for all keys, values and operations.
     pub seed: u64,
-    /// How long nothing may be completed before it counts as a stall.
+    /// The minimum time without a completed operation that counts as a stall.
     pub stall_window_ms: u64,
 }
 
-/// How long one workload goes on, and on how many threads.
+/// The thread count, and the operation and time limits, of one workload.
 #[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
-pub struct Extent {
-    /// Threads that run the workload.
+pub struct RunLimits {
+    /// The number of worker threads.
     pub threads: usize,
-    /// Operations of all threads together, except where the workload says it itself; as many as keys if not given.
+    /// The total number of operations of all threads; defaults to the key count. Ignored by fills and `readseq`.
     pub operations: Option<u64>,
-    /// At most so long; the workload then goes on until the time is up unless `operations` is given too.
+    /// The time limit. Unless `operations` is also set, the workload runs until it expires.
     pub seconds: Option<f64>,
 }
 
-/// Settings and what follows from them.
+/// A series of workloads on one store: the settings, and the key and value generators derived from them.
 pub struct Session {
     pub(super) settings: Settings,
     pub(super) permutation: Permutation,
@@ -55,13 +55,13 @@ pub struct Session {
 }
 
 impl Session {
-    /// A session on a store with nothing in it.
+    /// Creates a session for an empty store.
     pub fn new(settings: Settings) -> Result<Self, String> {
         if settings.keys == 0 || settings.key_bytes == 0 {
             return Err("--keys and --key-bytes must be at least 1".into());
         }
-        let digits = 8 * settings.key_bytes.min(8) as u32;
-        if digits < 64 && settings.keys >> digits != 0 {
+        let key_bits = 8 * settings.key_bytes.min(8) as u32;
+        if key_bits < 64 && settings.keys >> key_bits != 0 {
             return Err(format!(
                 "cannot generate {} distinct keys of {} bytes; raise --key-bytes or lower --keys",
                 settings.keys, settings.key_bytes
@@ -81,15 +81,15 @@ impl Session {
             .get_or_init(|| Zipfian::new(self.settings.keys, Zipfian::THETA))
     }
 
-    /// How many operations a workload will take, unless time runs out first.
+    /// The number of operations that a workload performs, unless it reaches the time limit first.
     #[must_use]
-    pub fn operations(&self, workload: Workload, extent: &Extent) -> u64 {
+    pub fn operations(&self, workload: Workload, limits: &RunLimits) -> u64 {
         let keys = self.settings.keys;
         match workload {
             _ if workload.fills() => keys,
-            Workload::ReadSeq => keys * extent.threads as u64,
-            Workload::DeleteRandom => extent.operations.unwrap_or(keys).min(keys),
-            _ => match (extent.operations, extent.seconds) {
+            Workload::ReadSeq => keys * limits.threads as u64,
+            Workload::DeleteRandom => limits.operations.unwrap_or(keys).min(keys),
+            _ => match (limits.operations, limits.seconds) {
                 (Some(operations), _) => operations,
                 (None, Some(_)) => u64::MAX,
                 (None, None) => keys,
@@ -97,16 +97,16 @@ impl Session {
         }
     }
 
-    /// Runs one workload; a fill expects an empty store. `progress` hears how many operations are done.
+    /// Runs one workload; a fill expects an empty store. `progress` is called with the number of completed operations.
     pub fn run(
         &self,
         target: &dyn Target,
         directory: &Path,
         workload: Workload,
-        extent: &Extent,
+        limits: &RunLimits,
         progress: &mut dyn FnMut(u64),
     ) -> Result<PhaseReport, String> {
-        if extent.threads == 0 {
+        if limits.threads == 0 {
             return Err("--threads must be at least 1".into());
         }
         if workload.fills() {
@@ -124,19 +124,19 @@ impl Session {
             start: Instant::now(),
             stop: AtomicBool::new(false),
             done: AtomicU64::new(0),
-            limit_ns: extent
+            limit_ns: limits
                 .seconds
                 .filter(|_| !workload.fills())
                 .map(|seconds| (seconds * 1e9) as u64),
         };
-        let (tallies, background) = self.run_threads(&shared, extent, progress)?;
+        let (worker_stats, background) = self.run_threads(&shared, limits, progress)?;
 
-        let settling = Instant::now();
+        let quiesce_start = Instant::now();
         if workload.writes() {
-            target.settle()?;
+            target.quiesce()?;
         }
-        let mut report = self.summarise(&shared, tallies, background)?;
-        report.settle_seconds = settling.elapsed().as_secs_f64();
+        let mut report = self.summarise(&shared, worker_stats, background)?;
+        report.settle_seconds = quiesce_start.elapsed().as_secs_f64();
         report.written_bytes = process::bytes_written().saturating_sub(written_before);
         report.write_stats = difference(stats_before, target.write_stats());
         report.disk_bytes = process::disk_bytes(directory);
@@ -147,86 +147,89 @@ impl Session {
     fn run_threads(
         &self,
         shared: &Shared<'_>,
-        extent: &Extent,
+        limits: &RunLimits,
         progress: &mut dyn FnMut(u64),
-    ) -> Result<(Vec<Tally>, Option<Tally>), String> {
-        let operations = self.operations(shared.workload, extent);
-        let threads = extent.threads as u64;
+    ) -> Result<(Vec<WorkerStats>, Option<WorkerStats>), String> {
+        let operations = self.operations(shared.workload, limits);
+        let threads = limits.threads as u64;
         let seed = mix(self.settings.seed ^ ((shared.workload as u64 + 1) << 32));
-        let waiting = thread::current();
+        let main_thread = thread::current();
         thread::scope(|scope| {
             let spawn = |workload, index: u64, share| {
-                let waiting = waiting.clone();
+                let main_thread = main_thread.clone();
                 scope.spawn(move || {
                     let result = Worker::new(shared, workload, mix(seed ^ index)).run(share);
                     if result.is_err() {
                         shared.stop.store(true, Ordering::Relaxed);
                     }
-                    waiting.unpark();
+                    main_thread.unpark();
                     result
                 })
             };
             let workers = (0..threads)
                 .map(|index| {
-                    let place = |index| {
+                    let boundary = |index| {
                         (u128::from(operations) * u128::from(index) / u128::from(threads)) as u64
                     };
-                    spawn(shared.workload, index, place(index)..place(index + 1))
+                    spawn(shared.workload, index, boundary(index)..boundary(index + 1))
                 })
                 .collect::<Vec<_>>();
             let writer = (shared.workload == Workload::ReadWhileWriting)
                 .then(|| spawn(Workload::Overwrite, threads, 0..u64::MAX));
 
             while !workers.iter().all(thread::ScopedJoinHandle::is_finished) {
-                thread::park_timeout(PROGRESS_EVERY);
+                thread::park_timeout(PROGRESS_INTERVAL);
                 progress(shared.done.load(Ordering::Relaxed));
             }
             shared.stop.store(true, Ordering::Relaxed);
-            let join = |worker: thread::ScopedJoinHandle<'_, Result<Tally, String>>| {
+            let join = |worker: thread::ScopedJoinHandle<'_, Result<WorkerStats, String>>| {
                 worker
                     .join()
                     .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             };
-            let tallies = workers.into_iter().map(join).collect::<Result<_, _>>()?;
-            Ok((tallies, writer.map(join).transpose()?))
+            let worker_stats = workers.into_iter().map(join).collect::<Result<_, _>>()?;
+            Ok((worker_stats, writer.map(join).transpose()?))
         })
     }
 
     fn summarise(
         &self,
         shared: &Shared<'_>,
-        tallies: Vec<Tally>,
-        background: Option<Tally>,
+        worker_stats: Vec<WorkerStats>,
+        background: Option<WorkerStats>,
     ) -> Result<PhaseReport, String> {
-        let sum = |field: fn(&Tally) -> u64| tallies.iter().map(field).sum::<u64>();
-        let end_ns = tallies
+        let sum = |field: fn(&WorkerStats) -> u64| worker_stats.iter().map(field).sum::<u64>();
+        let end_ns = worker_stats
             .iter()
-            .map(|tally| tally.end_ns)
+            .map(|stats| stats.end_ns)
             .max()
             .unwrap_or(0)
             .max(1);
         let seconds = end_ns as f64 / 1e9;
-        let operations = sum(|tally| tally.operations);
-        let written = sum(|tally| tally.written_bytes);
-        let read = sum(|tally| tally.read_bytes);
+        let operations = sum(|stats| stats.operations);
+        let written = sum(|stats| stats.written_bytes);
+        let read = sum(|stats| stats.read_bytes);
         let (mut reads, mut writes) = (empty_histogram(), empty_histogram());
-        for tally in tallies.iter().chain(&background) {
-            reads.add(&tally.reads).map_err(|error| error.to_string())?;
+        for stats in worker_stats.iter().chain(&background) {
+            reads.add(&stats.reads).map_err(|error| error.to_string())?;
             writes
-                .add(&tally.writes)
+                .add(&stats.writes)
                 .map_err(|error| error.to_string())?;
         }
-        let mixes = shared.workload.mixes();
-        let (read_latency, write_latency) = (Latency::of(&reads), Latency::of(&writes));
+        let is_mixed = shared.workload.is_mixed();
+        let (read_latency, write_latency) = (
+            Latency::from_histogram(&reads),
+            Latency::from_histogram(&writes),
+        );
         if background.is_none() {
             reads.add(&writes).map_err(|error| error.to_string())?;
         }
-        let background_writes = background.as_ref().map_or(0, |tally| tally.operations);
-        let background_bytes = background.as_ref().map_or(0, |tally| tally.written_bytes);
-        let found = sum(|tally| tally.found);
-        let threads = tallies.len();
+        let background_writes = background.as_ref().map_or(0, |stats| stats.operations);
+        let background_bytes = background.as_ref().map_or(0, |stats| stats.written_bytes);
+        let found = sum(|stats| stats.found);
+        let threads = worker_stats.len();
         let gaps = gaps::common(
-            tallies.into_iter().map(|tally| tally.gaps).collect(),
+            worker_stats.into_iter().map(|stats| stats.gaps).collect(),
             end_ns,
         );
         let window_ns = self.settings.stall_window_ms * 1_000_000;
@@ -240,9 +243,9 @@ impl Session {
             seconds,
             operations_per_second: operations as f64 / seconds,
             megabytes_per_second: (read + written) as f64 / seconds / 1e6,
-            latency: Latency::of(&reads),
-            read_latency: read_latency.filter(|_| mixes),
-            write_latency: write_latency.filter(|_| mixes),
+            latency: Latency::from_histogram(&reads),
+            read_latency: read_latency.filter(|_| is_mixed),
+            write_latency: write_latency.filter(|_| is_mixed),
             background_writes,
             longest_gap_ms: lengths().max().unwrap_or(0) as f64 / 1e6,
             stalls: lengths().filter(|length| *length >= window_ns).count() as u64,
@@ -287,13 +290,13 @@ mod tests {
     }
 
     fn run(session: &Session, model: &Model, workload: Workload, threads: usize) -> PhaseReport {
-        let extent = Extent {
+        let limits = RunLimits {
             threads,
             operations: None,
             seconds: None,
         };
         session
-            .run(model, Path::new("nowhere"), workload, &extent, &mut |_| ())
+            .run(model, Path::new("nowhere"), workload, &limits, &mut |_| ())
             .unwrap()
     }
 
@@ -317,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_random_fill_writes_every_key_so_that_every_read_finds_one() {
+    fn every_read_hits_after_a_random_fill() {
         let (session, model) = (session(), Model::default());
         let fill = run(&session, &model, Workload::FillRandom, 3);
         assert_eq!(fill.user_bytes, 1000 * 116);
@@ -344,7 +347,7 @@ mod tests {
     fn a_time_limit_ends_a_workload() {
         let (session, model) = (session(), Model::default());
         run(&session, &model, Workload::FillSeq, 1);
-        let extent = Extent {
+        let limits = RunLimits {
             threads: 2,
             operations: None,
             seconds: Some(0.05),
@@ -354,7 +357,7 @@ mod tests {
                 &model,
                 Path::new("nowhere"),
                 Workload::ReadWhileWriting,
-                &extent,
+                &limits,
                 &mut |_| (),
             )
             .unwrap();
@@ -363,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_too_many_for_their_length_are_refused() {
+    fn a_key_count_too_large_for_the_key_size_is_rejected() {
         let settings = Settings {
             keys: 257,
             key_bytes: 1,

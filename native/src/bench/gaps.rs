@@ -1,9 +1,9 @@
-//! The times in which nothing was completed, by any thread.
+//! Detects stalls: intervals in which no thread completed an operation.
 
-/// Shorter gaps are not kept.
-pub const SHORTEST_NS: u64 = 1_000_000;
+/// Shorter gaps are not recorded.
+pub const MIN_GAP_NS: u64 = 1_000_000;
 
-/// A span of time in nanoseconds since the phase began.
+/// The start and end of an interval, in nanoseconds since the phase began.
 pub type Gap = (u64, u64);
 
 /// One thread's gaps, in order.
@@ -12,13 +12,13 @@ pub struct Gaps(Vec<Gap>);
 
 impl Gaps {
     /// Records the time between two completed operations.
-    pub fn note(&mut self, from_ns: u64, to_ns: u64) {
-        if to_ns - from_ns >= SHORTEST_NS {
+    pub fn record(&mut self, from_ns: u64, to_ns: u64) {
+        if to_ns - from_ns >= MIN_GAP_NS {
             self.0.push((from_ns, to_ns));
         }
     }
 
-    /// A thread that has finished completes nothing more.
+    /// Records the end of the thread as a gap that never ends.
     pub fn finish(&mut self, thread_end_ns: u64) {
         self.0.push((thread_end_ns, u64::MAX));
     }
@@ -27,10 +27,10 @@ impl Gaps {
 /// The gaps common to all threads, up to the end of the phase.
 #[must_use]
 pub fn common(threads: Vec<Gaps>, end_ns: u64) -> Vec<Gap> {
-    let everything = vec![(0, end_ns)];
+    let whole_phase = vec![(0, end_ns)];
     threads
         .into_iter()
-        .fold(everything, |common, gaps| intersect(&common, &gaps.0))
+        .fold(whole_phase, |common, gaps| intersect(&common, &gaps.0))
 }
 
 fn intersect(left: &[Gap], right: &[Gap]) -> Vec<Gap> {
@@ -38,7 +38,7 @@ fn intersect(left: &[Gap], right: &[Gap]) -> Vec<Gap> {
     let mut common = Vec::new();
     while l < left.len() && r < right.len() {
         let (from, to) = (left[l].0.max(right[r].0), left[l].1.min(right[r].1));
-        if from < to && to - from >= SHORTEST_NS {
+        if from < to && to - from >= MIN_GAP_NS {
             common.push((from, to));
         }
         if left[l].1 < right[r].1 {
@@ -59,14 +59,14 @@ mod tests {
     fn gaps(spans_ms: &[Gap], end_ms: u64) -> Gaps {
         let mut gaps = Gaps::default();
         for (from, to) in spans_ms {
-            gaps.note(from * MS, to * MS);
+            gaps.record(from * MS, to * MS);
         }
         gaps.finish(end_ms * MS);
         gaps
     }
 
     #[test]
-    fn only_what_all_threads_wait_through_is_a_stall() {
+    fn a_stall_is_a_gap_common_to_all_threads() {
         let first = gaps(&[(10, 50), (60, 70)], 100);
         let second = gaps(&[(0, 20), (40, 65)], 100);
         let common = common(vec![first, second], 100 * MS);

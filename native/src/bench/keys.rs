@@ -1,35 +1,35 @@
-//! Which key comes next: random numbers, permutations and skewed choices, all determined by a seed.
+//! Seeded key generators: uniform random numbers, permutations and a zipfian distribution.
 
 /// SplitMix64: small, fast and good enough to choose keys with.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// The same seed gives the same numbers.
+    /// Creates a deterministic generator from `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next 64 bits.
-    #[expect(clippy::should_implement_trait, reason = "it never ends")]
+    /// Returns 64 random bits.
+    #[expect(clippy::should_implement_trait, reason = "the sequence is infinite")]
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         mix(self.0)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// Returns a random number in `0..bound`. `bound` must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number in 0..1.
+    /// Returns a random number in `0.0..1.0`.
     pub fn unit(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }
 }
 
-/// A seed for one of many independent streams.
+/// The SplitMix64 finaliser, which also derives seeds for independent streams.
 #[must_use]
 pub fn mix(mut word: u64) -> u64 {
     word = (word ^ (word >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -37,7 +37,7 @@ pub fn mix(mut word: u64) -> u64 {
     word ^ (word >> 31)
 }
 
-/// A pseudo-random permutation of `0..count`: every number once, in no order, without a table.
+/// A pseudo-random permutation of `0..count`, computed without a table.
 #[derive(Clone, Debug)]
 pub struct Permutation {
     count: u64,
@@ -57,13 +57,13 @@ impl Permutation {
         }
     }
 
-    /// The number at a place. Places past the end are an error of the caller.
+    /// Returns the element at `index`, which must be less than `count`.
     #[must_use]
-    pub fn at(&self, place: u64) -> u64 {
-        debug_assert!(place < self.count);
-        // A Feistel network over the next even number of bits; what falls outside walks on until it is inside.
+    pub fn at(&self, index: u64) -> u64 {
+        debug_assert!(index < self.count);
+        // A Feistel network over the next even number of bits, with cycle walking for results that are out of range.
         let mask = (1u64 << self.half_bits) - 1;
-        let mut word = place;
+        let mut word = index;
         loop {
             let (mut left, mut right) = (word >> self.half_bits, word & mask);
             for round in 0..4u64 {
@@ -78,7 +78,7 @@ impl Permutation {
     }
 }
 
-/// Ranks with a zipfian distribution, by the method of Gray et al. that YCSB uses.
+/// Generates ranks with a zipfian distribution, by the method of Gray et al. that YCSB uses.
 #[derive(Clone, Debug)]
 pub struct Zipfian {
     count: u64,
@@ -92,7 +92,7 @@ impl Zipfian {
     /// The skew that YCSB uses.
     pub const THETA: f64 = 0.99;
 
-    /// Ranks in `0..count`, 0 the most frequent. Takes time in proportion to `count`.
+    /// Creates a generator of ranks in `0..count`, of which 0 is the most frequent. Takes O(`count`) time.
     #[must_use]
     pub fn new(count: u64, theta: f64) -> Self {
         let count = count.max(2);
@@ -109,9 +109,9 @@ impl Zipfian {
         }
     }
 
-    /// The next rank.
-    pub fn next(&self, random: &mut Random) -> u64 {
-        let unit = random.unit();
+    /// Samples a rank.
+    pub fn next(&self, rng: &mut Random) -> u64 {
+        let unit = rng.unit();
         let scaled = unit * self.zeta;
         if scaled < 1.0 {
             return 0;
@@ -124,7 +124,7 @@ impl Zipfian {
     }
 }
 
-/// Writes the key of a number: big-endian, so that numbers and keys sort alike, then filled up with zeros.
+/// Encodes `number` as a key: big-endian, so that keys sort as their numbers do, and padded with `0` characters.
 pub fn write_key(number: u64, key_bytes: usize, key: &mut Vec<u8>) {
     key.clear();
     let digits = number.to_be_bytes();
@@ -141,7 +141,7 @@ mod tests {
         for count in [1, 2, 3, 100, 1000, 4097] {
             let permutation = Permutation::new(count, 42);
             let mut seen = (0..count)
-                .map(|place| permutation.at(place))
+                .map(|index| permutation.at(index))
                 .collect::<Vec<_>>();
             assert!(count < 100 || seen.windows(2).any(|pair| pair[0] > pair[1]));
             seen.sort_unstable();
@@ -150,11 +150,11 @@ mod tests {
     }
 
     #[test]
-    fn a_zipfian_load_has_a_tenth_of_a_percent_of_the_keys_take_half_the_accesses() {
+    fn the_hottest_thousandth_of_zipfian_keys_gets_half_the_accesses() {
         let zipfian = Zipfian::new(1_000_000, Zipfian::THETA);
-        let mut random = Random::new(1);
+        let mut rng = Random::new(1);
         let hot = (0..100_000)
-            .filter(|_| zipfian.next(&mut random) < 1000)
+            .filter(|_| zipfian.next(&mut rng) < 1000)
             .count();
         assert!((45_000..60_000).contains(&hot), "{hot}");
     }
@@ -173,8 +173,8 @@ mod tests {
     #[test]
     fn the_same_seed_gives_the_same_numbers() {
         let numbers = |seed| {
-            let mut random = Random::new(seed);
-            (0..10).map(|_| random.below(1000)).collect::<Vec<_>>()
+            let mut rng = Random::new(seed);
+            (0..10).map(|_| rng.below(1000)).collect::<Vec<_>>()
         };
         assert_eq!(numbers(3), numbers(3));
         assert_ne!(numbers(3), numbers(4));

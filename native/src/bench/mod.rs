@@ -1,8 +1,8 @@
-//! `trilith bench`: workloads in the manner of db_bench and YCSB, their timing and their report.
+//! `trilith bench`: workloads modelled on db_bench and YCSB, with their timing and reports.
 //!
-//! Everything is measured through [`Target`], so that tests/peers runs the very same code against
-//! other stores. Nothing here may know which store it drives, and nothing may favour one: a target
-//! that cannot do something says so instead of doing something cheaper.
+//! Everything is measured through [`Target`], so that tests/peers runs the same code against other stores. This code must
+//! not depend on or favour any store: a target that does not support an operation must fail instead of substituting a
+//! cheaper one.
 
 pub mod collections;
 pub mod command;

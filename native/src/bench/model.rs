@@ -1,4 +1,4 @@
-//! A sorted map behind a lock: the floor under any store, and what the workloads are tested with.
+//! A sorted map behind a lock, as a minimal target for testing the workloads.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,7 +8,7 @@ use parking_lot::RwLock;
 
 use super::target::Target;
 
-/// A target that keeps everything in memory and nothing else.
+/// An in-memory target with no persistence.
 #[derive(Default)]
 pub struct Model {
     map: RwLock<BTreeMap<Bytes, Bytes>>,
@@ -26,10 +26,10 @@ impl Target for Model {
         Ok(())
     }
 
-    fn get(&self, key: &[u8], each: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
+    fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
         let value = self.map.read().get(key).cloned();
         if let Some(value) = &value {
-            each(value);
+            visit(value);
         }
         Ok(value.is_some())
     }
@@ -43,7 +43,7 @@ impl Target for Model {
         &self,
         from: Option<&[u8]>,
         limit: u64,
-        each: &mut dyn FnMut(&[u8], &[u8]),
+        visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<u64, String> {
         let start = from.map_or(Bound::Unbounded, Bound::Included);
         let map = self.map.read();
@@ -52,13 +52,13 @@ impl Target for Model {
             if count == limit {
                 break;
             }
-            each(key, value);
+            visit(key, value);
             count += 1;
         }
         Ok(count)
     }
 
-    fn settle(&self) -> Result<(), String> {
+    fn quiesce(&self) -> Result<(), String> {
         Ok(())
     }
 }

@@ -1,27 +1,27 @@
-//! What the kernel says about this process and about a directory.
+//! Resource usage of a process, as the kernel reports it, and disk usage of a directory.
 
 use std::fs;
 use std::path::Path;
 
-/// Bytes this process has handed to write(2) and its kin; 0 where the kernel does not say.
+/// The bytes that this process has passed to write(2) and similar calls; 0 if unavailable.
 #[must_use]
 pub fn bytes_written() -> u64 {
-    field("/proc/self/io", "wchar:")
+    read_proc_field("/proc/self/io", "wchar:")
 }
 
-/// The most memory this process has had resident, in bytes; 0 where the kernel does not say.
+/// The peak resident set size of this process, in bytes; 0 if unavailable.
 #[must_use]
 pub fn peak_resident_bytes() -> u64 {
-    field("/proc/self/status", "VmHWM:") * 1024
+    read_proc_field("/proc/self/status", "VmHWM:") * 1024
 }
 
-/// The same of another process.
+/// The peak resident set size of the process `pid`, in bytes; 0 if unavailable.
 #[must_use]
-pub fn peak_resident_bytes_of(process: u32) -> u64 {
-    field(&format!("/proc/{process}/status"), "VmHWM:") * 1024
+pub fn peak_resident_bytes_of(pid: u32) -> u64 {
+    read_proc_field(&format!("/proc/{pid}/status"), "VmHWM:") * 1024
 }
 
-fn field(file: &str, name: &str) -> u64 {
+fn read_proc_field(file: &str, name: &str) -> u64 {
     fs::read_to_string(file)
         .ok()
         .and_then(|text| {
@@ -31,7 +31,7 @@ fn field(file: &str, name: &str) -> u64 {
         .unwrap_or(0)
 }
 
-/// What all files below a directory hold; files that vanish meanwhile count as nothing.
+/// The total size of the files under `directory`. Files that are deleted during the walk count as 0.
 #[must_use]
 pub fn disk_bytes(directory: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(directory) else {
@@ -47,8 +47,8 @@ pub fn disk_bytes(directory: &Path) -> u64 {
         .sum()
 }
 
-/// Less than the length where a file is sparse. It may also be more, where room was reserved: that is
-/// given back and says nothing about the format.
+/// The allocated size, which is less than the length for a sparse file. It is greater for a preallocated file, but that
+/// space is released later and does not reflect the format.
 #[cfg(unix)]
 fn allocated_bytes(metadata: &fs::Metadata) -> u64 {
     std::os::unix::fs::MetadataExt::blocks(metadata) * 512

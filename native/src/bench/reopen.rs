@@ -1,8 +1,8 @@
-//! `trilith bench reopen`: how long after `kill -9` the first reply takes, with all keys there and the
-//! memtables left full, for the embedded store and for the server.
+//! `trilith bench reopen`: measures the time to the first reply after `kill -9`, with all keys loaded and the memtables
+//! full, for the embedded store and for the server.
 //!
-//! The store is filled and opened by processes of their own, so that nothing is warm and the kill is a
-//! real one. Only processes started here are killed, by their handles.
+//! Separate processes fill and reopen the store, so that no in-process cache is warm and the kill is real. Only child
+//! processes are killed, through their handles.
 
 use std::any::Any;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -17,21 +17,20 @@ use trilith::ring::Quorum;
 use trilith::ring::driver::{Consistency, DriverOptions, StartMode};
 use trilith::{Db, Options, Stats};
 
-use super::command::{empty, parse_bytes, scratch};
+use super::command::{clear_dir, parse_bytes, scratch_dir};
 use super::keys::{Permutation, Random, mix, write_key};
 use super::process::{disk_bytes, peak_resident_bytes_of};
-use super::report::bytes;
+use super::report::format_bytes;
 use super::values::Values;
 use crate::alone::{Node, open_in};
 use crate::output::try_println;
 use crate::{FileStorage, NativeRuntime, block_on};
 
-/// Puts between two looks at the memtables.
-const AT_ONCE: usize = 128;
-/// How much of the largest memtable counts as full: a node freezes its own at three quarters of that, or later.
-const FULL: f64 = 0.7;
-/// How long a server may take to answer.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The number of puts between two checks of the memtable sizes.
+const BATCH_SIZE: usize = 128;
+/// The fraction of the largest memtable size that counts as full. A node freezes a memtable at 75% of that, or later.
+const FULL_FRACTION: f64 = 0.7;
+const SERVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measure the time to first reply when restarting after `kill -9` with full memtables.
 #[derive(Clone, Debug, clap::Args)]
@@ -63,7 +62,7 @@ pub struct ReopenArgs {
         value_delimiter = ',',
         default_value = "embedded,server"
     )]
-    pub of: Vec<Kind>,
+    pub of: Vec<StoreKind>,
 
     /// Data directory, which must be empty and is deleted afterwards. Defaults to a new temporary directory.
     #[arg(long, value_name = "DIR")]
@@ -71,19 +70,19 @@ pub struct ReopenArgs {
 
     /// What a process that this one starts is to do.
     #[arg(long, value_enum, hide = true)]
-    step: Option<StepKind>,
+    step: Option<ChildTask>,
 }
 
 /// What is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Kind {
+pub enum StoreKind {
     /// Embedded store: time to open it and read one key.
     Embedded,
     /// Server: time from process start to the first GET reply.
     Server,
 }
 
-impl Kind {
+impl StoreKind {
     fn name(self) -> &'static str {
         match self {
             Self::Embedded => "embedded",
@@ -93,7 +92,7 @@ impl Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum StepKind {
+enum ChildTask {
     Fill,
     Open,
 }
@@ -101,8 +100,8 @@ enum StepKind {
 /// Runs `trilith bench reopen`.
 pub fn run(args: &ReopenArgs) -> Result<(), String> {
     match (args.step, &args.of[..], &args.data) {
-        (Some(StepKind::Fill), &[kind], Some(data)) => return fill_held(args, kind, data),
-        (Some(StepKind::Open), _, Some(data)) => return open_embedded(args, data),
+        (Some(ChildTask::Fill), &[kind], Some(data)) => return fill_and_wait(args, kind, data),
+        (Some(ChildTask::Open), _, Some(data)) => return open_embedded(args, data),
         _ => {}
     }
     try_println!(
@@ -110,65 +109,66 @@ pub fn run(args: &ReopenArgs) -> Result<(), String> {
         args.keys,
         args.key_bytes,
         args.value_bytes,
-        bytes(args.memory)
+        format_bytes(args.memory)
     )?;
     for &kind in &args.of {
-        let path = args.data.clone().unwrap_or_else(|| scratch("reopen"));
+        let path = args.data.clone().unwrap_or_else(|| scratch_dir("reopen"));
         if args.data.is_some() && disk_bytes(&path) > 0 {
             return Err(format!(
                 "data directory {} is not empty; pass an empty directory to --data",
                 path.display()
             ));
         }
-        empty(&path)?;
+        clear_dir(&path)?;
         let measured = (1..=args.rounds).try_for_each(|round| measure(args, kind, round, &path));
-        let removed = empty(&path).and_then(|()| std::fs::remove_dir(&path).map_err(text));
+        let removed =
+            clear_dir(&path).and_then(|()| std::fs::remove_dir(&path).map_err(error_text));
         measured.and(removed)?;
     }
     Ok(())
 }
 
-fn measure(args: &ReopenArgs, kind: Kind, round: u32, data: &Path) -> Result<(), String> {
-    let mut filling = step(args, StepKind::Fill, kind, data)?;
-    let left = filling.line()?;
-    let filled_bytes = filling.kill();
-    let log = log_bytes(data);
-    let (took, opened_bytes) = match kind {
-        Kind::Embedded => {
-            let mut opening = step(args, StepKind::Open, kind, data)?;
-            let took = opening.line()?.parse::<f64>().map_err(text)?;
-            (took, opening.kill())
+fn measure(args: &ReopenArgs, kind: StoreKind, round: u32, data: &Path) -> Result<(), String> {
+    let mut filler = spawn_child(args, ChildTask::Fill, kind, data)?;
+    let memtable_summary = filler.read_line()?;
+    let fill_peak_bytes = filler.kill();
+    let wal_bytes = log_bytes(data);
+    let (elapsed, reopen_peak_bytes) = match kind {
+        StoreKind::Embedded => {
+            let mut opener = spawn_child(args, ChildTask::Open, kind, data)?;
+            let elapsed = opener.read_line()?.parse::<f64>().map_err(error_text)?;
+            (elapsed, opener.kill())
         }
-        Kind::Server => {
-            let before = Instant::now();
-            let server = Serving::start(args, data)?;
-            get(server.address, &middle(args))?;
-            (before.elapsed().as_secs_f64(), server.process.kill())
+        StoreKind::Server => {
+            let started = Instant::now();
+            let server = ServerProcess::start(args, data)?;
+            get(server.address, &middle_key(args))?;
+            (started.elapsed().as_secs_f64(), server.process.kill())
         }
     };
     try_println!(
-        "{}, round {round}: first reply after {:.0} ms; {left}; WAL: {}; peak resident memory: {} while filling, {} \
+        "{}, round {round}: first reply after {:.0} ms; {memtable_summary}; WAL: {}; peak resident memory: {} while filling, {} \
          after restart",
         kind.name(),
-        took * 1000.0,
-        bytes(log),
-        bytes(filled_bytes),
-        bytes(opened_bytes),
+        elapsed * 1000.0,
+        format_bytes(wal_bytes),
+        format_bytes(fill_peak_bytes),
+        format_bytes(reopen_peak_bytes),
     )?;
     Ok(())
 }
 
-/// Puts every key, unless they are there; then, with flushes held up as by a slow disk, overwrites keys
-/// until the active memtable is full behind one that waits. Tells what is left in memory.
-async fn fill<M: Filled>(
+/// Writes all keys if they are missing. Then blocks flushes, as a slow disk would, and overwrites keys until one memtable
+/// is frozen and the active one is full. Returns a description of the memtables.
+async fn fill<M: FillTarget>(
     args: &ReopenArgs,
     store: &M,
     storage: &FileStorage,
 ) -> Result<String, String> {
     let permutation = Permutation::new(args.keys, mix(args.memory));
     let values = Values::new(args.value_bytes, mix(args.keys));
-    let mut random = Random::new(mix(args.keys));
-    let mut position = values.start(&mut random);
+    let mut rng = Random::new(mix(args.keys));
+    let mut position = values.start(&mut rng);
     let mut pair = |number| {
         let mut key = Vec::new();
         write_key(number, args.key_bytes, &mut key);
@@ -176,23 +176,23 @@ async fn fill<M: Filled>(
         (Bytes::from(key), value)
     };
     if store.stats().seq < args.keys {
-        for start in (0..args.keys).step_by(AT_ONCE) {
-            let end = args.keys.min(start + AT_ONCE as u64);
-            let pairs = (start..end).map(|place| pair(permutation.at(place)));
+        for start in (0..args.keys).step_by(BATCH_SIZE) {
+            let end = args.keys.min(start + BATCH_SIZE as u64);
+            let pairs = (start..end).map(|index| pair(permutation.at(index)));
             store.put(pairs.collect()).await?;
         }
     }
     store.flush().await?;
-    storage.hold_tables();
+    storage.stall_table_creation();
     let mut largest = 0;
     loop {
-        let pairs = (0..AT_ONCE).map(|_| pair(random.below(args.keys)));
+        let pairs = (0..BATCH_SIZE).map(|_| pair(rng.below(args.keys)));
         store.put(pairs.collect()).await?;
         let stats = store.stats();
         let (active, frozen) = (stats.memtable_bytes, stats.frozen_memtables);
         largest = active.max(largest);
-        if frozen > 0 && active as f64 >= FULL * largest as f64 {
-            let active = bytes(active as u64);
+        if frozen > 0 && active as f64 >= FULL_FRACTION * largest as f64 {
+            let active = format_bytes(active as u64);
             return Ok(format!(
                 "frozen memtables: {frozen}; active memtable: {active}"
             ));
@@ -200,23 +200,23 @@ async fn fill<M: Filled>(
     }
 }
 
-/// What is filled.
-trait Filled {
+/// The operations that `fill` needs of an embedded store or a node.
+trait FillTarget {
     async fn put(&self, pairs: Vec<(Bytes, Bytes)>) -> Result<(), String>;
     async fn flush(&self) -> Result<(), String>;
     fn stats(&self) -> Stats;
 }
 
-impl Filled for Db<FileStorage, NativeRuntime> {
+impl FillTarget for Db<FileStorage, NativeRuntime> {
     async fn put(&self, pairs: Vec<(Bytes, Bytes)>) -> Result<(), String> {
         for (key, value) in pairs {
-            Db::put(self, &key, &value).await.map_err(text)?;
+            Db::put(self, &key, &value).await.map_err(error_text)?;
         }
         Ok(())
     }
 
     async fn flush(&self) -> Result<(), String> {
-        Db::flush(self).await.map_err(text)
+        Db::flush(self).await.map_err(error_text)
     }
 
     fn stats(&self) -> Stats {
@@ -224,7 +224,7 @@ impl Filled for Db<FileStorage, NativeRuntime> {
     }
 }
 
-impl Filled for Node {
+impl FillTarget for Node {
     async fn put(&self, pairs: Vec<(Bytes, Bytes)>) -> Result<(), String> {
         let set = |(key, value)| {
             Command::Set(Set {
@@ -247,7 +247,7 @@ impl Filled for Node {
     }
 
     async fn flush(&self) -> Result<(), String> {
-        self.store().db().flush().await.map_err(text)
+        self.store().db().flush().await.map_err(error_text)
     }
 
     fn stats(&self) -> Stats {
@@ -255,30 +255,30 @@ impl Filled for Node {
     }
 }
 
-fn fill_held(args: &ReopenArgs, kind: Kind, data: &Path) -> Result<(), String> {
+fn fill_and_wait(args: &ReopenArgs, kind: StoreKind, data: &Path) -> Result<(), String> {
     let storage = FileStorage::new(data);
     let options = options(args);
-    let left = block_on(async {
+    let filled = block_on(async {
         match kind {
-            Kind::Embedded => {
+            StoreKind::Embedded => {
                 let store = Db::open(storage.clone(), NativeRuntime::new(), options).await;
-                let store = store.map_err(text)?;
-                let left = fill(args, &store, &storage).await?;
-                Ok::<_, String>((Box::new(store) as Box<dyn Any>, left))
+                let store = store.map_err(error_text)?;
+                let memtable_summary = fill(args, &store, &storage).await?;
+                Ok::<_, String>((Box::new(store) as Box<dyn Any>, memtable_summary))
             }
-            Kind::Server => {
+            StoreKind::Server => {
                 let node = open_in(storage.clone(), node_options(options)).await;
-                let node = node.map_err(text)?;
-                let left = fill(args, &node, &storage).await?;
-                Ok((Box::new(node) as Box<dyn Any>, left))
+                let node = node.map_err(error_text)?;
+                let memtable_summary = fill(args, &node, &storage).await?;
+                Ok((Box::new(node) as Box<dyn Any>, memtable_summary))
             }
         }
     })?;
-    try_println!("{}", left.1)?;
-    wait_for_the_end()
+    try_println!("{}", filled.1)?;
+    wait_to_be_killed()
 }
 
-/// Those that the server has, too.
+/// The store options, which match those of the server.
 fn options(args: &ReopenArgs) -> Options {
     Options {
         memory_bytes: usize::try_from(args.memory).unwrap_or(usize::MAX),
@@ -286,7 +286,7 @@ fn options(args: &ReopenArgs) -> Options {
     }
 }
 
-/// Those of a node that founds a cluster of its own, as a server does that is told nothing.
+/// The options of a node that bootstraps a single-node cluster, as a server does by default.
 pub(super) fn node_options(store: Options) -> DriverOptions {
     let start = StartMode::Bootstrap {
         quorum: Quorum::SINGLE,
@@ -298,18 +298,18 @@ pub(super) fn node_options(store: Options) -> DriverOptions {
 }
 
 fn open_embedded(args: &ReopenArgs, data: &Path) -> Result<(), String> {
-    let before = Instant::now();
-    let store = crate::open_with(data, options(args)).map_err(text)?;
-    let found = store.get(&middle(args)).map_err(text)?;
-    let took = before.elapsed();
+    let started = Instant::now();
+    let store = crate::open_with(data, options(args)).map_err(error_text)?;
+    let found = store.get(&middle_key(args)).map_err(error_text)?;
+    let elapsed = started.elapsed();
     if found.is_none() {
         return Err("a key written before the kill is missing after reopening".into());
     }
-    try_println!("{}", took.as_secs_f64())?;
-    wait_for_the_end()
+    try_println!("{}", elapsed.as_secs_f64())?;
+    wait_to_be_killed()
 }
 
-/// Another process of this program. Killed at the latest when it is dropped.
+/// A child process running this program, killed on drop.
 struct Process {
     child: Child,
     output: Option<BufReader<std::process::ChildStdout>>,
@@ -317,15 +317,15 @@ struct Process {
 
 impl Process {
     fn start(command: &mut ChildCommand) -> Result<Self, String> {
-        let mut child = command.stdin(Stdio::null()).spawn().map_err(text)?;
+        let mut child = command.stdin(Stdio::null()).spawn().map_err(error_text)?;
         let output = child.stdout.take().map(BufReader::new);
         Ok(Self { child, output })
     }
 
-    fn line(&mut self) -> Result<String, String> {
+    fn read_line(&mut self) -> Result<String, String> {
         let mut line = String::new();
         if let Some(output) = &mut self.output {
-            output.read_line(&mut line).map_err(text)?;
+            output.read_line(&mut line).map_err(error_text)?;
         }
         if line.is_empty() {
             return Err("benchmark subprocess exited unexpectedly".into());
@@ -333,7 +333,7 @@ impl Process {
         Ok(line.trim().to_owned())
     }
 
-    /// Kills it as `kill -9` does; the most memory that it had resident.
+    /// Kills the process with SIGKILL, and returns its peak resident set size in bytes.
     fn kill(self) -> u64 {
         peak_resident_bytes_of(self.child.id())
     }
@@ -341,27 +341,32 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// One of the keys.
-fn middle(args: &ReopenArgs) -> Vec<u8> {
+/// The key in the middle of the data set.
+fn middle_key(args: &ReopenArgs) -> Vec<u8> {
     let mut key = Vec::new();
     write_key(args.keys / 2, args.key_bytes, &mut key);
     key
 }
 
-fn step(args: &ReopenArgs, step: StepKind, kind: Kind, data: &Path) -> Result<Process, String> {
-    let step = match step {
-        StepKind::Fill => "fill",
-        StepKind::Open => "open",
+fn spawn_child(
+    args: &ReopenArgs,
+    task: ChildTask,
+    kind: StoreKind,
+    data: &Path,
+) -> Result<Process, String> {
+    let task = match task {
+        ChildTask::Fill => "fill",
+        ChildTask::Open => "open",
     };
-    let mut command = ChildCommand::new(std::env::current_exe().map_err(text)?);
+    let mut command = ChildCommand::new(std::env::current_exe().map_err(error_text)?);
     command
-        .args(["bench", "reopen", "--step", step, "--of", kind.name()])
+        .args(["bench", "reopen", "--step", task, "--of", kind.name()])
         .arg("--data")
         .arg(data)
         .args(["--keys", &args.keys.to_string()])
@@ -372,19 +377,19 @@ fn step(args: &ReopenArgs, step: StepKind, kind: Kind, data: &Path) -> Result<Pr
     Process::start(&mut command)
 }
 
-/// A server that was started here.
-struct Serving {
+/// A server running as a child process.
+struct ServerProcess {
     process: Process,
     address: SocketAddr,
 }
 
-impl Serving {
+impl ServerProcess {
     fn start(args: &ReopenArgs, data: &Path) -> Result<Self, String> {
-        // Free a moment ago: the server must be reachable before it has told its port.
-        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(text)?;
-        let address = free.local_addr().map_err(text)?;
+        // Choose a free port in advance, so that the client can connect before the server has printed its port.
+        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(error_text)?;
+        let address = free.local_addr().map_err(error_text)?;
         drop(free);
-        let mut command = ChildCommand::new(std::env::current_exe().map_err(text)?);
+        let mut command = ChildCommand::new(std::env::current_exe().map_err(error_text)?);
         command
             .args(["serve", "--http-port", "0", "--log-level", "error"])
             .args(["--port", &address.port().to_string()])
@@ -397,31 +402,33 @@ impl Serving {
     }
 }
 
-/// Asks for the value of a key that is there.
+/// Sends GET for an existing key, retrying the connection until the server accepts it.
 fn get(address: SocketAddr, key: &[u8]) -> Result<(), String> {
-    let before = Instant::now();
+    let started = Instant::now();
     let mut stream = loop {
         match TcpStream::connect(address) {
             Ok(stream) => break stream,
-            Err(error) if before.elapsed() > PATIENCE => return Err(text(error)),
+            Err(error) if started.elapsed() > SERVER_TIMEOUT => return Err(error_text(error)),
             Err(_) => std::thread::sleep(Duration::from_millis(1)),
         }
     };
-    stream.set_read_timeout(Some(PATIENCE)).map_err(text)?;
+    stream
+        .set_read_timeout(Some(SERVER_TIMEOUT))
+        .map_err(error_text)?;
     let mut request = format!("*2\r\n$3\r\nGET\r\n${}\r\n", key.len()).into_bytes();
     request.extend_from_slice(key);
     request.extend_from_slice(b"\r\n");
-    stream.write_all(&request).map_err(text)?;
+    stream.write_all(&request).map_err(error_text)?;
     let mut reply = String::new();
-    let head = BufReader::new(stream).take(16).read_line(&mut reply);
-    head.map_err(text)?;
+    let read = BufReader::new(stream).take(16).read_line(&mut reply);
+    read.map_err(error_text)?;
     if !reply.starts_with('$') || reply.starts_with("$-1") {
         return Err(format!("unexpected reply to GET after restart: {reply:?}"));
     }
     Ok(())
 }
 
-/// Bytes of the log's segments.
+/// The total size of the WAL segments.
 fn log_bytes(data: &Path) -> u64 {
     let entries = std::fs::read_dir(data).into_iter().flatten().flatten();
     entries
@@ -430,12 +437,12 @@ fn log_bytes(data: &Path) -> u64 {
         .sum()
 }
 
-fn wait_for_the_end() -> ! {
+fn wait_to_be_killed() -> ! {
     loop {
         std::thread::park();
     }
 }
 
-pub(super) fn text(error: impl std::fmt::Display) -> String {
+pub(super) fn error_text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }

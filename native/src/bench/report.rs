@@ -1,4 +1,4 @@
-//! What a phase came to, for people and for programs.
+//! The results of a benchmark phase, as text or JSON.
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
@@ -6,108 +6,108 @@ use serde::{Deserialize, Serialize};
 use super::target::WriteStats;
 use super::workload::Workload;
 
-/// Percentiles of the time an operation took, in microseconds.
+/// Latency percentiles, in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Latency {
-    /// Half were faster.
+    /// The median.
     pub p50_us: f64,
-    /// 95 % were faster.
+    /// The 95th percentile.
     pub p95_us: f64,
-    /// 99 % were faster.
+    /// The 99th percentile.
     pub p99_us: f64,
-    /// 99.9 % were faster.
+    /// The 99.9th percentile.
     pub p99_9_us: f64,
-    /// 99.99 % were faster.
+    /// The 99.99th percentile.
     pub p99_99_us: f64,
-    /// The slowest.
+    /// The maximum.
     pub max_us: f64,
 }
 
 impl Latency {
-    pub(super) fn of(histogram: &Histogram<u64>) -> Option<Self> {
-        let at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;
+    pub(super) fn from_histogram(histogram: &Histogram<u64>) -> Option<Self> {
+        let micros_at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;
         (!histogram.is_empty()).then(|| Self {
-            p50_us: at(0.5),
-            p95_us: at(0.95),
-            p99_us: at(0.99),
-            p99_9_us: at(0.999),
-            p99_99_us: at(0.9999),
+            p50_us: micros_at(0.5),
+            p95_us: micros_at(0.95),
+            p99_us: micros_at(0.99),
+            p99_9_us: micros_at(0.999),
+            p99_99_us: micros_at(0.9999),
             max_us: histogram.max() as f64 / 1e3,
         })
     }
 }
 
-/// One workload, run once.
+/// The results of one run of one workload.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PhaseReport {
     /// The store's name.
     pub target: String,
-    /// What was run.
+    /// The workload that was run.
     pub workload: Workload,
-    /// Threads, without the writer of `readwhilewriting`.
+    /// The number of threads, excluding the writer of `readwhilewriting`.
     pub threads: usize,
-    /// Operations completed; a scan of everything counts its pairs.
+    /// The number of completed operations. A full scan counts one per key.
     pub operations: u64,
-    /// How many of the reads found something.
+    /// The number of reads that found a key.
     pub found: u64,
-    /// From the first operation to the last, without the wait for background work.
+    /// The time from the first operation to the last, excluding the wait for background work.
     pub seconds: f64,
-    /// Operations by seconds.
+    /// Throughput in operations.
     pub operations_per_second: f64,
-    /// Bytes of keys and values written and read, by seconds, in millions.
+    /// Throughput in keys and values read and written, in units of 10^6 bytes.
     pub megabytes_per_second: f64,
-    /// All operations; none where a single operation is too short to time.
+    /// The latency of all operations; `None` if they are too short to time individually.
     pub latency: Option<Latency>,
-    /// Of a mixed workload, what reads.
+    /// The read latency of a mixed workload.
     pub read_latency: Option<Latency>,
-    /// Of a mixed workload, what writes.
+    /// The write latency of a mixed workload.
     pub write_latency: Option<Latency>,
-    /// What the extra thread of `readwhilewriting` wrote meanwhile.
+    /// The number of writes by the background thread of `readwhilewriting`.
     pub background_writes: u64,
     /// The longest time without any completed operation; 0 if under a millisecond.
     pub longest_gap_ms: f64,
-    /// How many such gaps were at least as long as the window asked for.
+    /// The number of intervals of at least `stall_window_ms` without a completed operation.
     pub stalls: u64,
-    /// The window asked for.
+    /// The threshold for counting a stall.
     pub stall_window_ms: u64,
-    /// Flushing and waiting for compactions after a workload that writes.
+    /// The time spent flushing and waiting for compactions after a workload that writes.
     pub settle_seconds: f64,
     /// Bytes of keys and values the workload wrote.
     pub user_bytes: u64,
-    /// Bytes the process handed to the kernel, with those of the background work that was waited for.
+    /// The bytes that the process passed to the kernel, including the final flush and compactions.
     pub written_bytes: u64,
-    /// The same by purpose, where the store counts it.
+    /// The bytes written to the WAL and to SSTables, if the store counts them.
     pub write_stats: Option<WriteStats>,
-    /// What the store's files hold afterwards.
+    /// The size of the store's files after the workload.
     pub disk_bytes: u64,
-    /// The most memory the process has had resident so far.
+    /// The peak resident set size of the process so far.
     pub peak_resident_bytes: u64,
 }
 
 impl PhaseReport {
-    /// Bytes written for each byte of the user's, the log included: by the kernel's count, which treats
-    /// all stores alike, or by the store's own where the kernel keeps none.
+    /// Bytes written per byte of user data, including the WAL. Uses the kernel's count, which is the same for all stores,
+    /// or the store's own if that is unavailable.
     #[must_use]
     pub fn write_amplification(&self) -> Option<f64> {
-        let own = self
+        let store_count = self
             .write_stats
             .map_or(0, |stats| stats.log_bytes + stats.table_bytes);
         let written = if self.written_bytes > 0 {
             self.written_bytes
         } else {
-            own
+            store_count
         };
         (self.user_bytes > 0 && written > 0).then(|| written as f64 / self.user_bytes as f64)
     }
 
-    /// Bytes written to tables for each byte of the user's.
+    /// Bytes written to SSTables per byte of user data.
     #[must_use]
-    pub fn write_amplification_of_tables(&self) -> Option<f64> {
+    pub fn table_write_amplification(&self) -> Option<f64> {
         let tables = self.write_stats?.table_bytes;
         (self.user_bytes > 0).then(|| tables as f64 / self.user_bytes as f64)
     }
 
-    /// The heading over [`Self::line`].
+    /// The column headings for [`Self::line`].
     #[must_use]
     pub fn heading() -> String {
         format!(
@@ -126,7 +126,7 @@ impl PhaseReport {
         )
     }
 
-    /// The phase on one line.
+    /// Formats the results as one table row.
     #[must_use]
     pub fn line(&self) -> String {
         let latency = self.latency.map_or_else(
@@ -158,7 +158,7 @@ impl PhaseReport {
         )
     }
 
-    /// What else there is to say, if anything.
+    /// Returns additional lines, such as the hit count and write amplification, where they apply.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
@@ -179,7 +179,7 @@ impl PhaseReport {
         }
         if let Some(amplification) = self.write_amplification() {
             let tables = self
-                .write_amplification_of_tables()
+                .table_write_amplification()
                 .map_or_else(String::new, |tables| {
                     format!(" ({tables:.2} excluding the WAL)")
                 });
@@ -187,16 +187,16 @@ impl PhaseReport {
                 "write amplification: {amplification:.2}{tables}; final flush and compaction: {:.2} s; size on disk: \
                  {}",
                 self.settle_seconds,
-                bytes(self.disk_bytes)
+                format_bytes(self.disk_bytes)
             ));
         }
         notes
     }
 }
 
-/// A number of bytes as people read it.
+/// Formats a byte count in binary units.
 #[must_use]
-pub fn bytes(count: u64) -> String {
+pub fn format_bytes(count: u64) -> String {
     let units = ["B", "KiB", "MiB", "GiB", "TiB"];
     let power = (count.max(1).ilog2() / 10).min(units.len() as u32 - 1);
     let amount = count as f64 / 2f64.powi(10 * power as i32);
@@ -209,10 +209,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_read_in_their_unit() {
-        assert_eq!(bytes(0), "0 B");
-        assert_eq!(bytes(1023), "1023 B");
-        assert_eq!(bytes(64 << 20), "64.0 MiB");
-        assert_eq!(bytes(5 << 30), "5.0 GiB");
+    fn byte_counts_are_formatted_in_binary_units() {
+        assert_eq!(format_bytes(0), "0 B");
+        assert_eq!(format_bytes(1023), "1023 B");
+        assert_eq!(format_bytes(64 << 20), "64.0 MiB");
+        assert_eq!(format_bytes(5 << 30), "5.0 GiB");
     }
 }

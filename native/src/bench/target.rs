@@ -1,4 +1,4 @@
-//! What a store has to offer to be measured.
+//! The interface that a store implements to be benchmarked.
 
 use std::path::Path;
 
@@ -16,52 +16,52 @@ pub enum Sync {
     No,
 }
 
-/// How a target is opened: the same for every store of one run.
+/// Options for opening a target, the same for every store in a run.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TargetOptions {
-    /// When a write counts as done.
+    /// The durability of each write.
     pub sync: Sync,
-    /// What the store may use for caches, memtables, filters and indexes in total.
+    /// The total memory budget for caches, memtables, filters and indexes.
     pub memory_bytes: u64,
-    /// Counts log and table bytes separately even where that slows the store down.
+    /// Whether to count WAL and SSTable bytes separately, even if that slows the store down.
     pub detailed_statistics: bool,
-    /// Caps what background work writes, for the test of stalls.
+    /// A rate limit on background writes, for provoking stalls.
     pub compaction_bytes_per_second: Option<u64>,
 }
 
 /// Bytes written since the target was opened, by purpose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct WriteStats {
-    /// To the write-ahead log.
+    /// Bytes written to the WAL.
     pub log_bytes: u64,
-    /// To tables, by flushes and compactions.
+    /// Bytes written to SSTables by flushes and compactions.
     pub table_bytes: u64,
 }
 
-/// A store under measurement. One value is shared by all threads.
+/// A store being benchmarked. All threads share one instance.
 pub trait Target: Send + std::marker::Sync {
-    /// The store's name, as tables print it.
+    /// The store's name in reports.
     fn name(&self) -> &str;
 
-    /// Stores a pair; when that counts as done was said when the target was opened.
+    /// Writes a key, with the durability given by [`TargetOptions::sync`].
     fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String>;
 
-    /// Hands the value to `each`, without a copy where the store can do that, and says whether there was one.
-    fn get(&self, key: &[u8], each: &mut dyn FnMut(&[u8])) -> Result<bool, String>;
+    /// Calls `visit` with the key's value, without copying it if the store allows. Returns whether the key exists.
+    fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String>;
 
-    /// Deletes a key, whether it is there or not.
+    /// Deletes a key, which need not exist.
     fn delete(&self, key: &[u8]) -> Result<(), String>;
 
-    /// Walks forward over at most `limit` pairs, from the first key at or after `from`, and counts them.
+    /// Visits up to `limit` pairs in key order, starting at `from`, and returns their number.
     fn scan(
         &self,
         from: Option<&[u8]>,
         limit: u64,
-        each: &mut dyn FnMut(&[u8], &[u8]),
+        visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<u64, String>;
 
-    /// Flushes what is in memory and waits until background work has nothing left to do.
-    fn settle(&self) -> Result<(), String>;
+    /// Flushes the memtables, and waits until all background work has finished.
+    fn quiesce(&self) -> Result<(), String>;
 
     /// Bytes written by purpose, if the store counts them.
     fn write_stats(&self) -> Option<WriteStats> {
@@ -69,5 +69,5 @@ pub trait Target: Send + std::marker::Sync {
     }
 }
 
-/// Opens a store in a directory, made if it is not there.
-pub type Open<'a> = dyn Fn(&Path, &TargetOptions) -> Result<Box<dyn Target>, String> + 'a;
+/// A function that opens a store in a directory, creating the directory if necessary.
+pub type OpenFn<'a> = dyn Fn(&Path, &TargetOptions) -> Result<Box<dyn Target>, String> + 'a;

@@ -11,11 +11,11 @@ use crate::{Store, open_with};
 struct Trilith(Store);
 
 thread_local! {
-    /// Where gets put what they find, so that they need not allocate.
+    /// A reusable buffer, so that gets do not allocate.
     static VALUE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Opens the store to be measured.
+/// Opens an embedded Trilith store as a benchmark target.
 pub fn open(directory: &Path, options: &TargetOptions) -> Result<Box<dyn Target>, String> {
     let options = Options {
         sync: match options.sync {
@@ -46,12 +46,12 @@ impl Target for Trilith {
         self.0.put(key, value).map_err(describe)
     }
 
-    fn get(&self, key: &[u8], each: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
+    fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
         VALUE.with_borrow_mut(|value| {
             value.clear();
             let found = self.0.get_into(key, value).map_err(describe)?;
             if found {
-                each(value);
+                visit(value);
             }
             Ok(found)
         })
@@ -65,7 +65,7 @@ impl Target for Trilith {
         &self,
         from: Option<&[u8]>,
         limit: u64,
-        each: &mut dyn FnMut(&[u8], &[u8]),
+        visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<u64, String> {
         let range = from.map_or_else(Range::all, Range::from);
         let mut pairs = self.0.scan(range).map_err(describe)?;
@@ -73,13 +73,13 @@ impl Target for Trilith {
         while count < limit
             && let Some((key, value)) = pairs.next_pair().map_err(describe)?
         {
-            each(key, value);
+            visit(key, value);
             count += 1;
         }
         Ok(count)
     }
 
-    fn settle(&self) -> Result<(), String> {
+    fn quiesce(&self) -> Result<(), String> {
         self.0.flush().map_err(describe)?;
         self.0.quiesce().map_err(describe)
     }

@@ -3,10 +3,10 @@
 use super::keys::Random;
 
 const POOL_BYTES: usize = 1 << 20;
-/// Each piece is half random bytes, half the same bytes again.
+/// The second half of each piece repeats its random first half.
 const PIECE_BYTES: usize = 100;
 
-/// A pool of bytes that all threads cut their values from.
+/// A shared pool of bytes, from which threads take their values as slices.
 pub struct Values {
     pool: Vec<u8>,
     value_bytes: usize,
@@ -16,23 +16,23 @@ impl Values {
     /// A pool for values of one size.
     #[must_use]
     pub fn new(value_bytes: usize, seed: u64) -> Self {
-        let mut random = Random::new(seed);
+        let mut rng = Random::new(seed);
         let mut pool = Vec::with_capacity(POOL_BYTES + value_bytes);
         while pool.len() < POOL_BYTES + value_bytes {
             let start = pool.len();
-            pool.extend((0..PIECE_BYTES / 2).map(|_| (random.next() >> 56) as u8));
+            pool.extend((0..PIECE_BYTES / 2).map(|_| (rng.next() >> 56) as u8));
             pool.extend_from_within(start..);
         }
         Self { pool, value_bytes }
     }
 
-    /// Where a thread starts to cut.
+    /// Returns a random starting offset for a thread.
     #[must_use]
-    pub fn start(&self, random: &mut Random) -> usize {
-        random.below(POOL_BYTES as u64) as usize
+    pub fn start(&self, rng: &mut Random) -> usize {
+        rng.below(POOL_BYTES as u64) as usize
     }
 
-    /// The next value; `position` moves on.
+    /// Returns the value at `position`, and advances `position`.
     pub fn next<'a>(&'a self, position: &mut usize) -> &'a [u8] {
         if *position >= POOL_BYTES {
             *position = 0;
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_have_the_size_asked_for_and_differ() {
+    fn values_have_the_requested_size_and_differ() {
         let values = Values::new(300, 7);
         let mut position = values.start(&mut Random::new(1));
         let first = values.next(&mut position).to_vec();

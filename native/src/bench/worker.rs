@@ -1,6 +1,6 @@
-//! One thread of a phase: chooses keys, does the operations, keeps the time.
+//! A benchmark thread, which chooses keys, runs the operations and times them.
 //!
-//! It reads the clock once an operation, so the time of an operation includes the choice of its key.
+//! The clock is read once per operation, so each latency includes choosing the key.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -13,13 +13,13 @@ use super::keys::{Random, write_key};
 use super::target::Target;
 use super::workload::Workload;
 
-/// How many operations pass between two reports of progress, or pairs of a scan between two looks at the clock.
+/// The number of operations between progress updates, and of scanned pairs between clock reads.
 const STRIDE: u64 = 256;
 const PAIRS_PER_SEEK: u64 = 10;
-const LONGEST_YCSB_SCAN: u64 = 100;
-const LONGEST_LATENCY_NS: u64 = 600_000_000_000;
+const MAX_YCSB_SCAN_LEN: u64 = 100;
+const MAX_LATENCY_NS: u64 = 600_000_000_000;
 
-/// What the threads of a phase share.
+/// The state shared by the threads of a phase.
 pub(super) struct Shared<'a> {
     pub session: &'a Session,
     pub target: &'a dyn Target,
@@ -27,12 +27,12 @@ pub(super) struct Shared<'a> {
     pub start: Instant,
     pub stop: AtomicBool,
     pub done: AtomicU64,
-    /// Stop after so many nanoseconds.
+    /// The time limit of the phase, if any.
     pub limit_ns: Option<u64>,
 }
 
-/// What a thread found out.
-pub(super) struct Tally {
+/// One thread's counters and latency histograms.
+pub(super) struct WorkerStats {
     pub operations: u64,
     pub found: u64,
     pub read_bytes: u64,
@@ -46,35 +46,35 @@ pub(super) struct Tally {
 pub(super) struct Worker<'a> {
     shared: &'a Shared<'a>,
     workload: Workload,
-    random: Random,
+    rng: Random,
     key: Vec<u8>,
-    out: Vec<u8>,
-    value_at: usize,
+    value_buffer: Vec<u8>,
+    value_offset: usize,
     last_ns: u64,
-    tally: Tally,
+    stats: WorkerStats,
 }
 
-enum Kind {
+enum OperationKind {
     Read,
     Write,
 }
 
 impl<'a> Worker<'a> {
     pub(super) fn new(shared: &'a Shared<'a>, workload: Workload, seed: u64) -> Self {
-        let mut random = Random::new(seed);
+        let mut rng = Random::new(seed);
         let histogram = || {
-            Histogram::new_with_bounds(1, LONGEST_LATENCY_NS, 3)
+            Histogram::new_with_bounds(1, MAX_LATENCY_NS, 3)
                 .expect("the bounds are constants and in order")
         };
         Self {
-            value_at: shared.session.values.start(&mut random),
+            value_offset: shared.session.values.start(&mut rng),
             shared,
             workload,
-            random,
+            rng,
             key: Vec::new(),
-            out: Vec::new(),
+            value_buffer: Vec::new(),
             last_ns: 0,
-            tally: Tally {
+            stats: WorkerStats {
                 operations: 0,
                 found: 0,
                 read_bytes: 0,
@@ -87,15 +87,15 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Does the operations of a share of the workload.
-    pub(super) fn run(mut self, share: std::ops::Range<u64>) -> Result<Tally, String> {
+    /// Runs the operations whose indexes are in `share`.
+    pub(super) fn run(mut self, share: std::ops::Range<u64>) -> Result<WorkerStats, String> {
         self.last_ns = self.now_ns();
         if self.workload == Workload::ReadSeq {
-            self.walk_over_everything()?;
+            self.scan_all()?;
         } else {
-            for place in share {
-                let kind = self.step(place)?;
-                self.tally.operations += 1;
+            for index in share {
+                let kind = self.run_operation(index)?;
+                self.stats.operations += 1;
                 if self.finish_operation(kind) {
                     break;
                 }
@@ -103,43 +103,43 @@ impl<'a> Worker<'a> {
         }
         self.shared
             .done
-            .fetch_add(self.tally.operations % STRIDE, Ordering::Relaxed);
-        self.tally.end_ns = self.last_ns;
-        self.tally.gaps.finish(self.last_ns);
-        Ok(self.tally)
+            .fetch_add(self.stats.operations % STRIDE, Ordering::Relaxed);
+        self.stats.end_ns = self.last_ns;
+        self.stats.gaps.finish(self.last_ns);
+        Ok(self.stats)
     }
 
     fn now_ns(&self) -> u64 {
         self.shared.start.elapsed().as_nanos() as u64
     }
 
-    /// Takes the time; true when the phase is over.
-    fn finish_operation(&mut self, kind: Kind) -> bool {
+    /// Records the operation's latency. Returns true if the phase is over.
+    fn finish_operation(&mut self, kind: OperationKind) -> bool {
         let now = self.now_ns();
         let histogram = match kind {
-            Kind::Read => &mut self.tally.reads,
-            Kind::Write => &mut self.tally.writes,
+            OperationKind::Read => &mut self.stats.reads,
+            OperationKind::Write => &mut self.stats.writes,
         };
         histogram.saturating_record(now - self.last_ns);
-        self.note_progress(now);
+        self.record_progress(now);
         self.shared.limit_ns.is_some_and(|limit| now >= limit)
             || self.shared.stop.load(Ordering::Relaxed)
     }
 
-    fn note_progress(&mut self, now: u64) {
-        self.tally.gaps.note(self.last_ns, now);
+    fn record_progress(&mut self, now: u64) {
+        self.stats.gaps.record(self.last_ns, now);
         self.last_ns = now;
-        if self.tally.operations.is_multiple_of(STRIDE) {
+        if self.stats.operations.is_multiple_of(STRIDE) {
             self.shared.done.fetch_add(STRIDE, Ordering::Relaxed);
         }
     }
 
-    fn step(&mut self, place: u64) -> Result<Kind, String> {
+    fn run_operation(&mut self, index: u64) -> Result<OperationKind, String> {
         use Workload::*;
         let session = self.shared.session;
         match self.workload {
-            FillSeq => self.put(place),
-            FillRandom => self.put(session.permutation.at(place)),
+            FillSeq => self.put(index),
+            FillRandom => self.put(session.permutation.at(index)),
             Overwrite => {
                 let number = self.uniform();
                 self.put(number)
@@ -149,7 +149,7 @@ impl<'a> Worker<'a> {
                 self.get(number)
             }
             ReadHot => {
-                let number = self.random.below(session.settings.keys.div_ceil(100));
+                let number = self.rng.below(session.settings.keys.div_ceil(100));
                 self.get(number)
             }
             ReadMissing => self.get_missing(),
@@ -157,23 +157,23 @@ impl<'a> Worker<'a> {
                 let number = self.uniform();
                 self.seek(number, PAIRS_PER_SEEK)
             }
-            DeleteRandom => self.delete(session.permutation.at(place)),
-            _ => self.step_of_ycsb(),
+            DeleteRandom => self.delete(session.permutation.at(index)),
+            _ => self.run_ycsb_operation(),
         }
     }
 
-    fn step_of_ycsb(&mut self) -> Result<Kind, String> {
+    fn run_ycsb_operation(&mut self) -> Result<OperationKind, String> {
         use Workload::*;
-        let reads = self.random.below(100) < self.workload.reads_of_100();
+        let is_read = self.rng.below(100) < self.workload.read_percent();
         let inserts = matches!(self.workload, YcsbD | YcsbE);
-        if !reads && inserts {
+        if !is_read && inserts {
             let number = self.shared.session.next_key.fetch_add(1, Ordering::Relaxed);
             return self.put(number);
         }
         let number = self.skewed();
-        match (self.workload, reads) {
+        match (self.workload, is_read) {
             (YcsbE, _) => {
-                let pairs = 1 + self.random.below(LONGEST_YCSB_SCAN);
+                let pairs = 1 + self.rng.below(MAX_YCSB_SCAN_LEN);
                 self.seek(number, pairs)
             }
             (_, true) => self.get(number),
@@ -186,13 +186,13 @@ impl<'a> Worker<'a> {
     }
 
     fn uniform(&mut self) -> u64 {
-        self.random.below(self.shared.session.settings.keys)
+        self.rng.below(self.shared.session.settings.keys)
     }
 
-    /// A key by a zipfian choice: of the latest for ycsb-d, of any, scattered, for the others.
+    /// Samples a zipfian key: skewed towards the latest inserts for ycsb-d, and scattered over all keys otherwise.
     fn skewed(&mut self) -> u64 {
         let session = self.shared.session;
-        let rank = session.zipfian().next(&mut self.random);
+        let rank = session.zipfian().next(&mut self.rng);
         if self.workload == Workload::YcsbD {
             let last = session.next_key.load(Ordering::Relaxed) - 1;
             last.saturating_sub(rank)
@@ -201,7 +201,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    fn key(&mut self, number: u64) {
+    fn set_key(&mut self, number: u64) {
         write_key(
             number,
             self.shared.session.settings.key_bytes,
@@ -209,79 +209,82 @@ impl<'a> Worker<'a> {
         );
     }
 
-    fn put(&mut self, number: u64) -> Result<Kind, String> {
-        self.key(number);
-        let value = self.shared.session.values.next(&mut self.value_at);
+    fn put(&mut self, number: u64) -> Result<OperationKind, String> {
+        self.set_key(number);
+        let value = self.shared.session.values.next(&mut self.value_offset);
         self.shared.target.put(&self.key, value)?;
-        self.tally.written_bytes += (self.key.len() + value.len()) as u64;
-        Ok(Kind::Write)
+        self.stats.written_bytes += (self.key.len() + value.len()) as u64;
+        Ok(OperationKind::Write)
     }
 
-    fn delete(&mut self, number: u64) -> Result<Kind, String> {
-        self.key(number);
+    fn delete(&mut self, number: u64) -> Result<OperationKind, String> {
+        self.set_key(number);
         self.shared.target.delete(&self.key)?;
-        self.tally.written_bytes += self.key.len() as u64;
-        Ok(Kind::Write)
+        self.stats.written_bytes += self.key.len() as u64;
+        Ok(OperationKind::Write)
     }
 
-    fn get(&mut self, number: u64) -> Result<Kind, String> {
-        self.key(number);
+    fn get(&mut self, number: u64) -> Result<OperationKind, String> {
+        self.set_key(number);
         self.read_key()
     }
 
-    /// As db_bench has it: a key that is there, and one more byte.
-    fn get_missing(&mut self) -> Result<Kind, String> {
+    /// Reads a missing key, formed as in db_bench by appending a byte to an existing one.
+    fn get_missing(&mut self) -> Result<OperationKind, String> {
         let number = self.uniform();
-        self.key(number);
+        self.set_key(number);
         self.key.push(b'.');
         self.read_key()
     }
 
-    fn read_key(&mut self) -> Result<Kind, String> {
-        self.out.clear();
-        let out = &mut self.out;
+    fn read_key(&mut self) -> Result<OperationKind, String> {
+        self.value_buffer.clear();
+        let out = &mut self.value_buffer;
         let mut copy = |value: &[u8]| out.extend_from_slice(value);
         if self.shared.target.get(&self.key, &mut copy)? {
-            self.tally.found += 1;
-            self.tally.read_bytes += (self.key.len() + self.out.len()) as u64;
+            self.stats.found += 1;
+            self.stats.read_bytes += (self.key.len() + self.value_buffer.len()) as u64;
         }
-        Ok(Kind::Read)
+        Ok(OperationKind::Read)
     }
 
-    fn seek(&mut self, number: u64, limit: u64) -> Result<Kind, String> {
-        self.key(number);
+    fn seek(&mut self, number: u64, limit: u64) -> Result<OperationKind, String> {
+        self.set_key(number);
         let mut bytes = 0;
-        let mut look = |key: &[u8], value: &[u8]| bytes += touch(key, value);
-        let pairs = self.shared.target.scan(Some(&self.key), limit, &mut look)?;
-        self.tally.found += u64::from(pairs > 0);
-        self.tally.read_bytes += bytes;
-        Ok(Kind::Read)
+        let mut visit = |key: &[u8], value: &[u8]| bytes += touch(key, value);
+        let pairs = self
+            .shared
+            .target
+            .scan(Some(&self.key), limit, &mut visit)?;
+        self.stats.found += u64::from(pairs > 0);
+        self.stats.read_bytes += bytes;
+        Ok(OperationKind::Read)
     }
 
-    /// Single pairs pass too fast to time, so there are no percentiles.
-    fn walk_over_everything(&mut self) -> Result<(), String> {
+    /// Scans all keys. Individual pairs are too fast to time, so no latencies are recorded.
+    fn scan_all(&mut self) -> Result<(), String> {
         let shared = self.shared;
         let (mut pairs, mut bytes) = (0u64, 0);
-        let mut look = |key: &[u8], value: &[u8]| {
+        let mut visit = |key: &[u8], value: &[u8]| {
             bytes += touch(key, value);
             pairs += 1;
             if pairs.is_multiple_of(STRIDE) {
                 let now = shared.start.elapsed().as_nanos() as u64;
-                self.tally.gaps.note(self.last_ns, now);
+                self.stats.gaps.record(self.last_ns, now);
                 self.last_ns = now;
                 shared.done.fetch_add(STRIDE, Ordering::Relaxed);
             }
         };
-        shared.target.scan(None, u64::MAX, &mut look)?;
+        shared.target.scan(None, u64::MAX, &mut visit)?;
         self.last_ns = self.now_ns();
-        self.tally.operations = pairs;
-        self.tally.found = pairs;
-        self.tally.read_bytes = bytes;
+        self.stats.operations = pairs;
+        self.stats.found = pairs;
+        self.stats.read_bytes = bytes;
         Ok(())
     }
 }
 
-/// Reads a byte of the value, so that a store that hands out what it has not loaded gains nothing.
+/// Reads a byte of the value, so that a store gains nothing by loading values lazily. Returns the pair's size.
 fn touch(key: &[u8], value: &[u8]) -> u64 {
     std::hint::black_box(value.last());
     (key.len() + value.len()) as u64

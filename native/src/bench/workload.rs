@@ -1,31 +1,31 @@
-//! The workloads by name, and what each of them does with each operation.
+//! The benchmark workloads and their properties.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// A workload: db_bench's by their names there, and YCSB's six.
+/// A workload of db_bench, under the same name, or one of YCSB's six.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Workload {
-    /// Every key once, in order, into an empty store.
+    /// Writes every key once, in order, to an empty store.
     FillSeq,
-    /// Every key once, in no order, into an empty store.
+    /// Writes every key once, in random order, to an empty store.
     FillRandom,
-    /// Random keys that are there.
+    /// Overwrites random existing keys.
     Overwrite,
-    /// Random keys that are there.
+    /// Reads random existing keys.
     ReadRandom,
-    /// Random keys out of the first hundredth.
+    /// Reads random keys from the first 1% of the key space.
     ReadHot,
-    /// Keys that are not there, between keys that are.
+    /// Reads missing keys that sort between existing ones.
     ReadMissing,
-    /// One walk over everything, by every thread.
+    /// Scans all keys once on each thread.
     ReadSeq,
-    /// A seek to a random key and ten pairs from there.
+    /// Seeks to a random key, and reads ten pairs.
     SeekRandom,
-    /// Random reads, with one more thread that overwrites.
+    /// Reads random keys while an additional thread overwrites keys.
     ReadWhileWriting,
-    /// Every key once, in no order.
+    /// Deletes every key once, in random order.
     DeleteRandom,
     /// Half reads, half updates.
     #[serde(rename = "ycsb-a")]
@@ -36,20 +36,20 @@ pub enum Workload {
     /// Reads only.
     #[serde(rename = "ycsb-c")]
     YcsbC,
-    /// 95 % reads of what was inserted last, 5 % inserts.
+    /// 95 % reads of recent inserts, 5 % inserts.
     #[serde(rename = "ycsb-d")]
     YcsbD,
     /// 95 % scans of 1 to 100 pairs, 5 % inserts.
     #[serde(rename = "ycsb-e")]
     YcsbE,
-    /// Half reads, half reads that write back.
+    /// Half reads, half read-modify-writes.
     #[serde(rename = "ycsb-f")]
     YcsbF,
 }
 
 use Workload::*;
 
-/// Every workload, in the order in which they make sense one after the other.
+/// All workloads and their names, in an order in which they can run in sequence.
 pub const ALL: [(Workload, &str); 16] = [
     (FillSeq, "fillseq"),
     (FillRandom, "fillrandom"),
@@ -78,13 +78,13 @@ impl Workload {
             .map_or("?", |(_, name)| name)
     }
 
-    /// Whether it starts with an empty store and writes every key once.
+    /// Whether the workload starts from an empty store and writes every key once.
     #[must_use]
     pub fn fills(self) -> bool {
         matches!(self, FillSeq | FillRandom)
     }
 
-    /// Whether it changes the store.
+    /// Whether the workload modifies the store.
     #[must_use]
     pub fn writes(self) -> bool {
         !matches!(
@@ -95,15 +95,15 @@ impl Workload {
 
     /// Whether reads and writes are mixed, so that their latencies are worth reporting separately.
     #[must_use]
-    pub fn mixes(self) -> bool {
+    pub fn is_mixed(self) -> bool {
         matches!(
             self,
             ReadWhileWriting | YcsbA | YcsbB | YcsbD | YcsbE | YcsbF
         )
     }
 
-    /// How many of 100 operations are what the workload is named for, the others being writes.
-    pub(super) fn reads_of_100(self) -> u64 {
+    /// The percentage of a YCSB workload's operations that are reads or scans.
+    pub(super) fn read_percent(self) -> u64 {
         match self {
             YcsbA | YcsbF => 50,
             YcsbB | YcsbD | YcsbE => 95,
@@ -111,7 +111,7 @@ impl Workload {
         }
     }
 
-    /// Whether keys are chosen with a skew.
+    /// Whether keys follow a zipfian distribution.
     #[must_use]
     pub fn is_skewed(self) -> bool {
         matches!(self, YcsbA | YcsbB | YcsbC | YcsbD | YcsbE | YcsbF)
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_workload_is_found_by_its_name_and_has_that_name_in_json() {
+    fn workload_names_parse_and_match_their_json_names() {
         for (workload, name) in ALL {
             assert_eq!(name.parse(), Ok(workload));
             assert_eq!(

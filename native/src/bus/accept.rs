@@ -1,4 +1,4 @@
-//! Connections that other nodes make, to be read from.
+//! Inbound connections, on which this node receives from its peers.
 
 use std::convert::Infallible;
 use std::io;
@@ -13,29 +13,29 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use trilith::ring::mux::Packet;
 
-use super::address::{names_host, port_of};
-use super::frame::{FrameReader, Kind, Sealer};
+use super::address::{has_specific_host, port_of};
+use super::frame::{FrameEncoder, FrameKind, FrameReader};
 use super::handshake::{self, Session};
-use super::packets::Gather;
+use super::packets::Assembler;
 use super::peer::Peer;
 use super::published::Incoming;
-use super::refusal::{Broken, Refusal};
+use super::rejection::{LinkError, Rejection};
 use super::shared::Shared;
-use super::strangers::{Stranger, Strangers};
+use super::unauthenticated::{HandshakeSlot, HandshakeSlots};
 use crate::log_limit::LogLimit;
 use crate::stream::Stream;
 use crate::task::boxed;
 
-/// How long a bus that cannot accept (no descriptors are left) waits before it tries again.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The delay after `accept` fails, for example for lack of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What is done with packets that have come at once. The next ones of the same node wait for it.
-pub(super) type Deliver = Arc<dyn Fn(Vec<Packet>) -> Delivered + Send + Sync>;
-pub(super) type Delivered = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// The callback for a batch of received packets. The peer's next batch waits until the returned future completes.
+pub(super) type Deliver = Arc<dyn Fn(Vec<Packet>) -> DeliverFuture + Send + Sync>;
+pub(super) type DeliverFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Takes connections, for ever. They end with it.
+/// The accept loop. Aborting it closes all inbound connections.
 pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener, deliver: Deliver) {
-    let strangers = Strangers::new(shared.limits.unauthenticated);
+    let slots = HandshakeSlots::new(shared.limits.max_unauthenticated);
     let mut connections = JoinSet::new();
     let mut failures = LogLimit::default();
     loop {
@@ -45,20 +45,20 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener, deliver: 
                 if failures.is_due(Instant::now()) {
                     tracing::warn!(%error, "cannot accept cluster bus connection");
                 }
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
         while connections.try_join_next().is_some() {}
-        let stranger = strangers.admit();
-        let serving = serve(
+        let slot = slots.acquire();
+        let task = serve(
             Arc::clone(&shared),
             stream,
             from,
-            stranger,
+            slot,
             Arc::clone(&deliver),
         );
-        connections.spawn(boxed(serving));
+        connections.spawn(boxed(task));
     }
 }
 
@@ -66,161 +66,170 @@ async fn serve(
     shared: Arc<Shared>,
     stream: TcpStream,
     from: SocketAddr,
-    mut stranger: Stranger,
+    mut slot: HandshakeSlot,
     deliver: Deliver,
 ) {
-    let met = tokio::select! {
-        met = meet(&shared, stream, from) => met,
-        () = stranger.crowded_out() => Err(Broken::refused(Refusal::Crowded)),
+    let result = tokio::select! {
+        result = authenticate(&shared, stream, from) => result,
+        () = slot.evicted() => Err(LinkError::rejected(Rejection::TooManyPeers)),
     };
-    drop(stranger);
-    let broken = match met {
-        Ok((stream, session)) if session.introduction => {
-            return introduce(&shared, stream, session).await;
+    drop(slot);
+    let error = match result {
+        Ok((stream, session)) if session.is_probe => {
+            return serve_probe(&shared, stream, session).await;
         }
         Ok((stream, session)) => {
-            let Some((peer, ended)) =
-                shared.acquaint(session.node, |peer| peer.begin_hearing(&session.address))
+            let Some((peer, superseded)) =
+                shared.register_peer(session.node, |peer| peer.register_inbound(&session.address))
             else {
-                let broken = Broken::refused(Refusal::Crowded);
-                return shared.refusals.note(&from, &broken);
+                let error = LinkError::rejected(Rejection::TooManyPeers);
+                return shared.rejections.record(&from, &error);
             };
             peer.protocol.fetch_max(session.protocol, Relaxed);
             tracing::info!(node = %format_args!("{:016x}", peer.node), %from, "peer connected");
             tokio::select! {
-                Err(broken) = hear(&shared, &peer, stream, session, &deliver) => broken,
-                // It has made another connection, or the bus is closing.
-                _replaced = ended => return,
+                Err(error) = receive_loop(&shared, &peer, stream, session, &deliver) => error,
+                // The peer has opened a newer connection, or the bus is closing.
+                _replaced = superseded => return,
             }
         }
-        Err(broken) => broken,
+        Err(error) => error,
     };
-    shared.refusals.note(&from, &broken);
-    tracing::debug!(%from, "incoming cluster bus connection closed: {broken}");
+    shared.rejections.record(&from, &error);
+    tracing::debug!(%from, "incoming cluster bus connection closed: {error}");
 }
 
-/// Tells a node that only asks for an introduction where the members are.
-async fn introduce(shared: &Shared, mut stream: Stream, session: Session) {
+/// Replies to a probe with the members' addresses.
+async fn serve_probe(shared: &Shared, mut stream: Stream, session: Session) {
     if let Some(peer) = shared.peer(session.node).filter(|peer| peer.is_member()) {
-        peer.set_told(&session.address);
+        peer.set_announced_address(&session.address);
     }
-    let mut sealer = Sealer::new(session.sends);
-    let limit = shared.limits.handshake;
-    let told = answer(&mut stream, &mut sealer, Kind::Alive, &shared.news(), limit).await;
-    if let Err(broken) = told {
-        tracing::debug!("cannot send member addresses to peer: {broken}");
+    let mut encoder = FrameEncoder::new(session.send_integrity);
+    let timeout = shared.limits.handshake_timeout;
+    let sent = send_frame(
+        &mut stream,
+        &mut encoder,
+        FrameKind::Heartbeat,
+        &shared.encode_gossip(),
+        timeout,
+    )
+    .await;
+    if let Err(error) = sent {
+        tracing::debug!("cannot send member addresses to peer: {error}");
     }
 }
 
-async fn meet(
+async fn authenticate(
     shared: &Shared,
     stream: TcpStream,
     from: SocketAddr,
-) -> Result<(Stream, Session), Broken> {
+) -> Result<(Stream, Session), LinkError> {
     let local = stream.local_addr().ok();
     let identity = &shared.identity_at(local);
-    let met = async {
+    let attempt = async {
         stream.set_nodelay(true)?;
         let mut stream = match &identity.tls {
             Some(tls) => tls.accept(stream).await?,
-            None => Stream::Plain(stream),
+            None => Stream::Tcp(stream),
         };
         let mut session = handshake::accept(&mut stream, identity).await?;
-        if let Some(port) = port_of(&session.address).filter(|_| !names_host(&session.address)) {
-            // It does not know its address, and has just shown it.
+        if let Some(port) =
+            port_of(&session.address).filter(|_| !has_specific_host(&session.address))
+        {
+            // The peer does not know its own host, so use the connection's source address.
             session.address = SocketAddr::new(from.ip().to_canonical(), port).to_string();
         }
         shared.admit(&mut stream, &session).await?;
-        shared.learn_address(local);
+        shared.detect_address(local);
         Ok((stream, session))
     };
-    match tokio::time::timeout(shared.limits.handshake, met).await {
-        Ok(met) => met,
-        Err(_late) => Err(Broken::refused(Refusal::Silent)),
+    match tokio::time::timeout(shared.limits.handshake_timeout, attempt).await {
+        Ok(result) => result,
+        Err(_elapsed) => Err(LinkError::rejected(Rejection::Timeout)),
     }
 }
 
-/// Delivers what a node says, until the connection ends.
-async fn hear(
+/// Receives frames from a peer and delivers their contents, until the connection ends.
+async fn receive_loop(
     shared: &Shared,
     peer: &Peer,
     stream: Stream,
     session: Session,
     deliver: &Deliver,
-) -> Result<Infallible, Broken> {
-    let silence = shared.limits.silence;
+) -> Result<Infallible, LinkError> {
+    let timeout = shared.limits.read_timeout;
     let (read, mut write) = tokio::io::split(stream);
-    let mut reader = FrameReader::new(read, session.hears, silence);
-    let mut sealer = Sealer::new(session.sends);
-    let mut gather = Gather::default();
-    let mut messages = Incoming::new(&peer.expected, &shared.listener);
-    let mut arrived = Vec::new();
-    let received = |bytes| {
+    let mut reader = FrameReader::new(read, session.receive_integrity, timeout);
+    let mut encoder = FrameEncoder::new(session.send_integrity);
+    let mut assembler = Assembler::default();
+    let mut messages = Incoming::new(&peer.cursor, &shared.listener);
+    let mut packets = Vec::new();
+    let count_bytes = |bytes| {
         peer.received_bytes.fetch_add(bytes as u64, Relaxed);
     };
     loop {
-        let frame = match reader.next_now()? {
+        let frame = match reader.try_next()? {
             Some(frame) => frame,
             None => {
                 if let Some(ack) = messages.take_ack() {
-                    answer(&mut write, &mut sealer, Kind::Ack, &ack, silence).await?;
+                    send_frame(&mut write, &mut encoder, FrameKind::Ack, &ack, timeout).await?;
                 }
-                if !arrived.is_empty() {
-                    deliver(std::mem::take(&mut arrived)).await;
+                if !packets.is_empty() {
+                    deliver(std::mem::take(&mut packets)).await;
                 }
-                reader.next(received).await?
+                reader.next(count_bytes).await?
             }
         };
         shared.check_protocol(session.protocol)?;
         match frame.kind {
-            Kind::Alive => {
-                shared.hear_news(peer.node, &frame.payload);
-                answer(
+            FrameKind::Heartbeat => {
+                shared.receive_gossip(peer.node, &frame.payload);
+                send_frame(
                     &mut write,
-                    &mut sealer,
-                    Kind::Alive,
-                    &shared.news(),
-                    silence,
+                    &mut encoder,
+                    FrameKind::Heartbeat,
+                    &shared.encode_gossip(),
+                    timeout,
                 )
                 .await?;
             }
-            Kind::Message | Kind::MessagePart | Kind::Resume | Kind::Ack => {
+            FrameKind::Message | FrameKind::MessagePart | FrameKind::Resume | FrameKind::Ack => {
                 messages.receive(frame)?
             }
-            Kind::Admission => return Err(Broken::refused(Refusal::Packet)),
-            Kind::Part | Kind::Last => match gather.take(frame)? {
+            FrameKind::Admission => return Err(LinkError::rejected(Rejection::InvalidPacket)),
+            FrameKind::PacketPart | FrameKind::Packet => match assembler.push(frame)? {
                 None => {}
                 Some(packet) if packet.from == peer.node && packet.to == shared.identity.node => {
-                    arrived.push(packet);
+                    packets.push(packet);
                 }
                 Some(packet) => {
                     let detail = format!(
                         "unexpected sender {} or recipient {}",
                         packet.from, packet.to
                     );
-                    return Err(Broken::Refused(Refusal::Packet, detail));
+                    return Err(LinkError::Rejected(Rejection::InvalidPacket, detail));
                 }
             },
         }
     }
 }
 
-/// Sends a frame back to the node that has connected.
-async fn answer(
+/// Sends a frame to the peer on its inbound connection.
+async fn send_frame(
     write: &mut (impl AsyncWrite + Unpin),
-    sealer: &mut Sealer,
-    kind: Kind,
+    encoder: &mut FrameEncoder,
+    kind: FrameKind,
     payload: &[u8],
-    silence: Duration,
-) -> Result<(), Broken> {
-    let mut answer = Vec::new();
-    sealer.put(&mut answer, kind, payload);
-    let answered = async {
-        write.write_all(&answer).await?;
+    timeout: Duration,
+) -> Result<(), LinkError> {
+    let mut frame = Vec::new();
+    encoder.encode(&mut frame, kind, payload);
+    let send = async {
+        write.write_all(&frame).await?;
         write.flush().await
     };
-    match tokio::time::timeout(silence, answered).await {
-        Ok(answered) => Ok(answered?),
-        Err(_late) => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
+    match tokio::time::timeout(timeout, send).await {
+        Ok(result) => Ok(result?),
+        Err(_elapsed) => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
     }
 }

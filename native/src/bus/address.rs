@@ -1,4 +1,4 @@
-//! Where a node's bus is: at the host of its clients' address, ten thousand ports above.
+//! Cluster bus addresses: the host of the node's client address, and its port plus 10000.
 
 use trilith::{Error, ErrorKind, Result};
 
@@ -29,27 +29,27 @@ pub fn bus_address(address: &str) -> Result<String> {
     let parts = address.rsplit_once(':');
     let (host, port) = parts
         .and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)))
-        .filter(|(host, port)| is_host(host) && *port != 0)
+        .filter(|(host, port)| is_valid_host(host) && *port != 0)
         .ok_or_else(|| invalid(format!("{address:?} is not HOST:PORT")))?;
     let port = port.checked_add(PORT_OFFSET).ok_or_else(|| {
-        let most = u16::MAX - PORT_OFFSET;
+        let max_port = u16::MAX - PORT_OFFSET;
         invalid(format!(
-            "the port of {address} must be at most {most}, because the cluster bus uses that port + {PORT_OFFSET}"
+            "the port of {address} must be at most {max_port}, because the cluster bus uses that port + {PORT_OFFSET}"
         ))
     })?;
     Ok(format!("{host}:{port}"))
 }
 
-/// Whether an address names a host: one that a node listens on may stand for all that its machine has.
-pub(crate) fn names_host(address: &str) -> bool {
+/// Whether `address` has a specific host, and not an empty or wildcard one.
+pub(crate) fn has_specific_host(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     !matches!(host, "" | "0.0.0.0" | "[::]")
 }
 
-/// `:PORT` of an address that names no host: the host is to be learned from other nodes. Any other as it is.
-pub(crate) fn without_any(address: &str) -> String {
+/// Reduces a wildcard address to `:PORT`, whose host is learned from peers. Returns other addresses unchanged.
+pub(crate) fn strip_wildcard_host(address: &str) -> String {
     match port_of(address) {
-        Some(port) if !names_host(address) => format!(":{port}"),
+        Some(port) if !has_specific_host(address) => format!(":{port}"),
         _ => address.to_owned(),
     }
 }
@@ -60,8 +60,8 @@ pub(super) fn port_of(address: &str) -> Option<u16> {
     port.parse().ok()
 }
 
-/// Whether a colon behind this can only be the port's.
-fn is_host(host: &str) -> bool {
+/// Whether `host` is non-empty and unambiguous before `:PORT`, which requires brackets around an IPv6 address.
+fn is_valid_host(host: &str) -> bool {
     let inside = host
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn malformed_addresses_are_rejected() {
         for address in [
             "",
             "host",

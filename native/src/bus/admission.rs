@@ -1,7 +1,7 @@
-//! The last step of a connection's setup, in which each side judges the other's data directory (ring rule 18).
+//! Admission, the last stage of connection setup: each side verifies the other's data directory (ring rule 18).
 //!
-//! It precedes everything else, so a copy of a member can neither displace the member's connection nor change its address.
-//! Each side sends a frame with its claim, and then one with its verdict.
+//! It precedes all other traffic, so a copy of a member can neither displace the member's connection nor change its
+//! address. Each side sends a frame with its claim, and then one with its verdict.
 
 use std::fmt;
 
@@ -12,91 +12,99 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use trilith::ring::NodeId;
 use trilith::ring::lineage::{Claim, Verdict};
 
-use super::frame::{HEAD_BYTES, Kind, Opener, Sealer};
+use super::frame::{FrameDecoder, FrameEncoder, FrameKind, HEADER_BYTES};
 use super::handshake::Session;
-use super::refusal::{Broken, Refusal};
+use super::rejection::{LinkError, Rejection};
 use crate::stream::Stream;
 
-/// A claim has a few dozen starts, and a verdict an address.
+/// Enough for a claim, which lists a few dozen process starts, or for a verdict, which contains an address.
 const MAX_PAYLOAD_BYTES: usize = 4096;
 
-/// Decides which processes this node talks to. The methods are those of the driver.
+/// Decides which peers to admit. The methods delegate to the driver.
 pub trait Gatekeeper: fmt::Debug + Send + Sync {
-    /// What this node presents to others.
+    /// Returns the claim about its data directory that this node presents to peers.
     fn claim(&self) -> Claim;
-    /// Judges a process that gives `address` as its own.
-    fn judge(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict;
-    /// Acts on the verdict of a node that this one has admitted.
-    fn obey(&self, witness: NodeId, verdict: Verdict);
+    /// Verifies the claim of a peer that announces `address`.
+    fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict;
+    /// Acts on an admitted peer's verdict about this node.
+    fn on_verdict(&self, witness: NodeId, verdict: Verdict);
 }
 
 /// Exchanges claims and verdicts after the handshake.
 ///
 /// # Errors
-/// Either side does not admit the other, or not yet.
+/// Either side rejects the other, or has not decided yet.
 pub(super) async fn exchange(
     stream: &mut Stream,
     session: &Session,
     gatekeeper: &dyn Gatekeeper,
-) -> Result<(), Broken> {
-    // The frames after these are numbered from 0 again. Their kinds differ, so none can be replayed as another.
+) -> Result<(), LinkError> {
+    // Sequence numbers restart at 0 after admission. Later frames have other kinds, so these cannot be replayed as them.
     let mut channel = Channel {
         stream,
-        sealer: Sealer::new(session.sends.clone()),
-        opener: Opener::new(session.hears.clone()),
+        encoder: FrameEncoder::new(session.send_integrity.clone()),
+        decoder: FrameDecoder::new(session.receive_integrity.clone()),
     };
-    let claim = channel.swap(&gatekeeper.claim()).await?;
-    let own = gatekeeper.judge(session.node, &session.address, &claim);
-    let theirs = channel.swap(&own).await?;
+    let claim = channel.exchange(&gatekeeper.claim()).await?;
+    let local_verdict = gatekeeper.verify_peer(session.node, &session.address, &claim);
+    let remote_verdict = channel.exchange(&local_verdict).await?;
     let node = format_args!("{:016x} at {}", session.node, session.address);
-    let detail = match (own, theirs) {
+    let detail = match (local_verdict, remote_verdict) {
         (Verdict::Admitted, Verdict::Admitted) => return Ok(()),
         (Verdict::Admitted, verdict) => {
-            // The driver reports what it does about it.
-            gatekeeper.obey(session.node, verdict);
-            return Err(Broken::Undecided);
+            // The driver logs the action that it takes.
+            gatekeeper.on_verdict(session.node, verdict);
+            return Err(LinkError::AdmissionPending);
         }
-        (Verdict::Undecided, _) => return Err(Broken::Undecided),
+        (Verdict::Undecided, _) => return Err(LinkError::AdmissionPending),
         (Verdict::RolledBack, _) => {
             format!("node {node} was rolled back, and has to flag its replicas")
         }
-        (Verdict::Copy(home), _) => format!("node {node} is an older copy of the member at {home}"),
-        (Verdict::Duplicate(home), _) => {
-            format!("node {node} is a copy of the member that runs at {home}")
+        (Verdict::Copy(address), _) => {
+            format!("node {node} is an older copy of the member at {address}")
+        }
+        (Verdict::Duplicate(address), _) => {
+            format!("node {node} is a copy of the member that runs at {address}")
         }
         (Verdict::Replaced, _) => format!("node {node} was replaced"),
     };
-    Err(Broken::Refused(Refusal::Directory, detail))
+    Err(LinkError::Rejected(Rejection::Directory, detail))
 }
 
 struct Channel<'a> {
     stream: &'a mut Stream,
-    sealer: Sealer,
-    opener: Opener,
+    encoder: FrameEncoder,
+    decoder: FrameDecoder,
 }
 
 impl Channel<'_> {
     /// Sends a value, and receives the other side's. Reads nothing beyond its frame.
-    async fn swap<T: Serialize + DeserializeOwned>(&mut self, own: &T) -> Result<T, Broken> {
-        let malformed = || Broken::Refused(Refusal::Malformed, "invalid claim or verdict".into());
+    async fn exchange<T: Serialize + DeserializeOwned>(
+        &mut self,
+        local: &T,
+    ) -> Result<T, LinkError> {
+        let malformed =
+            || LinkError::Rejected(Rejection::Malformed, "invalid claim or verdict".into());
         let (payload, mut out) = (
-            postcard::to_allocvec(own).map_err(|_| malformed())?,
+            postcard::to_allocvec(local).map_err(|_| malformed())?,
             Vec::new(),
         );
-        self.sealer.put(&mut out, Kind::Admission, &payload);
+        self.encoder
+            .encode(&mut out, FrameKind::Admission, &payload);
         self.stream.write_all(&out).await?;
         self.stream.flush().await?;
 
-        let mut head = [0; HEAD_BYTES];
-        self.stream.read_exact(&mut head).await?;
-        let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
+        let mut header = [0; HEADER_BYTES];
+        self.stream.read_exact(&mut header).await?;
+        let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]) as usize;
         if length > MAX_PAYLOAD_BYTES {
             return Err(malformed());
         }
-        let mut buffer = BytesMut::from(&head[..]);
-        buffer.resize(HEAD_BYTES + length + self.opener.seal_bytes(), 0);
-        self.stream.read_exact(&mut buffer[HEAD_BYTES..]).await?;
-        let frame = (self.opener.take(&mut buffer)?).filter(|frame| frame.kind == Kind::Admission);
+        let mut buffer = BytesMut::from(&header[..]);
+        buffer.resize(HEADER_BYTES + length + self.decoder.trailer_bytes(), 0);
+        self.stream.read_exact(&mut buffer[HEADER_BYTES..]).await?;
+        let frame =
+            (self.decoder.decode(&mut buffer)?).filter(|frame| frame.kind == FrameKind::Admission);
         let value = frame.and_then(|frame| postcard::from_bytes(&frame.payload).ok());
         value.ok_or_else(malformed)
     }

@@ -1,7 +1,7 @@
-//! Frames: what travels on a connection once the handshake is done.
+//! The framing of a connection after the handshake.
 //!
-//! A length is never believed beyond [`PAYLOAD_BYTES_MAX`], and memory is taken for bytes that have come, not for
-//! those that were announced. docs/internals/format.md draws a frame byte by byte.
+//! A length above [`MAX_PAYLOAD_BYTES`] is rejected, and memory is allocated for received bytes, not for the announced
+//! length. docs/internals/format.md specifies the layout.
 
 use std::time::Duration;
 
@@ -10,35 +10,34 @@ use hmac::{Hmac, Mac};
 use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::refusal::{Broken, Refusal};
+use super::rejection::{LinkError, Rejection};
 
-/// Bytes of a frame's payload, at most.
-pub(super) const PAYLOAD_BYTES_MAX: usize = 16 << 20;
+pub(super) const MAX_PAYLOAD_BYTES: usize = 16 << 20;
 
-/// Length and kind.
-pub(super) const HEAD_BYTES: usize = 5;
+/// The payload length and the frame kind.
+pub(super) const HEADER_BYTES: usize = 5;
 
 const TAG_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 4;
 
-/// Bytes that a reader reserves at a time.
+/// The buffer space that a reader reserves before each read.
 const READ_BYTES: usize = 64 << 10;
 
-/// What a frame is for.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     /// A packet, or the last part of one.
-    Last = 1,
-    /// A part of a packet; the next frame that is no `Alive` goes on with it.
-    Part = 2,
-    /// Nothing, so that the other side knows that this one lives.
-    Alive = 3,
-    /// What a client has published, for those of the other side, or the last part of that.
+    Packet = 1,
+    /// A part of a packet, which the next `PacketPart` or `Packet` continues.
+    PacketPart = 2,
+    /// A liveness signal, which also carries gossip.
+    Heartbeat = 3,
+    /// A Pub/Sub message, or the last part of one.
     Message = 4,
     /// A part of a message, which the next `MessagePart` or `Message` continues.
     MessagePart = 5,
-    /// The number of the next message, and what was dropped before it.
+    /// The sequence number of the next message, and the gap of dropped messages before it.
     Resume = 6,
     /// The acceptor's acknowledgement of messages.
     Ack = 7,
@@ -46,20 +45,20 @@ pub(super) enum Kind {
     Admission = 8,
 }
 
-/// What shows that a frame is its sender's, and has come whole and in its turn.
+/// The integrity check in a frame's trailer, which detects corruption, replay and reordering, and with a key also forgery.
 #[derive(Clone)]
-pub(super) enum Seal {
-    /// Without a secret: a checksum.
+pub(super) enum Integrity {
+    /// A CRC-32, used without a secret.
     Checksum,
-    /// A keyed hash.
-    Key(Box<Hmac<Sha256>>),
+    /// A truncated HMAC under the session key.
+    Mac(Box<Hmac<Sha256>>),
 }
 
-impl Seal {
-    fn bytes(&self) -> usize {
+impl Integrity {
+    fn trailer_bytes(&self) -> usize {
         match self {
             Self::Checksum => CHECKSUM_BYTES,
-            Self::Key(_) => TAG_BYTES,
+            Self::Mac(_) => TAG_BYTES,
         }
     }
 
@@ -70,123 +69,130 @@ impl Seal {
         hasher.finalize()
     }
 
-    fn fed(key: &Hmac<Sha256>, sequence: u64, body: &[u8]) -> Hmac<Sha256> {
+    fn mac(key: &Hmac<Sha256>, sequence: u64, body: &[u8]) -> Hmac<Sha256> {
         let mut mac = key.clone();
         mac.update(&sequence.to_le_bytes());
         mac.update(body);
         mac
     }
 
-    /// Appends the seal of what stands in `out` from `start` on.
-    fn put(&self, sequence: u64, out: &mut Vec<u8>, start: usize) {
+    /// Appends the trailer for `out[start..]`.
+    fn append_trailer(&self, sequence: u64, out: &mut Vec<u8>, start: usize) {
         match self {
             Self::Checksum => {
                 let checksum = Self::checksum(sequence, &out[start..]);
                 out.extend_from_slice(&checksum.to_le_bytes());
             }
-            Self::Key(key) => {
-                let tag = Self::fed(key, sequence, &out[start..]).finalize();
+            Self::Mac(key) => {
+                let tag = Self::mac(key, sequence, &out[start..]).finalize();
                 out.extend_from_slice(&tag.into_bytes()[..TAG_BYTES]);
             }
         }
     }
 
-    fn holds(&self, sequence: u64, body: &[u8], seal: &[u8]) -> bool {
+    fn verify(&self, sequence: u64, body: &[u8], trailer: &[u8]) -> bool {
         match self {
-            Self::Checksum => Self::checksum(sequence, body).to_le_bytes() == seal,
-            // In constant time.
-            Self::Key(key) => Self::fed(key, sequence, body)
-                .verify_truncated_left(seal)
+            Self::Checksum => Self::checksum(sequence, body).to_le_bytes() == trailer,
+            // The comparison takes constant time.
+            Self::Mac(key) => Self::mac(key, sequence, body)
+                .verify_truncated_left(trailer)
                 .is_ok(),
         }
     }
 }
 
-/// Makes frames of one direction of a connection.
-pub(super) struct Sealer {
-    seal: Seal,
+/// Encodes the frames of one direction of a connection.
+pub(super) struct FrameEncoder {
+    integrity: Integrity,
     sequence: u64,
 }
 
-impl Sealer {
-    pub(super) fn new(seal: Seal) -> Self {
-        Self { seal, sequence: 0 }
+impl FrameEncoder {
+    pub(super) fn new(integrity: Integrity) -> Self {
+        Self {
+            integrity,
+            sequence: 0,
+        }
     }
 
-    /// Appends a frame to `out`. The payload must not be longer than [`PAYLOAD_BYTES_MAX`].
-    pub(super) fn put(&mut self, out: &mut Vec<u8>, kind: Kind, payload: &[u8]) {
-        debug_assert!(payload.len() <= PAYLOAD_BYTES_MAX);
+    /// Appends a frame to `out`. The payload must not be longer than [`MAX_PAYLOAD_BYTES`].
+    pub(super) fn encode(&mut self, out: &mut Vec<u8>, kind: FrameKind, payload: &[u8]) {
+        debug_assert!(payload.len() <= MAX_PAYLOAD_BYTES);
         let start = out.len();
         out.extend_from_slice(&(payload.len() as u32).to_le_bytes());
         out.push(kind as u8);
         out.extend_from_slice(payload);
-        self.seal.put(self.sequence, out, start);
+        self.integrity.append_trailer(self.sequence, out, start);
         self.sequence += 1;
     }
 }
 
-/// A frame that has held.
+/// A decoded frame that has passed its integrity check.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Frame {
-    pub(super) kind: Kind,
+    pub(super) kind: FrameKind,
     pub(super) payload: Bytes,
 }
 
 /// Decodes the frames of one direction of a connection.
-pub(super) struct Opener {
-    seal: Seal,
+pub(super) struct FrameDecoder {
+    integrity: Integrity,
     sequence: u64,
 }
 
-impl Opener {
-    pub(super) fn new(seal: Seal) -> Self {
-        Self { seal, sequence: 0 }
+impl FrameDecoder {
+    pub(super) fn new(integrity: Integrity) -> Self {
+        Self {
+            integrity,
+            sequence: 0,
+        }
     }
 
-    /// The length of what follows a frame's payload.
-    pub(super) fn seal_bytes(&self) -> usize {
-        self.seal.bytes()
+    /// The size of the checksum or MAC after a frame's payload.
+    pub(super) fn trailer_bytes(&self) -> usize {
+        self.integrity.trailer_bytes()
     }
 
-    /// Takes a frame off the front; `None` if it is not all there.
-    pub(super) fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Frame>, Broken> {
-        let Some(&[a, b, c, d, kind]) = buffer.first_chunk::<HEAD_BYTES>() else {
+    /// Removes and returns the first frame in `buffer`; `None` if it is incomplete.
+    pub(super) fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<Frame>, LinkError> {
+        let Some(&[a, b, c, d, kind]) = buffer.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
-        if length > PAYLOAD_BYTES_MAX {
-            let detail = format!("{length} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}");
-            return Err(Broken::Refused(Refusal::TooLong, detail));
+        if length > MAX_PAYLOAD_BYTES {
+            let detail = format!("{length} bytes exceeds the limit of {MAX_PAYLOAD_BYTES}");
+            return Err(LinkError::Rejected(Rejection::FrameTooLarge, detail));
         }
-        let sealed = HEAD_BYTES + length;
-        let whole = sealed + self.seal.bytes();
-        if buffer.len() < whole {
+        let body_len = HEADER_BYTES + length;
+        let frame_len = body_len + self.integrity.trailer_bytes();
+        if buffer.len() < frame_len {
             return Ok(None);
         }
-        if !self
-            .seal
-            .holds(self.sequence, &buffer[..sealed], &buffer[sealed..whole])
-        {
-            return Err(Broken::refused(Refusal::Damaged));
+        if !self.integrity.verify(
+            self.sequence,
+            &buffer[..body_len],
+            &buffer[body_len..frame_len],
+        ) {
+            return Err(LinkError::rejected(Rejection::Corrupt));
         }
         self.sequence += 1;
         let kind = match kind {
-            1 => Kind::Last,
-            2 => Kind::Part,
-            3 => Kind::Alive,
-            4 => Kind::Message,
-            5 => Kind::MessagePart,
-            6 => Kind::Resume,
-            7 => Kind::Ack,
-            8 => Kind::Admission,
+            1 => FrameKind::Packet,
+            2 => FrameKind::PacketPart,
+            3 => FrameKind::Heartbeat,
+            4 => FrameKind::Message,
+            5 => FrameKind::MessagePart,
+            6 => FrameKind::Resume,
+            7 => FrameKind::Ack,
+            8 => FrameKind::Admission,
             other => {
                 let detail = format!("unknown frame type {other}");
-                return Err(Broken::Refused(Refusal::Packet, detail));
+                return Err(LinkError::Rejected(Rejection::InvalidPacket, detail));
             }
         };
-        let mut frame = buffer.split_to(whole);
-        frame.truncate(sealed);
-        frame.advance(HEAD_BYTES);
+        let mut frame = buffer.split_to(frame_len);
+        frame.truncate(body_len);
+        frame.advance(HEADER_BYTES);
         Ok(Some(Frame {
             kind,
             payload: frame.freeze(),
@@ -197,43 +203,43 @@ impl Opener {
 /// Reads frames off a connection.
 pub(super) struct FrameReader<R> {
     io: R,
-    opener: Opener,
+    decoder: FrameDecoder,
     buffer: BytesMut,
-    silence: Duration,
+    read_timeout: Duration,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// `silence` is how long a peer may say nothing at all.
-    pub(super) fn new(io: R, seal: Seal, silence: Duration) -> Self {
+    /// Creates a reader that fails if no bytes arrive for `read_timeout`.
+    pub(super) fn new(io: R, integrity: Integrity, read_timeout: Duration) -> Self {
         Self {
             io,
-            opener: Opener::new(seal),
+            decoder: FrameDecoder::new(integrity),
             buffer: BytesMut::new(),
-            silence,
+            read_timeout,
         }
     }
 
-    /// The next frame, if it has come already.
-    pub(super) fn next_now(&mut self) -> Result<Option<Frame>, Broken> {
-        self.opener.take(&mut self.buffer)
+    /// Returns the next frame if it is already buffered.
+    pub(super) fn try_next(&mut self) -> Result<Option<Frame>, LinkError> {
+        self.decoder.decode(&mut self.buffer)
     }
 
-    /// The next frame. `received` hears of bytes as they come.
-    pub(super) async fn next(&mut self, received: impl Fn(usize)) -> Result<Frame, Broken> {
+    /// Reads the next frame. `on_read` is called with the size of each read.
+    pub(super) async fn next(&mut self, on_read: impl Fn(usize)) -> Result<Frame, LinkError> {
         loop {
-            if let Some(frame) = self.next_now()? {
+            if let Some(frame) = self.try_next()? {
                 return Ok(frame);
             }
             self.buffer.reserve(READ_BYTES);
             let read = self.io.read_buf(&mut self.buffer);
-            let count = match tokio::time::timeout(self.silence, read).await {
+            let count = match tokio::time::timeout(self.read_timeout, read).await {
                 Ok(count) => count?,
-                Err(_late) => return Err(Broken::refused(Refusal::Silent)),
+                Err(_elapsed) => return Err(LinkError::rejected(Rejection::Timeout)),
             };
             if count == 0 {
-                return Err(Broken::closed());
+                return Err(LinkError::closed());
             }
-            received(count);
+            on_read(count);
         }
     }
 }
@@ -241,96 +247,108 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bus::secret::keyed;
+    use crate::bus::secret::new_hmac;
 
-    fn seals() -> [fn() -> Seal; 2] {
+    fn integrity_checks() -> [fn() -> Integrity; 2] {
         [
-            || Seal::Checksum,
-            || Seal::Key(Box::new(keyed(b"a key of a session"))),
+            || Integrity::Checksum,
+            || Integrity::Mac(Box::new(new_hmac(b"a key of a session"))),
         ]
     }
 
-    fn take(opener: &mut Opener, bytes: &[u8]) -> Result<Option<Frame>, Broken> {
-        opener.take(&mut BytesMut::from(bytes))
+    fn decode(decoder: &mut FrameDecoder, bytes: &[u8]) -> Result<Option<Frame>, LinkError> {
+        decoder.decode(&mut BytesMut::from(bytes))
     }
 
-    fn refusal(taken: Result<Option<Frame>, Broken>) -> Option<Refusal> {
-        match taken {
-            Err(Broken::Refused(refusal, _)) => Some(refusal),
+    fn rejection(result: Result<Option<Frame>, LinkError>) -> Option<Rejection> {
+        match result {
+            Err(LinkError::Rejected(rejection, _)) => Some(rejection),
             _ => None,
         }
     }
 
     #[test]
-    fn frames_come_out_as_they_went_in() {
-        for seal in seals() {
-            let (mut sealer, mut opener) = (Sealer::new(seal()), Opener::new(seal()));
+    fn frames_round_trip() {
+        for integrity in integrity_checks() {
+            let (mut encoder, mut decoder) = (
+                FrameEncoder::new(integrity()),
+                FrameDecoder::new(integrity()),
+            );
             let mut bytes = Vec::new();
-            sealer.put(&mut bytes, Kind::Part, b"one");
-            sealer.put(&mut bytes, Kind::Last, b"two");
-            sealer.put(&mut bytes, Kind::Alive, b"");
+            encoder.encode(&mut bytes, FrameKind::PacketPart, b"one");
+            encoder.encode(&mut bytes, FrameKind::Packet, b"two");
+            encoder.encode(&mut bytes, FrameKind::Heartbeat, b"");
             let mut buffer = BytesMut::from(&bytes[..]);
-            let mut taken = Vec::new();
-            while let Some(frame) = opener.take(&mut buffer).unwrap() {
-                taken.push((frame.kind, frame.payload));
+            let mut frames = Vec::new();
+            while let Some(frame) = decoder.decode(&mut buffer).unwrap() {
+                frames.push((frame.kind, frame.payload));
             }
-            let expected: [(Kind, &'static [u8]); 3] = [
-                (Kind::Part, b"one"),
-                (Kind::Last, b"two"),
-                (Kind::Alive, b""),
+            let expected: [(FrameKind, &'static [u8]); 3] = [
+                (FrameKind::PacketPart, b"one"),
+                (FrameKind::Packet, b"two"),
+                (FrameKind::Heartbeat, b""),
             ];
             assert_eq!(
-                taken,
+                frames,
                 expected.map(|(kind, bytes)| (kind, Bytes::from(bytes)))
             );
         }
     }
 
     #[test]
-    fn a_frame_waits_for_its_last_byte() {
-        for seal in seals() {
+    fn an_incomplete_frame_is_not_decoded() {
+        for integrity in integrity_checks() {
             let mut bytes = Vec::new();
-            Sealer::new(seal()).put(&mut bytes, Kind::Last, b"payload");
+            FrameEncoder::new(integrity()).encode(&mut bytes, FrameKind::Packet, b"payload");
             for end in 0..bytes.len() {
-                assert_eq!(take(&mut Opener::new(seal()), &bytes[..end]).unwrap(), None);
+                assert_eq!(
+                    decode(&mut FrameDecoder::new(integrity()), &bytes[..end]).unwrap(),
+                    None
+                );
             }
         }
     }
 
     #[test]
-    fn every_bit_of_a_frame_is_sealed() {
-        for seal in seals() {
+    fn any_flipped_bit_invalidates_a_frame() {
+        for integrity in integrity_checks() {
             let mut bytes = Vec::new();
-            Sealer::new(seal()).put(&mut bytes, Kind::Last, b"payload");
+            FrameEncoder::new(integrity()).encode(&mut bytes, FrameKind::Packet, b"payload");
             for bit in 0..bytes.len() * 8 {
-                let mut damaged = bytes.clone();
-                damaged[bit / 8] ^= 1 << (bit % 8);
-                // A longer length waits for bytes that do not come, or is refused.
-                let taken = take(&mut Opener::new(seal()), &damaged);
-                assert!(!matches!(taken, Ok(Some(_))), "bit {bit}");
+                let mut corrupt = bytes.clone();
+                corrupt[bit / 8] ^= 1 << (bit % 8);
+                // A larger length makes the frame incomplete, or exceeds the limit.
+                let result = decode(&mut FrameDecoder::new(integrity()), &corrupt);
+                assert!(!matches!(result, Ok(Some(_))), "bit {bit}");
             }
         }
     }
 
     #[test]
-    fn a_frame_that_comes_again_or_out_of_its_turn_is_refused() {
-        for seal in seals() {
-            let mut sealer = Sealer::new(seal());
+    fn replayed_and_reordered_frames_are_rejected() {
+        for integrity in integrity_checks() {
+            let mut encoder = FrameEncoder::new(integrity());
             let (mut first, mut second) = (Vec::new(), Vec::new());
-            sealer.put(&mut first, Kind::Last, b"same");
-            sealer.put(&mut second, Kind::Last, b"same");
-            let mut opener = Opener::new(seal());
-            assert!(take(&mut opener, &first).unwrap().is_some());
-            assert_eq!(refusal(take(&mut opener, &first)), Some(Refusal::Damaged));
-            let mut opener = Opener::new(seal());
-            assert_eq!(refusal(take(&mut opener, &second)), Some(Refusal::Damaged));
+            encoder.encode(&mut first, FrameKind::Packet, b"same");
+            encoder.encode(&mut second, FrameKind::Packet, b"same");
+            let mut decoder = FrameDecoder::new(integrity());
+            assert!(decode(&mut decoder, &first).unwrap().is_some());
+            assert_eq!(
+                rejection(decode(&mut decoder, &first)),
+                Some(Rejection::Corrupt)
+            );
+            let mut decoder = FrameDecoder::new(integrity());
+            assert_eq!(
+                rejection(decode(&mut decoder, &second)),
+                Some(Rejection::Corrupt)
+            );
         }
     }
 
     #[test]
-    fn a_frame_of_four_gigabytes_is_refused_by_its_head() {
-        let head = [0xff, 0xff, 0xff, 0xff, Kind::Last as u8];
-        let taken = take(&mut Opener::new(Seal::Checksum), &head);
-        assert_eq!(refusal(taken), Some(Refusal::TooLong));
+    fn an_oversized_frame_is_rejected_by_its_header() {
+        let header = [0xff, 0xff, 0xff, 0xff, FrameKind::Packet as u8];
+        let result = decode(&mut FrameDecoder::new(Integrity::Checksum), &header);
+        assert_eq!(rejection(result), Some(Rejection::FrameTooLarge));
     }
 }

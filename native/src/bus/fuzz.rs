@@ -1,4 +1,4 @@
-//! What the fuzz target and the generator of its seeds need of the bus.
+//! Entry points for the cluster bus's fuzz target and its seed generator.
 
 use std::time::Duration;
 
@@ -6,123 +6,127 @@ use bytes::{Bytes, BytesMut};
 use trilith::ring::lineage::{Claim, Verdict};
 use trilith::ring::mux::Packet;
 
-use super::frame::{Kind, Opener, Seal, Sealer};
+use super::frame::{FrameDecoder, FrameEncoder, FrameKind, Integrity};
+use super::gossip::Gossip;
 use super::handshake::Hello;
-use super::news::News;
-use super::packets::{self, Gather};
+use super::packets::{self, Assembler};
 use super::published;
-use super::published::{Expected, Incoming, Listener, Outgoing};
+use super::published::{DeliveryCursor, Incoming, MessageHandler, Outgoing};
 use super::version::OLDEST_PROTOCOL;
 use crate::block_on;
 
-/// What a receiver makes of a connection's bytes.
+/// The result of decoding a connection's bytes.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Heard {
-    /// The frames that hold.
+pub struct Decoded {
+    /// The kind and payload of each valid frame.
     pub frames: Vec<(u8, Bytes)>,
-    /// The packets in them.
+    /// The packets reassembled from the frames.
     pub packets: Vec<Packet>,
-    /// What ended the connection.
+    /// The error that ended the connection, if any.
     pub error: Option<String>,
 }
 
-/// Hears what comes in these pieces, behind a handshake without a secret.
-pub fn hear(pieces: &[&[u8]]) -> Heard {
-    let mut opener = Opener::new(Seal::Checksum);
-    let mut gather = Gather::default();
-    let (expected, listener) = (Expected::default(), Listener::default());
-    listener.set(|_| (), |_| ());
-    let mut incoming = Incoming::new(&expected, &listener);
+/// Decodes a byte stream that arrives in `pieces`, as after a handshake without a secret.
+pub fn decode_stream(pieces: &[&[u8]]) -> Decoded {
+    let mut decoder = FrameDecoder::new(Integrity::Checksum);
+    let mut assembler = Assembler::default();
+    let (cursor, handler) = (DeliveryCursor::default(), MessageHandler::default());
+    handler.set(|_| (), |_| ());
+    let mut incoming = Incoming::new(&cursor, &handler);
     let outgoing = Outgoing::new(0, Duration::ZERO);
     outgoing.take();
     let mut buffer = BytesMut::new();
-    let mut heard = Heard::default();
+    let mut decoded = Decoded::default();
     for piece in pieces {
         buffer.extend_from_slice(piece);
         loop {
-            let taken = opener.take(&mut buffer).and_then(|frame| {
+            let result = decoder.decode(&mut buffer).and_then(|frame| {
                 let Some(frame) = frame else {
                     return Ok(None);
                 };
-                let kept = (frame.kind as u8, frame.payload.clone());
-                heard.frames.push(kept);
+                let entry = (frame.kind as u8, frame.payload.clone());
+                decoded.frames.push(entry);
                 match frame.kind {
-                    Kind::Admission => {
+                    FrameKind::Admission => {
                         if let Ok(claim) = postcard::from_bytes::<Claim>(&frame.payload) {
                             claim.lineage.clone().push(0, 0, false);
                         }
                         let _verdict = postcard::from_bytes::<Verdict>(&frame.payload);
                     }
-                    Kind::Last | Kind::Part | Kind::Alive => return gather.take(frame).map(Some),
-                    Kind::Message | Kind::MessagePart | Kind::Resume => incoming.receive(frame)?,
-                    Kind::Ack => outgoing.acknowledge(&frame.payload)?,
+                    FrameKind::Packet | FrameKind::PacketPart | FrameKind::Heartbeat => {
+                        return assembler.push(frame).map(Some);
+                    }
+                    FrameKind::Message | FrameKind::MessagePart | FrameKind::Resume => {
+                        incoming.receive(frame)?
+                    }
+                    FrameKind::Ack => outgoing.acknowledge(&frame.payload)?,
                 }
                 Ok(Some(None))
             });
-            match taken {
-                Ok(Some(packet)) => heard.packets.extend(packet),
+            match result {
+                Ok(Some(packet)) => decoded.packets.extend(packet),
                 Ok(None) => break,
-                Err(broken) => {
-                    heard.error = Some(broken.to_string());
-                    return heard;
+                Err(error) => {
+                    decoded.error = Some(error.to_string());
+                    return decoded;
                 }
             }
         }
     }
-    heard
+    decoded
 }
 
-/// Frames of these kinds and payloads, with the seals that they should have.
-pub fn frames<'a>(of: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
-    let mut sealer = Sealer::new(Seal::Checksum);
+/// Encodes frames with the given kinds and payloads, and valid checksums.
+pub fn encode_frames<'a>(frames: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
+    let mut encoder = FrameEncoder::new(Integrity::Checksum);
     let mut bytes = Vec::new();
-    for (kind, payload) in of {
+    for (kind, payload) in frames {
         let kind = match kind % 8 {
-            0 => Kind::Last,
-            1 => Kind::Part,
-            2 => Kind::Alive,
-            3 => Kind::Message,
-            4 => Kind::MessagePart,
-            5 => Kind::Resume,
-            6 => Kind::Ack,
-            _ => Kind::Admission,
+            0 => FrameKind::Packet,
+            1 => FrameKind::PacketPart,
+            2 => FrameKind::Heartbeat,
+            3 => FrameKind::Message,
+            4 => FrameKind::MessagePart,
+            5 => FrameKind::Resume,
+            6 => FrameKind::Ack,
+            _ => FrameKind::Admission,
         };
-        sealer.put(&mut bytes, kind, payload);
+        encoder.encode(&mut bytes, kind, payload);
     }
     bytes
 }
 
-/// A packet's bytes, as several packets' if it is long.
-pub fn write(packet: Packet) -> Vec<Vec<u8>> {
+/// Encodes a packet, splitting it into several if it is large.
+pub fn encode_packet(packet: Packet) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     packets::encode(packet, &mut |bytes| all.push(bytes));
     all
 }
 
-/// Whether these bytes are a packet.
-pub fn read(bytes: &[u8]) -> Option<Packet> {
+/// Decodes a packet; `None` if `bytes` are invalid.
+pub fn decode_packet(bytes: &[u8]) -> Option<Packet> {
     packets::decode(bytes).ok()
 }
 
-/// Whether the first words of a node that connects are understood.
-pub fn greet(mut bytes: &[u8]) -> bool {
+/// Whether `bytes` start with a valid hello.
+pub fn is_hello(mut bytes: &[u8]) -> bool {
     block_on(Hello::read(&mut bytes, OLDEST_PROTOCOL)).is_ok()
 }
 
-/// Whether these bytes are the news in a sign of life.
-pub fn news(bytes: &[u8]) -> bool {
-    let Some(news) = News::decode(bytes) else {
+/// Whether `bytes` are valid gossip. Panics if it does not round-trip.
+pub fn is_gossip(bytes: &[u8]) -> bool {
+    let Some(gossip) = Gossip::decode(bytes) else {
         return false;
     };
-    assert_eq!(News::decode(&news.encode()), Some(news));
+    assert_eq!(Gossip::decode(&gossip.encode()), Some(gossip));
     true
 }
 
-/// Whether these bytes are a published message.
-pub fn message(bytes: &[u8]) -> bool {
+/// Whether `bytes` are a valid Pub/Sub message. Panics if it does not round-trip.
+pub fn is_message(bytes: &[u8]) -> bool {
     let message = published::decode(Bytes::copy_from_slice(bytes));
-    if let Some(again) = message.as_ref().and_then(published::encode) {
-        assert_eq!(again, bytes);
+    if let Some(encoded) = message.as_ref().and_then(published::encode) {
+        assert_eq!(encoded, bytes);
     }
     message.is_some()
 }

@@ -1,8 +1,8 @@
-//! How two nodes identify themselves to each other, before anything else is read.
+//! The handshake, in which two nodes identify and authenticate each other before any frame is read.
 //!
-//! A node that has the cluster's secret proves that it knows it, over both sides' words, so that nothing that was once
-//! heard can be replayed. The dialler proves it first: a client that merely connects learns nothing that a guess at the
-//! secret could be checked against. docs/internals/format.md draws it byte by byte.
+//! With a cluster secret, each side sends an HMAC over both hellos, so a recorded handshake cannot be replayed. The dialler
+//! sends its proof first, so a client that merely connects gets nothing to test guesses of the secret against.
+//! docs/internals/format.md specifies the layout.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use trilith::ring::NodeId;
 
-use super::frame::Seal;
-use super::refusal::{Broken, Refusal};
-use super::secret::{Key, Secret, keyed};
+use super::frame::Integrity;
+use super::rejection::{LinkError, Rejection};
+use super::secret::{Key, Secret, new_hmac};
 use super::tls::{HANDSHAKE_RECORD, Tls};
 use super::version::{self, PROTOCOL};
 use crate::stream::Stream;
@@ -21,55 +21,55 @@ use crate::stream::Stream;
 pub(super) const MAGIC: [u8; 8] = *b"TRILBUS\n";
 
 /// Magic, version and status: the same in every version.
-const HEAD_BYTES: usize = 11;
-/// What follows up to the address.
+const HEADER_BYTES: usize = 11;
+/// The fixed-size part of a hello between the header and the address.
 const BODY_BYTES: usize = 42;
 const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
 
-/// The status of a side that goes on.
-const GO_ON: u8 = 0;
+/// The status of a side that continues the handshake. Any other is a rejection code.
+const STATUS_OK: u8 = 0;
 
 /// The sender has a secret.
-const SECRET: u8 = 1;
-/// Nothing follows the handshake: the dialler only wants to know which node answers.
-const INTRODUCTION: u8 = 2;
-/// The sender has a lineage. If both sides have one, they judge each other after the handshake.
-const LINEAGE: u8 = 4;
+const FLAG_SECRET: u8 = 1;
+/// The connection is a probe: the dialler only wants to identify the node at this address.
+const FLAG_PROBE: u8 = 2;
+/// The sender has a lineage. If both sides have one, admission follows the handshake.
+const FLAG_LINEAGE: u8 = 4;
 
-/// The purposes of keyed hashes; none is a prefix of another.
-const DIALLER_PROVES: &[u8] = b"trilith bus: the dialler's proof\0";
-const ACCEPTOR_PROVES: &[u8] = b"trilith bus: the acceptor's proof\0";
-const DIALLER_SEALS: &[u8] = b"trilith bus: the dialler's frames\0";
-const ACCEPTOR_SEALS: &[u8] = b"trilith bus: the acceptor's frames\0";
+/// Domain separation labels for the HMACs; none is a prefix of another.
+const DIALLER_PROOF_LABEL: &[u8] = b"trilith bus: the dialler's proof\0";
+const ACCEPTOR_PROOF_LABEL: &[u8] = b"trilith bus: the acceptor's proof\0";
+const DIALLER_KEY_LABEL: &[u8] = b"trilith bus: the dialler's frames\0";
+const ACCEPTOR_KEY_LABEL: &[u8] = b"trilith bus: the acceptor's frames\0";
 
-/// What is read and thrown away after a refusal, so that it is not lost with the connection.
+/// The maximum input to drain after sending a rejection, so that a TCP reset does not discard the rejection.
 const LINGER_BYTES: u64 = 4096;
-/// How long the other side may take to hear it.
-const LINGER: Duration = Duration::from_millis(200);
+/// The timeout for sending a rejection, and for draining input afterwards.
+const LINGER_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// What this node says of itself to others.
+/// This node's ID, credentials and protocol versions, as used in handshakes.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) node: NodeId,
-    /// Its clients' address.
+    /// The advertised client address.
     pub(super) announce: String,
     pub(super) secret: Option<Secret>,
     pub(super) tls: Option<Tls>,
-    /// The version of the protocol that it dials with.
+    /// The protocol version to dial with.
     pub(super) protocol: u16,
-    /// The oldest version that it admits.
+    /// The oldest protocol version to accept.
     pub(super) oldest_protocol: u16,
     pub(super) has_lineage: bool,
 }
 
 impl Identity {
-    /// Whether nodes are believed without any proof.
-    pub(super) fn is_open(&self) -> bool {
+    /// Whether peers are accepted without authentication.
+    pub(super) fn is_unauthenticated(&self) -> bool {
         self.secret.is_none() && self.tls.is_none()
     }
 
-    /// The secrets to prove oneself by, the one to use first; a single `None` without any.
+    /// The accepted keys, starting with the one to dial with; a single `None` if there is no secret.
     fn keys(&self) -> Vec<Option<Key>> {
         match &self.secret {
             Some(secret) => secret.keys().into_iter().map(Some).collect(),
@@ -78,62 +78,62 @@ impl Identity {
     }
 }
 
-/// What a dialler is after.
+/// The purpose of an outbound connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
-    /// The node that is expected, if that is known.
+pub(super) struct DialRequest {
+    /// The expected node ID, if known.
     pub(super) node: Option<NodeId>,
-    /// Only to learn which node answers.
-    pub(super) introduction: bool,
+    /// Whether the connection only identifies the node.
+    pub(super) is_probe: bool,
 }
 
 /// The result of a handshake.
 pub(super) struct Session {
     /// The node at the other end.
     pub(super) node: NodeId,
-    /// The version of the protocol that both speak.
+    /// The negotiated protocol version.
     pub(super) protocol: u16,
-    /// Where it says that its clients reach it.
+    /// The client address that the peer advertises.
     pub(super) address: String,
-    /// The dialler only wanted to know which node answers.
-    pub(super) introduction: bool,
-    /// Claims and verdicts come next.
+    /// Whether the dialler only wants to identify the acceptor.
+    pub(super) is_probe: bool,
+    /// Whether claims and verdicts must be exchanged next.
     pub(super) needs_admission: bool,
-    /// For the frames of this node.
-    pub(super) sends: Seal,
-    /// For those of the other.
-    pub(super) hears: Seal,
+    /// The integrity check for sent frames.
+    pub(super) send_integrity: Integrity,
+    /// The integrity check for received frames.
+    pub(super) receive_integrity: Integrity,
 }
 
-/// One side's words.
+/// The first message of each side of the handshake.
 pub(super) struct Hello {
     protocol: u16,
     flags: u8,
     node: NodeId,
     address: String,
-    /// As they are on the wire.
+    /// The encoded message, for the transcript.
     bytes: Vec<u8>,
 }
 
 impl Hello {
-    fn new(identity: &Identity, protocol: u16, introduction: bool) -> Result<Self, Broken> {
+    fn new(identity: &Identity, protocol: u16, is_probe: bool) -> Result<Self, LinkError> {
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
-        let length = u8::try_from(identity.announce.len()).map_err(|_long| {
+        let length = u8::try_from(identity.announce.len()).map_err(|_too_long| {
             let detail = "this node's address is longer than 255 bytes";
-            Broken::Refused(Refusal::Malformed, detail.into())
+            LinkError::Rejected(Rejection::Malformed, detail.into())
         })?;
         let mut flags = 0;
         if identity.secret.is_some() {
-            flags |= SECRET;
+            flags |= FLAG_SECRET;
         }
-        if introduction {
-            flags |= INTRODUCTION;
+        if is_probe {
+            flags |= FLAG_PROBE;
         }
-        if identity.has_lineage && protocol >= version::LINEAGE_SINCE {
-            flags |= LINEAGE;
+        if identity.has_lineage && protocol >= version::MIN_LINEAGE_PROTOCOL {
+            flags |= FLAG_LINEAGE;
         }
-        let mut bytes = head(protocol, GO_ON);
+        let mut bytes = header(protocol, STATUS_OK);
         bytes.push(flags);
         bytes.extend_from_slice(&identity.node.0.to_le_bytes());
         bytes.extend_from_slice(&nonce);
@@ -148,31 +148,31 @@ impl Hello {
         })
     }
 
-    /// Reads the words of a side that speaks version `oldest` or a later one.
+    /// Reads a hello, and rejects protocol versions before `oldest`.
     pub(super) async fn read(
         io: &mut (impl AsyncRead + Unpin),
         oldest: u16,
-    ) -> Result<Self, Broken> {
-        let mut bytes = vec![0; HEAD_BYTES];
+    ) -> Result<Self, LinkError> {
+        let mut bytes = vec![0; HEADER_BYTES];
         io.read_exact(&mut bytes).await?;
         let (magic, rest) = bytes.split_at(MAGIC.len());
         if magic[0] == HANDSHAKE_RECORD {
             let detail = "the peer uses TLS, but this node has no certificate";
-            return Err(Broken::Refused(Refusal::Tls, detail.into()));
+            return Err(LinkError::Rejected(Rejection::Tls, detail.into()));
         }
         if magic != MAGIC {
             return Err(malformed("bad magic number"));
         }
         let protocol = u16::from_le_bytes([rest[0], rest[1]]);
         version::check(protocol, oldest)?;
-        if rest[2] != GO_ON {
-            return Err(Broken::RefusedBy(Refusal::of_code(rest[2])));
+        if rest[2] != STATUS_OK {
+            return Err(LinkError::RejectedByPeer(Rejection::from_code(rest[2])));
         }
-        bytes.resize(HEAD_BYTES + BODY_BYTES, 0);
-        io.read_exact(&mut bytes[HEAD_BYTES..]).await?;
-        let body = &bytes[HEAD_BYTES..];
+        bytes.resize(HEADER_BYTES + BODY_BYTES, 0);
+        io.read_exact(&mut bytes[HEADER_BYTES..]).await?;
+        let body = &bytes[HEADER_BYTES..];
         let (flags, length) = (body[0], body[BODY_BYTES - 1]);
-        if flags & !(SECRET | INTRODUCTION | LINEAGE) != 0 {
+        if flags & !(FLAG_SECRET | FLAG_PROBE | FLAG_LINEAGE) != 0 {
             return Err(malformed("unknown flags"));
         }
         let mut node = [0; 8];
@@ -181,7 +181,7 @@ impl Hello {
         bytes.resize(start + usize::from(length), 0);
         io.read_exact(&mut bytes[start..]).await?;
         let address = std::str::from_utf8(&bytes[start..])
-            .map_err(|_other| malformed("address is not valid UTF-8"))?;
+            .map_err(|_invalid| malformed("address is not valid UTF-8"))?;
         Ok(Self {
             protocol,
             flags,
@@ -196,19 +196,19 @@ impl Hello {
     }
 }
 
-fn malformed(detail: &str) -> Broken {
-    Broken::Refused(Refusal::Malformed, detail.into())
+fn malformed(detail: &str) -> LinkError {
+    LinkError::Rejected(Rejection::Malformed, detail.into())
 }
 
-/// What every version begins with.
-fn head(protocol: u16, status: u8) -> Vec<u8> {
-    let mut head = MAGIC.to_vec();
-    head.extend_from_slice(&protocol.to_le_bytes());
-    head.push(status);
-    head
+/// Encodes the header, which is the same in every version.
+fn header(protocol: u16, status: u8) -> Vec<u8> {
+    let mut header = MAGIC.to_vec();
+    header.extend_from_slice(&protocol.to_le_bytes());
+    header.push(status);
+    header
 }
 
-/// What both have said, and a secret, if they have one.
+/// Both hellos and the secret, if any, from which proofs and session keys are derived.
 struct Transcript<'a> {
     key: Option<Key>,
     dialler: &'a Hello,
@@ -216,35 +216,35 @@ struct Transcript<'a> {
 }
 
 impl Transcript<'_> {
-    /// A keyed hash over a purpose and everything that was said.
-    fn mac(&self, purpose: &[u8]) -> Option<Hmac<Sha256>> {
+    /// Computes the HMAC of `label` and both hellos; `None` without a secret.
+    fn mac(&self, label: &[u8]) -> Option<Hmac<Sha256>> {
         let mut mac = self.key.as_ref()?.mac();
-        mac.update(purpose);
+        mac.update(label);
         mac.update(&self.dialler.bytes);
         mac.update(&self.acceptor.bytes);
         Some(mac)
     }
 
-    /// The status to go on, and the proof, if there is a secret.
-    fn proof(&self, purpose: &[u8]) -> Vec<u8> {
-        let mut said = vec![GO_ON];
-        if let Some(mac) = self.mac(purpose) {
-            said.extend_from_slice(&mac.finalize().into_bytes());
+    /// Encodes `STATUS_OK`, followed by the proof if there is a secret.
+    fn proof(&self, label: &[u8]) -> Vec<u8> {
+        let mut message = vec![STATUS_OK];
+        if let Some(mac) = self.mac(label) {
+            message.extend_from_slice(&mac.finalize().into_bytes());
         }
-        said
+        message
     }
 
-    /// Whether the other side's proof shows that it knows this secret. Without one there is nothing to show.
-    fn holds(&self, purpose: &[u8], proof: &[u8]) -> bool {
-        // In constant time.
-        self.mac(purpose)
+    /// Whether the peer's proof matches this secret. Always true without a secret.
+    fn verify(&self, label: &[u8], proof: &[u8]) -> bool {
+        // The comparison takes constant time.
+        self.mac(label)
             .is_none_or(|mac| mac.verify_slice(proof).is_ok())
     }
 
-    fn seal(&self, purpose: &[u8]) -> Seal {
-        match self.mac(purpose) {
-            Some(mac) => Seal::Key(Box::new(keyed(&mac.finalize().into_bytes()))),
-            None => Seal::Checksum,
+    fn integrity(&self, label: &[u8]) -> Integrity {
+        match self.mac(label) {
+            Some(mac) => Integrity::Mac(Box::new(new_hmac(&mac.finalize().into_bytes()))),
+            None => Integrity::Checksum,
         }
     }
 }
@@ -253,153 +253,154 @@ impl Transcript<'_> {
 async fn read_proof(
     io: &mut (impl AsyncRead + Unpin),
     has_secret: bool,
-) -> Result<Vec<u8>, Broken> {
+) -> Result<Vec<u8>, LinkError> {
     let status = io.read_u8().await?;
-    if status != GO_ON {
-        return Err(Broken::RefusedBy(Refusal::of_code(status)));
+    if status != STATUS_OK {
+        return Err(LinkError::RejectedByPeer(Rejection::from_code(status)));
     }
     let mut proof = vec![0; if has_secret { PROOF_BYTES } else { 0 }];
     io.read_exact(&mut proof).await?;
     Ok(proof)
 }
 
-/// Why the other side is refused before anything is proved, if it is.
-fn judge(own: &Hello, theirs: &Hello, wanted: Option<NodeId>) -> Result<(), Broken> {
-    if theirs.has(SECRET) != own.has(SECRET) {
-        let detail = match own.has(SECRET) {
+/// Checks the peer's hello before any proof is exchanged.
+fn check_hello(local: &Hello, remote: &Hello, expected: Option<NodeId>) -> Result<(), LinkError> {
+    if remote.has(FLAG_SECRET) != local.has(FLAG_SECRET) {
+        let detail = match local.has(FLAG_SECRET) {
             true => "this node has one, but the peer does not",
             false => "the peer has one, but this node does not",
         };
-        return Err(Broken::Refused(Refusal::Secret, detail.into()));
+        return Err(LinkError::Rejected(Rejection::MissingSecret, detail.into()));
     }
-    if theirs.node == own.node {
-        return Err(Broken::refused(Refusal::Itself));
+    if remote.node == local.node {
+        return Err(LinkError::rejected(Rejection::SameNodeId));
     }
-    if let Some(wanted) = wanted
-        && theirs.node != wanted
+    if let Some(expected) = expected
+        && remote.node != expected
     {
-        let detail = format!("found {:016x}, expected {wanted:016x}", theirs.node);
-        return Err(Broken::Refused(Refusal::Stranger, detail));
+        let detail = format!("found {:016x}, expected {expected:016x}", remote.node);
+        return Err(LinkError::Rejected(Rejection::UnexpectedNode, detail));
     }
     Ok(())
 }
 
-/// Tells the other side why it is refused.
-async fn refuse(
+/// Sends the rejection code to the peer, and returns `error`.
+async fn reject(
     io: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    said: impl FnOnce(u8) -> Vec<u8>,
-    broken: Broken,
-) -> Broken {
-    let Broken::Refused(refusal, _) = &broken else {
-        return broken;
+    encode_status: impl FnOnce(u8) -> Vec<u8>,
+    error: LinkError,
+) -> LinkError {
+    let LinkError::Rejected(rejection, _) = &error else {
+        return error;
     };
-    let told = async {
-        io.write_all(&said(*refusal as u8)).await?;
+    let send = async {
+        io.write_all(&encode_status(*rejection as u8)).await?;
         io.flush().await
     };
-    // Whether the other side hears why is its own affair in the end.
-    if matches!(tokio::time::timeout(LINGER, told).await, Ok(Ok(()))) {
+    // Delivery is best effort.
+    if matches!(tokio::time::timeout(LINGER_TIMEOUT, send).await, Ok(Ok(()))) {
         linger(io).await;
     }
-    broken
+    error
 }
 
-/// Gives the other side time to hear what was said last: a connection that is closed with something unread takes what
-/// was written with it.
+/// Shuts down writing and drains the input. Closing a socket with unread input would reset the connection, and could
+/// discard the last data written.
 pub(super) async fn linger(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
-    let heard = async {
+    let drain = async {
         io.shutdown().await?;
         tokio::io::copy(&mut io.take(LINGER_BYTES), &mut tokio::io::sink()).await
     };
-    let heard = tokio::time::timeout(LINGER, heard).await;
-    if !matches!(heard, Ok(Ok(_))) {
+    let drained = tokio::time::timeout(LINGER_TIMEOUT, drain).await;
+    if !matches!(drained, Ok(Ok(_))) {
         tracing::debug!("peer may not have received the reason for its rejection");
     }
 }
 
-/// The handshake on the side that has connected.
+/// Performs the handshake as the dialler.
 pub(super) async fn dial(
     io: &mut (impl AsyncRead + AsyncWrite + Unpin),
     identity: &Identity,
-    wanted: Wanted,
-) -> Result<Session, Broken> {
-    let own = Hello::new(identity, identity.protocol, wanted.introduction)?;
-    io.write_all(&own.bytes).await?;
+    request: DialRequest,
+) -> Result<Session, LinkError> {
+    let local = Hello::new(identity, identity.protocol, request.is_probe)?;
+    io.write_all(&local.bytes).await?;
     io.flush().await?;
-    let theirs = Hello::read(io, identity.oldest_protocol).await?;
-    if let Err(broken) = judge(&own, &theirs, wanted.node) {
-        return Err(refuse(io, |status| vec![status], broken).await);
+    let remote = Hello::read(io, identity.oldest_protocol).await?;
+    if let Err(error) = check_hello(&local, &remote, request.node) {
+        return Err(reject(io, |status| vec![status], error).await);
     }
     let transcript = Transcript {
         key: identity.keys().swap_remove(0),
-        dialler: &own,
-        acceptor: &theirs,
+        dialler: &local,
+        acceptor: &remote,
     };
-    io.write_all(&transcript.proof(DIALLER_PROVES)).await?;
+    io.write_all(&transcript.proof(DIALLER_PROOF_LABEL)).await?;
     io.flush().await?;
-    let proof = read_proof(io, own.has(SECRET)).await?;
-    if !transcript.holds(ACCEPTOR_PROVES, &proof) {
-        return Err(Broken::refused(Refusal::Proof));
+    let proof = read_proof(io, local.has(FLAG_SECRET)).await?;
+    if !transcript.verify(ACCEPTOR_PROOF_LABEL, &proof) {
+        return Err(LinkError::rejected(Rejection::WrongSecret));
     }
     Ok(Session {
-        node: theirs.node,
-        protocol: theirs.protocol,
-        sends: transcript.seal(DIALLER_SEALS),
-        hears: transcript.seal(ACCEPTOR_SEALS),
-        introduction: wanted.introduction,
-        needs_admission: own.has(LINEAGE) && theirs.has(LINEAGE),
-        address: theirs.address,
+        node: remote.node,
+        protocol: remote.protocol,
+        send_integrity: transcript.integrity(DIALLER_KEY_LABEL),
+        receive_integrity: transcript.integrity(ACCEPTOR_KEY_LABEL),
+        is_probe: request.is_probe,
+        needs_admission: local.has(FLAG_LINEAGE) && remote.has(FLAG_LINEAGE),
+        address: remote.address,
     })
 }
 
-/// The handshake on the side that was connected to.
-pub(super) async fn accept(io: &mut Stream, identity: &Identity) -> Result<Session, Broken> {
-    let theirs = match Hello::read(io, identity.oldest_protocol).await {
-        Ok(theirs) => theirs,
-        Err(broken @ Broken::Refused(Refusal::Version | Refusal::Tls, _)) => {
-            return Err(refuse(io, |status| head(PROTOCOL, status), broken).await);
+/// Performs the handshake as the acceptor.
+pub(super) async fn accept(io: &mut Stream, identity: &Identity) -> Result<Session, LinkError> {
+    let remote = match Hello::read(io, identity.oldest_protocol).await {
+        Ok(remote) => remote,
+        Err(error @ LinkError::Rejected(Rejection::Version | Rejection::Tls, _)) => {
+            return Err(reject(io, |status| header(PROTOCOL, status), error).await);
         }
-        Err(broken) => return Err(broken),
+        Err(error) => return Err(error),
     };
-    // An older node understands its own version only.
-    let own = Hello::new(identity, theirs.protocol, false)?;
-    let head = |status| head(own.protocol, status);
-    if identity.tls.is_some() && !io.is_private() {
+    // Reply in the peer's version, because an older node understands no other.
+    let local = Hello::new(identity, remote.protocol, false)?;
+    let header = |status| header(local.protocol, status);
+    if identity.tls.is_some() && !io.is_tls() {
         let detail = "this node uses TLS, but the peer does not";
-        let broken = Broken::Refused(Refusal::Tls, detail.into());
-        return Err(refuse(io, head, broken).await);
+        let error = LinkError::Rejected(Rejection::Tls, detail.into());
+        return Err(reject(io, header, error).await);
     }
-    if let Err(broken) = judge(&own, &theirs, None) {
-        // A node that asks all addresses of --join reaches itself as well, which is nothing to report.
-        let is_own_question = theirs.has(INTRODUCTION) && theirs.address == own.address;
-        let refused = refuse(io, head, broken).await;
-        return Err(match refused.is_itself() && is_own_question {
-            true => Broken::closed(),
-            false => refused,
+    if let Err(error) = check_hello(&local, &remote, None) {
+        // A node that probes all `--join` addresses also reaches itself, which is not worth logging.
+        let is_self_probe = remote.has(FLAG_PROBE) && remote.address == local.address;
+        let rejected = reject(io, header, error).await;
+        return Err(match rejected.is_same_node() && is_self_probe {
+            true => LinkError::closed(),
+            false => rejected,
         });
     }
-    io.write_all(&own.bytes).await?;
+    io.write_all(&local.bytes).await?;
     io.flush().await?;
-    let proof = read_proof(io, own.has(SECRET)).await?;
+    let proof = read_proof(io, local.has(FLAG_SECRET)).await?;
     let transcripts = identity.keys().into_iter().map(|key| Transcript {
         key,
-        dialler: &theirs,
-        acceptor: &own,
+        dialler: &remote,
+        acceptor: &local,
     });
-    let proved = |transcript: &Transcript<'_>| transcript.holds(DIALLER_PROVES, &proof);
-    let Some(transcript) = transcripts.into_iter().find(proved) else {
-        let broken = Broken::refused(Refusal::Proof);
-        return Err(refuse(io, |status| vec![status], broken).await);
+    let is_proved = |transcript: &Transcript<'_>| transcript.verify(DIALLER_PROOF_LABEL, &proof);
+    let Some(transcript) = transcripts.into_iter().find(is_proved) else {
+        let error = LinkError::rejected(Rejection::WrongSecret);
+        return Err(reject(io, |status| vec![status], error).await);
     };
-    io.write_all(&transcript.proof(ACCEPTOR_PROVES)).await?;
+    io.write_all(&transcript.proof(ACCEPTOR_PROOF_LABEL))
+        .await?;
     io.flush().await?;
     Ok(Session {
-        node: theirs.node,
-        protocol: theirs.protocol,
-        sends: transcript.seal(ACCEPTOR_SEALS),
-        hears: transcript.seal(DIALLER_SEALS),
-        introduction: theirs.has(INTRODUCTION),
-        needs_admission: own.has(LINEAGE) && theirs.has(LINEAGE),
-        address: theirs.address,
+        node: remote.node,
+        protocol: remote.protocol,
+        send_integrity: transcript.integrity(ACCEPTOR_KEY_LABEL),
+        receive_integrity: transcript.integrity(DIALLER_KEY_LABEL),
+        is_probe: remote.has(FLAG_PROBE),
+        needs_admission: local.has(FLAG_LINEAGE) && remote.has(FLAG_LINEAGE),
+        address: remote.address,
     })
 }

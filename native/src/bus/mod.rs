@@ -12,24 +12,24 @@ mod accept;
 mod address;
 mod admission;
 mod dial;
+mod discovery;
 mod frame;
 #[doc(hidden)]
 pub mod fuzz;
+mod gossip;
 mod handshake;
-mod news;
-mod own;
+mod own_address;
 mod packets;
 mod peer;
 mod published;
 mod queue;
-mod refusal;
+mod rejection;
 mod secret;
-mod seek;
 mod shared;
-mod strangers;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod unauthenticated;
 mod version;
 
 use std::fmt;
@@ -54,13 +54,13 @@ use trilith::{Error, ErrorKind, Result};
 use crate::failure::Failure;
 
 pub use address::{PORT_OFFSET, bus_address};
-pub(crate) use address::{names_host, without_any};
+pub(crate) use address::{has_specific_host, strip_wildcard_host};
 pub use admission::Gatekeeper;
+pub(crate) use discovery::ProbeResult;
 pub use peer::{Link, LinkState};
 pub use published::{Backlog, Gap, PubSubMessage};
-pub use refusal::Refusal;
+pub use rejection::Rejection;
 pub use secret::Secret;
-pub(crate) use seek::Found;
 pub use shared::Limits;
 pub use tls::Tls;
 pub use version::PROTOCOL;
@@ -70,11 +70,11 @@ use crate::task::boxed;
 use accept::Deliver;
 use handshake::Identity;
 use peer::Peer;
-use refusal::Broken;
+use rejection::LinkError;
 use shared::Shared;
 
-/// How long a bus that closes waits for what is queued to leave.
-const LEAVE: Duration = Duration::from_millis(500);
+/// How long [`Bus::close`] waits for queued packets to be sent.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Configuration for a [`Bus`].
 #[derive(Clone, Debug)]
@@ -97,7 +97,7 @@ pub struct BusConfig {
     pub tls: Option<Tls>,
     /// Persists the latest cluster map, so that the node can find its peers after a restart.
     pub last_map: Option<Arc<LastMap>>,
-    /// Judges the data directories of peers. Without one, all are admitted.
+    /// Verifies the data directories of peers. Without one, all peers are admitted.
     pub gatekeeper: Option<Arc<dyn Gatekeeper>>,
     /// Timeouts and size limits.
     pub limits: Limits,
@@ -119,10 +119,10 @@ impl BusConfig {
         }
     }
 
-    /// Refuses to be open to other machines without anything that they would have to know or show.
+    /// Rejects a non-loopback listen address unless a secret or TLS is configured.
     fn check(&self) -> Result<(), Failure> {
-        let is_open = self.secret.is_none() && self.tls.is_none();
-        if !is_open || self.listen.ip().to_canonical().is_loopback() {
+        let is_unauthenticated = self.secret.is_none() && self.tls.is_none();
+        if !is_unauthenticated || self.listen.ip().to_canonical().is_loopback() {
             return Ok(());
         }
         Err(Failure::new(
@@ -145,11 +145,11 @@ struct Inner {
     shared: Arc<Shared>,
     local: SocketAddr,
     last_map: Option<Arc<LastMap>>,
-    listening: Mutex<Listening>,
+    listener_state: Mutex<ListenerState>,
 }
 
-enum Listening {
-    /// No connection is accepted yet.
+enum ListenerState {
+    /// The port is bound, but connections are not accepted yet.
     Bound(TcpListener),
     Started(JoinHandle<()>),
     Closed,
@@ -167,11 +167,11 @@ impl Bus {
     ///
     /// Panics if called outside a tokio runtime.
     pub fn bind(config: BusConfig) -> Result<Self, Failure> {
-        // Before the port is taken.
+        // Validate before binding the port.
         config.check()?;
         let listener = TcpListener::bind(config.listen);
-        let listener = listener.map_err(|error| of_bind(&error, config.listen))?;
-        Self::on(listener, config)
+        let listener = listener.map_err(|error| bind_error(&error, config.listen))?;
+        Self::from_listener(listener, config)
     }
 
     /// Like [`bind`](Self::bind), but uses an existing listener.
@@ -183,10 +183,10 @@ impl Bus {
     /// # Panics
     ///
     /// Panics if called outside a tokio runtime.
-    pub fn on(listener: TcpListener, config: BusConfig) -> Result<Self, Failure> {
+    pub fn from_listener(listener: TcpListener, config: BusConfig) -> Result<Self, Failure> {
         config.check()?;
-        let taken = listener.set_nonblocking(true);
-        taken.map_err(|error| of_bind(&error, config.listen))?;
+        let result = listener.set_nonblocking(true);
+        result.map_err(|error| bind_error(&error, config.listen))?;
         let mut identity = Identity {
             node: config.node,
             announce: config.announce.unwrap_or_default(),
@@ -198,7 +198,7 @@ impl Bus {
         };
         let local = listener.local_addr().unwrap_or(config.listen);
         if identity.announce.is_empty() {
-            identity.announce = own_address(local).unwrap_or_default();
+            identity.announce = client_address(local).unwrap_or_default();
         }
         let shared = Shared::new(
             identity,
@@ -213,7 +213,7 @@ impl Bus {
             shared: Arc::new(shared),
             local,
             last_map: config.last_map,
-            listening: Mutex::new(Listening::Bound(listener)),
+            listener_state: Mutex::new(ListenerState::Bound(listener)),
         })))
     }
 
@@ -225,12 +225,12 @@ impl Bus {
     where
         D: Future<Output = ()> + Send + 'static,
     {
-        let mut listening = self.0.listening.lock();
-        let Listening::Bound(listener) = &*listening else {
+        let mut listener_state = self.0.listener_state.lock();
+        let ListenerState::Bound(listener) = &*listener_state else {
             return;
         };
         let shared = &self.0.shared;
-        let _within = shared.handle.enter();
+        let _runtime_guard = shared.handle.enter();
         let listener = listener
             .try_clone()
             .and_then(tokio::net::TcpListener::from_std);
@@ -238,7 +238,7 @@ impl Bus {
             Ok(listener) => {
                 let deliver: Deliver = Arc::new(move |packets| Box::pin(deliver(packets)));
                 let task = accept::listen(Arc::clone(shared), listener, deliver);
-                *listening = Listening::Started(shared.handle.spawn(boxed(task)));
+                *listener_state = ListenerState::Started(shared.handle.spawn(boxed(task)));
             }
             Err(error) => tracing::error!(%error, "cannot listen on the cluster bus"),
         }
@@ -280,12 +280,12 @@ impl Bus {
     /// `Invalid` if the address is malformed or either node rejects the other. `Failed` if the node is unreachable,
     /// which may be temporary.
     pub async fn meet(&self, address: &str) -> Result<NodeId> {
-        match self.look_at(address).await? {
-            Found::Member(node, _) | Found::New(node) => Ok(node),
-            Found::Itself => {
-                let broken = Broken::refused(Refusal::Itself);
-                self.0.shared.refusals.note(&address, &broken);
-                let detail = format!("{address}: {broken}");
+        match self.probe(address).await? {
+            ProbeResult::Member(node, _) | ProbeResult::New(node) => Ok(node),
+            ProbeResult::ThisNode => {
+                let error = LinkError::rejected(Rejection::SameNodeId);
+                self.0.shared.rejections.record(&address, &error);
+                let detail = format!("{address}: {error}");
                 Err(Error::new(
                     ErrorKind::Invalid,
                     "connecting to a node",
@@ -295,46 +295,46 @@ impl Bus {
         }
     }
 
-    /// As [`meet`](Self::meet), and says whether the node belongs to a cluster.
-    pub(crate) async fn look_at(&self, address: &str) -> Result<Found> {
+    /// Like [`meet`](Self::meet), but also reports whether the node belongs to a cluster.
+    pub(crate) async fn probe(&self, address: &str) -> Result<ProbeResult> {
         let bus = bus_address(address)?;
         let shared = Arc::clone(&self.0.shared);
         let address = address.to_owned();
-        // As a task, so that the caller needs no tokio.
+        // Spawned as a task, so that the caller need not be in a tokio runtime.
         let task = self.0.shared.handle.spawn(async move {
-            let met = seek::introduce(&shared, &address).await;
-            met.map_err(|broken| {
-                shared.refusals.note(&address, &broken);
-                let (kind, detail) = match broken {
-                    Broken::Lost(_) | Broken::Undecided => (
+            let result = discovery::probe(&shared, &address).await;
+            result.map_err(|error| {
+                shared.rejections.record(&address, &error);
+                let (kind, detail) = match error {
+                    LinkError::Lost(_) | LinkError::AdmissionPending => (
                         ErrorKind::Failed,
-                        format!("cannot reach {bus}, the cluster bus of {address}: {broken}"),
+                        format!("cannot reach {bus}, the cluster bus of {address}: {error}"),
                     ),
-                    Broken::Refused(..) | Broken::RefusedBy(_) => {
-                        (ErrorKind::Invalid, format!("{address}: {broken}"))
+                    LinkError::Rejected(..) | LinkError::RejectedByPeer(_) => {
+                        (ErrorKind::Invalid, format!("{address}: {error}"))
                     }
                 };
                 Error::new(kind, "connecting to a node", detail)
             })
         });
-        let ended = |_| {
+        let shutdown_error = |_| {
             Error::new(
                 ErrorKind::Closed,
                 "connecting to a node",
                 "the runtime is shutting down",
             )
         };
-        task.await.map_err(ended)?
+        task.await.map_err(shutdown_error)?
     }
 
     /// Starts monitoring for unreachable members. Their current addresses are requested from the nodes at `contacts`
     /// (each `HOST:PORT`), and members that stay unreachable are logged.
-    pub fn seek(&self, contacts: Vec<String>) {
+    pub fn start_discovery(&self, contacts: Vec<String>) {
         let shared = Arc::clone(&self.0.shared);
         self.0
             .shared
             .handle
-            .spawn(boxed(seek::keep(shared, contacts)));
+            .spawn(boxed(discovery::run(shared, contacts)));
     }
 
     /// The state of the link to each known peer.
@@ -355,8 +355,8 @@ impl Bus {
     }
 
     /// The number of rejected connections, by reason.
-    pub fn refusals(&self) -> Vec<(Refusal, u64)> {
-        self.0.shared.refusals.counts()
+    pub fn rejections(&self) -> Vec<(Rejection, u64)> {
+        self.0.shared.rejections.counts()
     }
 
     /// The number of packets dropped because the recipient's address was unknown.
@@ -367,21 +367,24 @@ impl Bus {
     /// Waits up to 500 ms for queued packets to be sent, then closes all connections and releases the port.
     pub async fn close(&self) {
         let shared = Arc::clone(&self.0.shared);
-        let listening = std::mem::replace(&mut *self.0.listening.lock(), Listening::Closed);
+        let listener_state =
+            std::mem::replace(&mut *self.0.listener_state.lock(), ListenerState::Closed);
         let closing = self.0.shared.handle.spawn(boxed(async move {
-            let late = tokio::time::timeout(LEAVE, leave(&shared)).await.is_err();
-            if late {
+            let timed_out = tokio::time::timeout(DRAIN_TIMEOUT, drain(&shared))
+                .await
+                .is_err();
+            if timed_out {
                 tracing::debug!("closed the cluster bus with unsent packets");
             }
-            if let Listening::Started(task) = listening {
+            if let ListenerState::Started(task) = listener_state {
                 task.abort();
-                // It was aborted: that is its end.
+                // The expected result is a cancellation error.
                 let _aborted = task.await;
             }
             shared.close();
         }));
-        // It fails only when the runtime is gone, and the bus with it.
-        let _gone = closing.await;
+        // This fails only if the runtime has shut down, which has closed the bus too.
+        let _result = closing.await;
     }
 }
 
@@ -389,7 +392,7 @@ impl Transport for Bus {
     fn send(&self, packet: Packet) {
         let shared = &self.0.shared;
         let peer = shared.peer(packet.to);
-        match peer.filter(|peer| shared.keep_sending(peer)) {
+        match peer.filter(|peer| shared.ensure_sender(peer)) {
             Some(peer) => packets::encode(packet, &mut |bytes| peer.queue.push(bytes)),
             None => {
                 shared.unaddressed.fetch_add(1, Relaxed);
@@ -398,12 +401,12 @@ impl Transport for Bus {
     }
 
     fn on_map_change(&self, map: &ClusterMap) {
-        self.0.shared.learn(map);
+        self.0.shared.update_members(map);
     }
 
     fn persist_map(&self, map: &ClusterMap) -> Pin<Box<dyn Task>> {
         match &self.0.last_map {
-            Some(last_map) => Box::pin(Arc::clone(last_map).keep(map.clone())),
+            Some(last_map) => Box::pin(Arc::clone(last_map).save(map.clone())),
             None => Box::pin(async {}),
         }
     }
@@ -412,11 +415,11 @@ impl Transport for Bus {
         self.0
             .shared
             .peer(node)
-            .is_some_and(|peer| peer.is_cut.load(Relaxed))
+            .is_some_and(|peer| peer.is_disconnected.load(Relaxed))
     }
 
     fn own_address(&self) -> Option<String> {
-        self.0.shared.own.address()
+        self.0.shared.own_address.address()
     }
 
     fn semantics_of(&self, node: NodeId) -> u8 {
@@ -438,19 +441,19 @@ impl fmt::Debug for Bus {
     }
 }
 
-/// Ready when nothing is queued for nodes that are connected.
-async fn leave(shared: &Shared) {
-    let waits = |peer: &Arc<Peer>| {
+/// Waits until nothing is queued for any connected peer.
+async fn drain(shared: &Shared) {
+    let has_queued = |peer: &Arc<Peer>| {
         peer.state() == LinkState::Connected
             && (peer.queue.bytes() > 0 || !peer.published.is_empty())
     };
-    while shared.peers().iter().any(waits) {
+    while shared.peers().iter().any(has_queued) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// The clients' address that goes with where a bus listens; its host may stand for every address.
-fn own_address(local: SocketAddr) -> Option<String> {
+/// Derives the client address from the bus's listen address. Its host may be a wildcard.
+fn client_address(local: SocketAddr) -> Option<String> {
     let port = local
         .port()
         .checked_sub(PORT_OFFSET)
@@ -458,9 +461,9 @@ fn own_address(local: SocketAddr) -> Option<String> {
     Some(SocketAddr::new(local.ip(), port).to_string())
 }
 
-fn of_bind(error: &io::Error, listen: SocketAddr) -> Failure {
+fn bind_error(error: &io::Error, listen: SocketAddr) -> Failure {
     if error.kind() != io::ErrorKind::AddrInUse {
-        return Failure::of_bind(error, listen, "--port", "--bind");
+        return Failure::from_bind(error, listen, "--port", "--bind");
     }
     Failure::new(
         format!(

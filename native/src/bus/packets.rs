@@ -1,4 +1,4 @@
-//! Packets as bytes: written, cut into parts that a frame can hold, and reassembled.
+//! Encodes packets, fragments them into frames, and reassembles them.
 
 use bytes::Bytes;
 use postcard::de_flavors::Flavor;
@@ -6,24 +6,24 @@ use postcard::ser_flavors::Size;
 use trilith::ring::NodeId;
 use trilith::ring::mux::Packet;
 
-use super::frame::{Frame, Kind, PAYLOAD_BYTES_MAX};
-use super::refusal::{Broken, Refusal};
+use super::frame::{Frame, FrameKind, MAX_PAYLOAD_BYTES};
+use super::rejection::{LinkError, Rejection};
 
-/// A packet that says several things and is longer than this is sent as several, which can be lost one by one.
+/// A larger packet with several messages is split into smaller packets, which can be lost independently.
 pub(super) const SPLIT_BYTES: usize = 1 << 20;
 
-/// Payload of a frame that is sent. Short enough that a sign of life does not wait long behind it.
+/// The maximum payload of a sent frame. Small enough not to delay heartbeats for long.
 pub(super) const PART_BYTES: usize = 1 << 20;
 
-/// A packet, at most: an entry may be as long as the log's longest.
-const PACKET_BYTES_MAX: usize = (1 << 30) + PAYLOAD_BYTES_MAX;
+/// Large enough for the largest entry that the log allows.
+const MAX_PACKET_BYTES: usize = (1 << 30) + MAX_PAYLOAD_BYTES;
 
-/// Bytes of a packet that are neither text nor payloads, at most: each may take a hundred in memory.
-const STRUCTURE_BYTES_MAX: usize = 16 << 20;
+/// The limit on a packet's bytes other than strings and payloads. Each such byte may decode to a hundred in memory.
+const MAX_STRUCTURE_BYTES: usize = 16 << 20;
 
-/// Writes a packet, as several where it is long and says several things; `out` takes each.
+/// Encodes a packet, splitting it if it is large and has several messages. Calls `out` with each encoded packet.
 pub(super) fn encode(mut packet: Packet, out: &mut impl FnMut(Vec<u8>)) {
-    // Measuring copies nothing, so a large entry is written once however often its packet is split.
+    // Computing the size copies nothing, so a large entry is encoded only once, however often its packet is split.
     let size = postcard::serialize_with_flavor(&packet, Size::default()).unwrap_or(0);
     if size > SPLIT_BYTES && packet.messages.len() > 1 {
         let rest = Packet {
@@ -42,12 +42,12 @@ pub(super) fn encode(mut packet: Packet, out: &mut impl FnMut(Vec<u8>)) {
     }
 }
 
-/// The frames' payloads of a packet's bytes.
-pub(super) fn parts(bytes: &[u8]) -> impl Iterator<Item = (Kind, &[u8])> {
+/// Fragments an encoded packet into frame kinds and payloads.
+pub(super) fn parts(bytes: &[u8]) -> impl Iterator<Item = (FrameKind, &[u8])> {
     let count = bytes.len().div_ceil(PART_BYTES);
     let kind = move |part| match part + 1 == count {
-        true => Kind::Last,
-        false => Kind::Part,
+        true => FrameKind::Packet,
+        false => FrameKind::PacketPart,
     };
     let parts = bytes.chunks(PART_BYTES).enumerate();
     parts.map(move |(part, bytes)| (kind(part), bytes))
@@ -55,71 +55,71 @@ pub(super) fn parts(bytes: &[u8]) -> impl Iterator<Item = (Kind, &[u8])> {
 
 /// Reassembles packets from their parts.
 #[derive(Default)]
-pub(super) struct Gather {
+pub(super) struct Assembler {
     parts: Vec<u8>,
 }
 
-impl Gather {
-    /// Takes a frame; hands out the packet that it completes.
-    pub(super) fn take(&mut self, frame: Frame) -> Result<Option<Packet>, Broken> {
+impl Assembler {
+    /// Adds a frame, and returns the packet if this frame completes one.
+    pub(super) fn push(&mut self, frame: Frame) -> Result<Option<Packet>, LinkError> {
         match frame.kind {
-            Kind::Alive
-            | Kind::Message
-            | Kind::MessagePart
-            | Kind::Resume
-            | Kind::Ack
-            | Kind::Admission => Ok(None),
-            Kind::Last if self.parts.is_empty() => decode(&frame.payload).map(Some),
-            Kind::Part | Kind::Last => {
+            FrameKind::Heartbeat
+            | FrameKind::Message
+            | FrameKind::MessagePart
+            | FrameKind::Resume
+            | FrameKind::Ack
+            | FrameKind::Admission => Ok(None),
+            FrameKind::Packet if self.parts.is_empty() => decode(&frame.payload).map(Some),
+            FrameKind::PacketPart | FrameKind::Packet => {
                 self.add(&frame.payload)?;
-                if frame.kind == Kind::Part {
+                if frame.kind == FrameKind::PacketPart {
                     return Ok(None);
                 }
-                let whole = std::mem::take(&mut self.parts);
-                decode(&whole).map(Some)
+                let bytes = std::mem::take(&mut self.parts);
+                decode(&bytes).map(Some)
             }
         }
     }
 
-    fn add(&mut self, part: &Bytes) -> Result<(), Broken> {
-        if self.parts.len() + part.len() > PACKET_BYTES_MAX {
-            let detail = format!("larger than {PACKET_BYTES_MAX} bytes");
-            return Err(Broken::Refused(Refusal::Packet, detail));
+    fn add(&mut self, part: &Bytes) -> Result<(), LinkError> {
+        if self.parts.len() + part.len() > MAX_PACKET_BYTES {
+            let detail = format!("larger than {MAX_PACKET_BYTES} bytes");
+            return Err(LinkError::Rejected(Rejection::InvalidPacket, detail));
         }
         self.parts.extend_from_slice(part);
         Ok(())
     }
 }
 
-/// Reads a packet. What it takes in memory is bounded, whatever its sender has made of it.
-pub(super) fn decode(bytes: &[u8]) -> Result<Packet, Broken> {
-    let refused = |detail: String| Broken::Refused(Refusal::Packet, detail);
-    let of_postcard = |error: postcard::Error| refused(error.to_string());
+/// Decodes a packet, with bounded memory use even for malicious input.
+pub(super) fn decode(bytes: &[u8]) -> Result<Packet, LinkError> {
+    let invalid = |detail: String| LinkError::Rejected(Rejection::InvalidPacket, detail);
+    let decode_error = |error: postcard::Error| invalid(error.to_string());
     if bytes.len() > SPLIT_BYTES {
-        let head = postcard::take_from_bytes::<(NodeId, NodeId, u64, u64)>(bytes);
-        let ((.., things), _) = head.map_err(of_postcard)?;
-        if things > 1 {
-            return Err(refused(format!("oversized batch of {things} messages")));
+        let header = postcard::take_from_bytes::<(NodeId, NodeId, u64, u64)>(bytes);
+        let ((.., count), _) = header.map_err(decode_error)?;
+        if count > 1 {
+            return Err(invalid(format!("oversized batch of {count} messages")));
         }
     }
-    let mut reader = postcard::Deserializer::from_flavor(Bounded {
+    let mut reader = postcard::Deserializer::from_flavor(BoundedInput {
         rest: bytes,
-        structure_bytes: STRUCTURE_BYTES_MAX,
+        structure_bytes: MAX_STRUCTURE_BYTES,
     });
-    let packet = serde::Deserialize::deserialize(&mut reader).map_err(of_postcard)?;
-    match reader.finalize().map_err(of_postcard)? {
+    let packet = serde::Deserialize::deserialize(&mut reader).map_err(decode_error)?;
+    match reader.finalize().map_err(decode_error)? {
         [] => Ok(packet),
-        rest => Err(refused(format!("{} trailing bytes", rest.len()))),
+        rest => Err(invalid(format!("{} trailing bytes", rest.len()))),
     }
 }
 
-/// Bytes to be read, of which so many may be structure.
-struct Bounded<'a> {
+/// A postcard input that limits the number of structural bytes: those outside strings and payloads.
+struct BoundedInput<'a> {
     rest: &'a [u8],
     structure_bytes: usize,
 }
 
-impl<'a> Flavor<'a> for Bounded<'a> {
+impl<'a> Flavor<'a> for BoundedInput<'a> {
     type Remainder = &'a [u8];
     type Source = &'a [u8];
 
@@ -138,9 +138,9 @@ impl<'a> Flavor<'a> for Bounded<'a> {
 
     fn try_take_n(&mut self, count: usize) -> postcard::Result<&'a [u8]> {
         let missing = postcard::Error::DeserializeUnexpectedEnd;
-        let (taken, rest) = self.rest.split_at_checked(count).ok_or(missing)?;
+        let (bytes, rest) = self.rest.split_at_checked(count).ok_or(missing)?;
         self.rest = rest;
-        Ok(taken)
+        Ok(bytes)
     }
 
     fn finalize(self) -> postcard::Result<&'a [u8]> {
@@ -156,7 +156,7 @@ mod tests {
     use trilith::ring::mux::PeerMessage;
 
     use super::*;
-    use crate::bus::tests::{packet, packet_of};
+    use crate::bus::tests::{numbered_packet, packet};
 
     fn encoded(packet: Packet) -> Vec<Vec<u8>> {
         let mut out = Vec::new();
@@ -164,79 +164,95 @@ mod tests {
         out
     }
 
-    fn gathered(bytes: &[u8]) -> (Packet, usize) {
-        let mut gather = Gather::default();
+    fn reassemble(bytes: &[u8]) -> (Packet, usize) {
+        let mut assembler = Assembler::default();
         let mut frames = 0;
         for (kind, payload) in parts(bytes) {
             frames += 1;
             let payload = Bytes::copy_from_slice(payload);
-            if let Some(packet) = gather.take(Frame { kind, payload }).unwrap() {
+            if let Some(packet) = assembler.push(Frame { kind, payload }).unwrap() {
                 return (packet, frames);
             }
         }
-        panic!("the packet has no end");
+        panic!("the packet has no final frame");
     }
 
     #[test]
-    fn a_packet_that_says_much_is_sent_as_several() {
+    fn a_large_packet_with_several_messages_is_split() {
         let sent = packet(1, 2, &[700 << 10, 700 << 10, 10, 20]);
         let pieces: Vec<Packet> = encoded(sent.clone())
             .iter()
             .map(|bytes| {
                 assert!(bytes.len() <= SPLIT_BYTES);
-                gathered(bytes).0
+                reassemble(bytes).0
             })
             .collect();
         assert!(pieces.len() > 1);
-        let said: Vec<_> = pieces
+        let messages: Vec<_> = pieces
             .into_iter()
             .flat_map(|piece| piece.messages)
             .collect();
-        assert_eq!(said, sent.messages);
+        assert_eq!(messages, sent.messages);
     }
 
     #[test]
-    fn one_long_thing_takes_several_frames() {
+    fn one_large_message_spans_several_frames() {
         let sent = packet(1, 2, &[5 << 20]);
         let encoded = encoded(sent.clone());
         assert_eq!(encoded.len(), 1);
-        assert_eq!(gathered(&encoded[0]), (sent, 6));
+        assert_eq!(reassemble(&encoded[0]), (sent, 6));
     }
 
     #[test]
-    fn a_sign_of_life_between_two_parts_is_none_of_them() {
-        let sent = packet_of(1, 2, 7);
+    fn a_heartbeat_between_fragments_does_not_affect_reassembly() {
+        let sent = numbered_packet(1, 2, 7);
         let bytes = encoded(sent.clone()).remove(0);
         let (front, back) = bytes.split_at(bytes.len() / 2);
         let frame = |kind, bytes: &[u8]| Frame {
             kind,
             payload: Bytes::copy_from_slice(bytes),
         };
-        let mut gather = Gather::default();
-        assert!(gather.take(frame(Kind::Part, front)).unwrap().is_none());
-        assert!(gather.take(frame(Kind::Alive, b"")).unwrap().is_none());
-        assert_eq!(gather.take(frame(Kind::Last, back)).unwrap(), Some(sent));
+        let mut assembler = Assembler::default();
+        assert!(
+            assembler
+                .push(frame(FrameKind::PacketPart, front))
+                .unwrap()
+                .is_none()
+        );
+        assert!(
+            assembler
+                .push(frame(FrameKind::Heartbeat, b""))
+                .unwrap()
+                .is_none()
+        );
+        assert_eq!(
+            assembler.push(frame(FrameKind::Packet, back)).unwrap(),
+            Some(sent)
+        );
     }
 
-    fn is_refused(bytes: &[u8]) -> bool {
-        matches!(decode(bytes), Err(Broken::Refused(Refusal::Packet, _)))
+    fn is_rejected(bytes: &[u8]) -> bool {
+        matches!(
+            decode(bytes),
+            Err(LinkError::Rejected(Rejection::InvalidPacket, _))
+        )
     }
 
     #[test]
-    fn a_long_packet_that_says_much_is_none_of_a_sender() {
-        let said = |count| Packet {
+    fn an_oversized_packet_with_several_messages_is_rejected() {
+        let greetings = |count| Packet {
             messages: vec![PeerMessage::MapGossip; count],
             ..packet(1, 2, &[])
         };
-        for (count, refused) in [(SPLIT_BYTES / 2, false), (SPLIT_BYTES, true)] {
-            let bytes = postcard::to_allocvec(&said(count)).unwrap();
-            assert_eq!(is_refused(&bytes), refused, "{count}");
+        for (count, rejected) in [(SPLIT_BYTES / 2, false), (SPLIT_BYTES, true)] {
+            let bytes = postcard::to_allocvec(&greetings(count)).unwrap();
+            assert_eq!(is_rejected(&bytes), rejected, "{count}");
         }
     }
 
     #[test]
-    fn a_packet_that_is_all_structure_is_refused() {
-        let answered = |nulls| Packet {
+    fn a_packet_over_the_structure_limit_is_rejected() {
+        let response = |nulls| Packet {
             messages: vec![PeerMessage::Response {
                 request: 1,
                 outcome: Outcome::Done {
@@ -246,15 +262,15 @@ mod tests {
             }],
             ..packet(1, 2, &[])
         };
-        for (nulls, refused) in [(1 << 20, false), (STRUCTURE_BYTES_MAX, true)] {
-            let bytes = postcard::to_allocvec(&answered(nulls)).unwrap();
-            assert_eq!(is_refused(&bytes), refused, "{nulls}");
+        for (nulls, rejected) in [(1 << 20, false), (MAX_STRUCTURE_BYTES, true)] {
+            let bytes = postcard::to_allocvec(&response(nulls)).unwrap();
+            assert_eq!(is_rejected(&bytes), rejected, "{nulls}");
         }
     }
 
     #[test]
-    fn a_reply_of_lists_within_lists_is_refused() {
-        let said = PeerMessage::Response {
+    fn a_deeply_nested_reply_is_rejected() {
+        let message = PeerMessage::Response {
             request: 1,
             outcome: Outcome::Done {
                 reply: Reply::Array(vec![]),
@@ -262,33 +278,36 @@ mod tests {
             },
         };
         let packet = Packet {
-            messages: vec![said],
+            messages: vec![message],
             ..packet(1, 2, &[])
         };
         let mut bytes = postcard::to_allocvec(&packet).unwrap();
-        // Request and outcome end with an array of none and the entry's id.
+        // The encoding ends with the empty array and the entry's ID.
         let array = bytes.len() - 4;
         assert_eq!(bytes[array..], [6, 0, 0, 0]);
         bytes.splice(array.., [6, 1].repeat(400_000));
-        assert!(is_refused(&bytes));
+        assert!(is_rejected(&bytes));
     }
 
     #[test]
-    fn what_follows_a_packet_is_refused() {
-        let mut bytes = postcard::to_allocvec(&packet_of(1, 2, 7)).unwrap();
-        assert!(!is_refused(&bytes));
+    fn trailing_bytes_are_rejected() {
+        let mut bytes = postcard::to_allocvec(&numbered_packet(1, 2, 7)).unwrap();
+        assert!(!is_rejected(&bytes));
         bytes.push(0);
-        assert!(is_refused(&bytes));
+        assert!(is_rejected(&bytes));
     }
 
     #[test]
-    fn what_is_no_packet_is_refused() {
+    fn a_malformed_packet_is_rejected() {
         let payload = Bytes::from_static(&[0xff; 40]);
         let frame = Frame {
-            kind: Kind::Last,
+            kind: FrameKind::Packet,
             payload,
         };
-        let taken = Gather::default().take(frame);
-        assert!(matches!(taken, Err(Broken::Refused(Refusal::Packet, _))));
+        let result = Assembler::default().push(frame);
+        assert!(matches!(
+            result,
+            Err(LinkError::Rejected(Rejection::InvalidPacket, _))
+        ));
     }
 }

@@ -1,4 +1,4 @@
-//! Another node: where it may be reached, what waits for it, and what was counted.
+//! The state of one peer: its candidate addresses, send queues and counters.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
 use trilith::ring::NodeId;
 
-use super::address::names_host;
+use super::address::has_specific_host;
 use super::dial::entropy;
-use super::news::Place;
-use super::published::{Expected, Outgoing};
+use super::gossip::AddressRecord;
+use super::published::{DeliveryCursor, Outgoing};
 use super::queue::Queue;
 use super::shared::Limits;
 
-/// Signs of life whose time is remembered: each comes late by what it took.
-const CLOCKS_KEPT: usize = 4;
+/// The number of recent clock offsets to keep. Each is understated by its heartbeat's transit time.
+const MAX_CLOCK_SAMPLES: usize = 4;
 
 /// The state and traffic counters of the link to a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,62 +67,62 @@ impl LinkState {
     }
 }
 
-/// Where a node may be reached, by the source that says so. All are addresses for clients.
+/// A peer's candidate client addresses, by source.
 #[derive(Clone, Debug, Default)]
 struct Addresses {
-    /// By the node itself, as others have passed it on; with its stamp.
-    passed_on: Option<(u64, String)>,
-    /// By the node itself, when it last connected.
-    told: Option<String>,
-    /// By the map; a node without one is no member.
+    /// The address from gossip, with its version.
+    gossiped: Option<(u64, String)>,
+    /// The address that the peer announced in its last handshake.
+    announced: Option<String>,
+    /// The address in the cluster map; `None` if the peer is not a member.
     map: Option<String>,
-    /// By the request to meet it there.
-    met: Option<String>,
+    /// The address at which a probe found the peer.
+    probed: Option<String>,
 }
 
 impl Addresses {
-    /// Those that lead somewhere, the best first.
+    /// The addresses with a specific host, in order of preference.
     fn usable(&self) -> impl Iterator<Item = &String> {
-        let passed_on = self.passed_on.as_ref().map(|(_, address)| address);
-        let others = [&self.told, &self.map, &self.met];
-        let all = passed_on.into_iter().chain(others.into_iter().flatten());
-        all.filter(|address| names_host(address))
+        let gossiped = self.gossiped.as_ref().map(|(_, address)| address);
+        let others = [&self.announced, &self.map, &self.probed];
+        let all = gossiped.into_iter().chain(others.into_iter().flatten());
+        all.filter(|address| has_specific_host(address))
     }
 }
 
 #[derive(Debug, Default)]
-struct Changing {
+struct PeerState {
     addresses: Addresses,
     state: LinkState,
     connected_since: Option<Instant>,
-    /// How far its clock was ahead of this node's when its last signs of life came, in milliseconds.
-    clocks_ms: VecDeque<i64>,
-    /// The task that connects to it and sends.
-    sending: Option<AbortHandle>,
-    /// Dropped, it ends the task that hears the connection which the node made last.
-    hearing: Option<oneshot::Sender<()>>,
+    /// The offsets of the peer's clock from this node's at its latest heartbeats, newest first. Positive if it is ahead.
+    clock_offsets_ms: VecDeque<i64>,
+    /// The task that runs the outbound connection.
+    send_task: Option<AbortHandle>,
+    /// Dropping this stops the task that reads the peer's latest inbound connection.
+    receive_guard: Option<oneshot::Sender<()>>,
 }
 
-/// See the module.
+/// Another node, as seen by the cluster bus. Shared by the tasks of its inbound and outbound connections.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) node: NodeId,
     pub(super) queue: Queue,
-    /// What clients have published, beside the ring's packets.
+    /// The outgoing Pub/Sub messages, which are queued separately from the ring's packets.
     pub(super) published: Outgoing,
-    /// How far the messages of its clients have been delivered here.
-    pub(super) expected: Expected,
+    /// The position of the next Pub/Sub message to deliver from this peer.
+    pub(super) cursor: DeliveryCursor,
     pub(super) sent_bytes: AtomicU64,
     pub(super) received_bytes: AtomicU64,
-    /// It has just been heard, so that another attempt to connect need not wait.
-    pub(super) nudge: Notify,
-    /// It may be somewhere else than where it is being looked for.
-    pub(super) moved: Notify,
-    /// Whether the last connection has broken, or could not be made.
-    pub(super) is_cut: AtomicBool,
-    /// The newest version of the protocol that it has spoken; 0 before the first handshake.
+    /// Notified when the peer connects to this node, which ends the reconnect backoff.
+    pub(super) retry_now: Notify,
+    /// Notified when the peer's addresses change while it is disconnected.
+    pub(super) address_changed: Notify,
+    /// Whether the last outbound connection was lost or could not be established.
+    pub(super) is_disconnected: AtomicBool,
+    /// The newest protocol version negotiated with the peer; 0 before the first handshake.
     pub(super) protocol: AtomicU16,
-    changing: Mutex<Changing>,
+    inner: Mutex<PeerState>,
 }
 
 impl Peer {
@@ -131,22 +131,22 @@ impl Peer {
             node,
             queue: Queue::new(limits.queue_bytes),
             published: Outgoing::new(entropy(), limits.stall_timeout),
-            expected: Expected::default(),
+            cursor: DeliveryCursor::default(),
             sent_bytes: AtomicU64::new(0),
             received_bytes: AtomicU64::new(0),
-            nudge: Notify::new(),
-            moved: Notify::new(),
-            is_cut: AtomicBool::new(false),
+            retry_now: Notify::new(),
+            address_changed: Notify::new(),
+            is_disconnected: AtomicBool::new(false),
             protocol: AtomicU16::new(0),
-            changing: Mutex::default(),
+            inner: Mutex::default(),
         })
     }
 
-    /// Where to try, the best first.
+    /// The distinct addresses to try, in order of preference.
     pub(super) fn addresses(&self) -> Vec<String> {
-        let changing = self.changing.lock();
+        let inner = self.inner.lock();
         let mut all: Vec<String> = Vec::new();
-        for address in changing.addresses.usable() {
+        for address in inner.addresses.usable() {
             if !all.contains(address) {
                 all.push(address.clone());
             }
@@ -154,101 +154,101 @@ impl Peer {
         all
     }
 
-    /// The map has been learned: what it says of this node's address, if it is a member. Only members are remembered
-    /// without a connection.
-    pub(super) fn set_mapped(&self, address: Option<String>) {
-        let mut changing = self.changing.lock();
+    /// Sets the peer's address from the cluster map; `None` if it is not a member. Only members are retained without a
+    /// connection.
+    pub(super) fn set_map_address(&self, address: Option<String>) {
+        let mut inner = self.inner.lock();
         if address.is_none() {
-            changing.addresses.met = None;
+            inner.addresses.probed = None;
         }
-        changing.addresses.map = address;
+        inner.addresses.map = address;
     }
 
-    pub(super) fn set_met(&self, address: String) {
-        self.change_address(|addresses| addresses.met = Some(address));
+    pub(super) fn set_probed_address(&self, address: String) {
+        self.change_address(|addresses| addresses.probed = Some(address));
     }
 
-    /// The node has said where it is, to this one.
-    pub(super) fn set_told(&self, address: &str) {
+    /// Records the address that the peer announced in a handshake.
+    pub(super) fn set_announced_address(&self, address: &str) {
         if !address.is_empty() {
-            self.change_address(|addresses| addresses.told = Some(address.to_owned()));
+            self.change_address(|addresses| addresses.announced = Some(address.to_owned()));
         }
     }
 
-    /// Another has passed on what the node has said. Returns whether that is new.
-    pub(super) fn set_place(&self, place: &Place) -> bool {
-        let known = self.changing.lock().addresses.passed_on.clone();
-        if known.is_some_and(|(stamp, _)| stamp >= place.stamp) {
+    /// Records an address from gossip. Returns false if its version is not newer than the stored one.
+    pub(super) fn update_record(&self, record: &AddressRecord) -> bool {
+        let known = self.inner.lock().addresses.gossiped.clone();
+        if known.is_some_and(|(version, _)| version >= record.version) {
             return false;
         }
-        let passed_on = (place.stamp, place.address.clone());
-        self.change_address(|addresses| addresses.passed_on = Some(passed_on));
+        let gossiped = (record.version, record.address.clone());
+        self.change_address(|addresses| addresses.gossiped = Some(gossiped));
         true
     }
 
-    /// What the node has said, to be passed on.
-    pub(super) fn place(&self) -> Option<Place> {
-        let passed_on = self.changing.lock().addresses.passed_on.clone();
-        passed_on.map(|(stamp, address)| Place {
+    /// The peer's latest address record, for gossiping to other nodes.
+    pub(super) fn address_record(&self) -> Option<AddressRecord> {
+        let gossiped = self.inner.lock().addresses.gossiped.clone();
+        gossiped.map(|(version, address)| AddressRecord {
             node: self.node,
-            stamp,
+            version,
             address,
         })
     }
 
-    /// Looks for the node at once where it may be now, if that is somewhere else.
+    /// Updates the addresses. If they changed and the peer is disconnected, triggers an immediate reconnect.
     fn change_address(&self, change: impl FnOnce(&mut Addresses)) {
-        let mut changing = self.changing.lock();
-        let before = changing.addresses.usable().next().cloned();
-        let known: Vec<String> = changing.addresses.usable().cloned().collect();
-        change(&mut changing.addresses);
+        let mut inner = self.inner.lock();
+        let before = inner.addresses.usable().next().cloned();
+        let known: Vec<String> = inner.addresses.usable().cloned().collect();
+        change(&mut inner.addresses);
         let is_new = |address: &String| !known.contains(address);
-        let has_moved = changing.addresses.usable().any(is_new)
-            || changing.addresses.usable().next() != before.as_ref();
-        let is_sought = changing.state != LinkState::Connected;
-        drop(changing);
-        if has_moved && is_sought {
-            self.moved.notify_one();
+        let has_moved = inner.addresses.usable().any(is_new)
+            || inner.addresses.usable().next() != before.as_ref();
+        let is_disconnected = inner.state != LinkState::Connected;
+        drop(inner);
+        if has_moved && is_disconnected {
+            self.address_changed.notify_one();
         }
     }
 
     pub(super) fn is_member(&self) -> bool {
-        self.changing.lock().addresses.map.is_some()
+        self.inner.lock().addresses.map.is_some()
     }
 
-    /// Whether it is a member, was met, or has a connection.
-    pub(super) fn is_wanted(&self) -> bool {
-        let changing = self.changing.lock();
-        changing.addresses.map.is_some()
-            || changing.addresses.met.is_some()
-            || is_running(&changing.sending)
-            || changing
-                .hearing
+    /// Whether the peer is a member, has been probed, or has a connection.
+    pub(super) fn is_needed(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.addresses.map.is_some()
+            || inner.addresses.probed.is_some()
+            || is_running(&inner.send_task)
+            || inner
+                .receive_guard
                 .as_ref()
-                .is_some_and(|end| !end.is_closed())
+                .is_some_and(|guard| !guard.is_closed())
     }
 
-    /// Has `start` start the task that sends, unless it runs. Returns whether there is an address to send to.
-    pub(super) fn keep_sending(&self, start: impl FnOnce() -> AbortHandle) -> bool {
-        let mut changing = self.changing.lock();
-        if changing.addresses.usable().next().is_none() {
+    /// Calls `start` to spawn the send task, unless it is running. Returns whether the peer has a usable address.
+    pub(super) fn ensure_sender(&self, start: impl FnOnce() -> AbortHandle) -> bool {
+        let mut inner = self.inner.lock();
+        if inner.addresses.usable().next().is_none() {
             return false;
         }
-        if !is_running(&changing.sending) {
-            changing.sending = Some(start());
+        if !is_running(&inner.send_task) {
+            inner.send_task = Some(start());
         }
         true
     }
 
-    /// Drops what has become stale while there was no connection.
+    /// Drops queued packets and messages that became stale while there was no connection.
     pub(super) fn drop_stale(&self) {
         self.queue.drop_stale();
         self.published.drop_stale();
     }
 
-    /// Ends the connection to it.
+    /// Closes the outbound connection, and clears the queues.
     pub(super) fn stop_sending(&self) {
-        let task = self.changing.lock().sending.take();
+        let task = self.inner.lock().send_task.take();
         if let Some(task) = task {
             task.abort();
         }
@@ -257,40 +257,40 @@ impl Peer {
         self.set_state(LinkState::Idle);
     }
 
-    /// It has connected. Ready when the connection is to end: an earlier one of its own is of no use any more.
-    pub(super) fn begin_hearing(&self, address: &str) -> oneshot::Receiver<()> {
-        let (end, ended) = oneshot::channel();
-        self.set_told(address);
-        self.changing.lock().hearing = Some(end);
-        self.nudge.notify_one();
-        ended
+    /// Registers a new inbound connection, which closes the previous one. The result resolves when this one must close too.
+    pub(super) fn register_inbound(&self, address: &str) -> oneshot::Receiver<()> {
+        let (guard, closed) = oneshot::channel();
+        self.set_announced_address(address);
+        self.inner.lock().receive_guard = Some(guard);
+        self.retry_now.notify_one();
+        closed
     }
 
-    /// Ends all that goes on with it.
+    /// Closes both connections to the peer.
     pub(super) fn stop(&self) {
         self.stop_sending();
-        self.changing.lock().hearing = None;
+        self.inner.lock().receive_guard = None;
     }
 
     pub(super) fn set_state(&self, state: LinkState) {
-        let mut changing = self.changing.lock();
-        changing.state = state;
-        changing.connected_since = (state == LinkState::Connected).then(Instant::now);
+        let mut inner = self.inner.lock();
+        inner.state = state;
+        inner.connected_since = (state == LinkState::Connected).then(Instant::now);
     }
 
-    /// A sign of life has said that its clock is so far ahead, less the time that it took to come.
-    pub(super) fn note_clock(&self, ahead_ms: i64) {
-        let clocks_ms = &mut self.changing.lock().clocks_ms;
-        clocks_ms.truncate(CLOCKS_KEPT - 1);
-        clocks_ms.push_front(ahead_ms);
+    /// Records a clock offset from a heartbeat: how far the peer's clock is ahead, minus the transit time.
+    pub(super) fn record_clock_offset(&self, ahead_ms: i64) {
+        let clock_offsets_ms = &mut self.inner.lock().clock_offsets_ms;
+        clock_offsets_ms.truncate(MAX_CLOCK_SAMPLES - 1);
+        clock_offsets_ms.push_front(ahead_ms);
     }
 
-    /// How far its clock is ahead of this node's, by the sign of life that came fastest. `None` without a connection.
+    /// How far the peer's clock is ahead of this node's, by the fastest recent heartbeat. `None` without a connection.
     pub(super) fn clock_ahead_ms(&self) -> Option<i64> {
-        let changing = self.changing.lock();
-        let is_connected = changing.state == LinkState::Connected;
-        changing
-            .clocks_ms
+        let inner = self.inner.lock();
+        let is_connected = inner.state == LinkState::Connected;
+        inner
+            .clock_offsets_ms
             .iter()
             .copied()
             .max()
@@ -298,18 +298,23 @@ impl Peer {
     }
 
     pub(super) fn state(&self) -> LinkState {
-        self.changing.lock().state
+        self.inner.lock().state
     }
 
     pub(super) fn link(&self) -> Link {
-        let changing = self.changing.lock();
-        let Addresses { told, map, met, .. } = &changing.addresses;
-        let address = map.as_ref().or(told.as_ref()).or(met.as_ref());
-        let since = changing.connected_since;
+        let inner = self.inner.lock();
+        let Addresses {
+            announced,
+            map,
+            probed,
+            ..
+        } = &inner.addresses;
+        let address = map.as_ref().or(announced.as_ref()).or(probed.as_ref());
+        let since = inner.connected_since;
         Link {
             node: self.node,
             address: address.cloned().unwrap_or_default(),
-            state: changing.state,
+            state: inner.state,
             sent_bytes: self.sent_bytes.load(Relaxed),
             received_bytes: self.received_bytes.load(Relaxed),
             dropped: self.queue.dropped(),

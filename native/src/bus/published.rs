@@ -1,15 +1,14 @@
-//! What clients publish, on its way to the subscribers of other nodes: in order, at most once, and with back pressure.
+//! Forwards Pub/Sub messages to the subscribers of other nodes: in order, at most once, and with backpressure.
 //!
-//! Messages are numbered and acknowledged, so a connection that breaks loses none. They share the connection with the
-//! ring's packets, and only a small window of them is in flight at a time.
+//! Messages are numbered and acknowledged, so a broken connection loses none. They share the connection with the ring's
+//! packets, and only a small window of them is in flight at a time.
 //!
 //! ```text
 //! message           length of the channel's name u32 | the name | the message
 //! acknowledgement   number of the next message u64 | cost of the frames received on this connection u64
 //! ```
 //!
-//! The length's highest bit marks a shard channel. Nodes that do not know of these take the payload for malformed, and
-//! pass over it.
+//! The length's highest bit marks a shard channel. Older nodes treat such a payload as malformed, and ignore it.
 
 mod gap;
 mod incoming;
@@ -22,21 +21,21 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::frame::PAYLOAD_BYTES_MAX;
+use super::frame::MAX_PAYLOAD_BYTES;
 use super::peer::Peer;
 
 pub use gap::Gap;
-pub(super) use incoming::{Expected, Incoming};
+pub(super) use incoming::{DeliveryCursor, Incoming};
 pub(super) use outgoing::Outgoing;
 pub use trilith_session::pubsub::PubSubMessage;
 
 /// The first version of the protocol in which messages are numbered and acknowledged.
 pub(super) const ACKNOWLEDGED_SINCE: u16 = 4;
 
-/// In the length of a channel's name: it is a shard channel.
-const SHARD: u32 = 1 << 31;
+/// The bit in a channel name's length that marks a shard channel.
+const SHARD_FLAG: u32 = 1 << 31;
 
-const _: () = assert!(PubSubMessage::MAX_BYTES + size_of::<u32>() == PAYLOAD_BYTES_MAX);
+const _: () = assert!(PubSubMessage::MAX_BYTES + size_of::<u32>() == MAX_PAYLOAD_BYTES);
 
 /// The congested peers that a publisher must wait for before publishing again. Waiting on a later backlog also covers
 /// earlier ones.
@@ -45,14 +44,14 @@ const _: () = assert!(PubSubMessage::MAX_BYTES + size_of::<u32>() == PAYLOAD_BYT
 pub struct Backlog(Vec<(Arc<Peer>, u64)>);
 
 impl Backlog {
-    /// Queues a message for these nodes.
+    /// Queues a message for `peers`, and returns those that are congested.
     pub(super) fn push(published: &PubSubMessage, peers: Vec<Arc<Peer>>) -> Self {
         let Some(payload) = peers.first().and_then(|_| encode(published)) else {
             return Self::default();
         };
         let congested = peers.into_iter().filter_map(|peer| {
-            let room = peer.published.push(payload.clone())?;
-            Some((peer, room))
+            let threshold = peer.published.push(payload.clone())?;
+            Some((peer, threshold))
         });
         Self(congested.collect())
     }
@@ -64,9 +63,9 @@ impl Backlog {
 
     /// Waits until every peer has caught up or is considered stalled.
     pub async fn wait(self) {
-        for (peer, room) in self.0 {
-            // Boxed: it is rare, and every connection's task would grow by its timer.
-            Box::pin(peer.published.wait_for_room(room)).await;
+        for (peer, threshold) in self.0 {
+            // Boxed, because this wait is rare and its timer would enlarge every connection's future.
+            Box::pin(peer.published.wait_for_capacity(threshold)).await;
         }
     }
 }
@@ -77,17 +76,17 @@ struct Callbacks {
     since: Instant,
 }
 
-/// The receiver of messages from other nodes, once there is one.
+/// The callbacks for messages from other nodes, once they are registered.
 #[derive(Default)]
-pub(super) struct Listener(OnceLock<Callbacks>);
+pub(super) struct MessageHandler(OnceLock<Callbacks>);
 
-impl Listener {
+impl MessageHandler {
     pub(super) fn set(
         &self,
         on_message: impl Fn(PubSubMessage) + Send + Sync + 'static,
         on_gap: impl Fn(&Gap) + Send + Sync + 'static,
     ) {
-        // There is one server for a node.
+        // A node has one server, so later registrations are ignored.
         let _ignored = self.0.set(Callbacks {
             on_message: Box::new(on_message),
             on_gap: Box::new(on_gap),
@@ -95,15 +94,15 @@ impl Listener {
         });
     }
 
-    /// Takes a message; one that is malformed is passed over.
-    fn hear(&self, payload: Bytes) {
+    /// Delivers a message, or ignores it if it is malformed.
+    fn deliver(&self, payload: Bytes) {
         if let (Some(callbacks), Some(published)) = (self.0.get(), decode(payload)) {
             (callbacks.on_message)(published);
         }
     }
 
     /// Reports a gap, unless all of it was published before this process had any subscribers.
-    fn miss(&self, gap: &Gap, age: Duration) {
+    fn report_gap(&self, gap: &Gap, age: Duration) {
         if let Some(callbacks) = self.0.get()
             && !gap.is_empty()
             && age <= callbacks.since.elapsed()
@@ -113,7 +112,7 @@ impl Listener {
     }
 }
 
-/// How far a receiver has come.
+/// An acknowledgement: the number of the next message, and the cost of the frames received on this connection.
 struct Ack {
     next: u64,
     bytes: u64,
@@ -132,13 +131,13 @@ impl Ack {
     }
 }
 
-/// What a payload counts for in queue and window. The constant stands for the work of delivering it, so that a window
-/// holds a bounded number of short messages too. It is part of the protocol.
+/// The size charged for a payload in the queue and the window. The constant accounts for the work of delivery, which also
+/// bounds the number of short messages in a window. It is part of the protocol.
 fn cost(payload: &[u8]) -> u64 {
     payload.len() as u64 + 256
 }
 
-/// `None` if the message is longer than [`PubSubMessage::MAX_BYTES`].
+/// Encodes a message; `None` if it is longer than [`PubSubMessage::MAX_BYTES`].
 pub(super) fn encode(published: &PubSubMessage) -> Option<Bytes> {
     let len = published.channel.len() + published.message.len();
     (len <= PubSubMessage::MAX_BYTES).then(|| {
@@ -159,12 +158,12 @@ pub(super) fn decode(mut payload: Bytes) -> Option<PubSubMessage> {
 }
 
 fn put_channel(out: &mut Vec<u8>, channel: &[u8], is_shard: bool) {
-    out.put_u32_le(channel.len() as u32 | if is_shard { SHARD } else { 0 });
+    out.put_u32_le(channel.len() as u32 | if is_shard { SHARD_FLAG } else { 0 });
     out.extend_from_slice(channel);
 }
 
 fn take_channel(payload: &mut Bytes) -> Option<(Bytes, bool)> {
-    let head = payload.try_get_u32_le().ok()?;
-    let len = (head & !SHARD) as usize;
-    (len <= payload.len()).then(|| (payload.split_to(len), head & SHARD != 0))
+    let header = payload.try_get_u32_le().ok()?;
+    let len = (header & !SHARD_FLAG) as usize;
+    (len <= payload.len()).then(|| (payload.split_to(len), header & SHARD_FLAG != 0))
 }

@@ -1,6 +1,6 @@
-//! What waits to be sent to one node: bounded by bytes, and the oldest goes first when it is full.
+//! The send queue for one peer. Its size is bounded in bytes, and the oldest packets are dropped when it is full.
 //!
-//! The ring tolerates loss, but not a sender that waits.
+//! Replication tolerates packet loss, but not a sender that blocks.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -10,46 +10,46 @@ use tokio::sync::Notify;
 
 use super::packets::SPLIT_BYTES;
 
-/// Packets that have waited for a connection for longer are not worth sending: what they say has been said again
-/// since, or is answered as unknown.
-const STALE: Duration = Duration::from_secs(2);
+/// Packets that wait longer for a connection are dropped: by then their contents have been retransmitted, or the outcome
+/// has been reported as unknown.
+const MAX_PACKET_AGE: Duration = Duration::from_secs(2);
 
-/// Encoded packets on their way to one node.
+/// Encoded packets that wait to be sent to one peer.
 #[derive(Debug)]
 pub(super) struct Queue {
-    bytes_most: usize,
-    waiting: Mutex<Waiting>,
-    filled: Notify,
+    max_bytes: usize,
+    state: Mutex<QueueState>,
+    pushed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct QueueState {
     packets: VecDeque<(Instant, Vec<u8>)>,
-    /// The bytes of ordinary packets, and of large ones.
+    /// Queued bytes by size class: ordinary packets, and large packets.
     bytes: [usize; 2],
     dropped: u64,
 }
 
-/// Large packets have room of their own. Otherwise the next heartbeat would push out an entry that fills the queue.
-fn class(packet: &[u8]) -> usize {
+/// Large packets have their own byte budget. Otherwise the next heartbeat would evict an entry that fills the queue.
+fn size_class(packet: &[u8]) -> usize {
     usize::from(packet.len() > SPLIT_BYTES)
 }
 
-impl Waiting {
+impl QueueState {
     fn pop(&mut self) -> Option<Vec<u8>> {
         let (_, packet) = self.packets.pop_front()?;
-        self.bytes[class(&packet)] -= packet.len();
+        self.bytes[size_class(&packet)] -= packet.len();
         Some(packet)
     }
 
-    /// Drops the oldest packet of a class.
-    fn make_room(&mut self, of: usize) {
+    /// Drops the oldest packet of a size class.
+    fn evict_oldest(&mut self, class: usize) {
         let oldest = self
             .packets
             .iter()
-            .position(|(_, packet)| class(packet) == of);
-        if let Some((_, packet)) = oldest.and_then(|place| self.packets.remove(place)) {
-            self.bytes[of] -= packet.len();
+            .position(|(_, packet)| size_class(packet) == class);
+        if let Some((_, packet)) = oldest.and_then(|index| self.packets.remove(index)) {
+            self.bytes[class] -= packet.len();
             self.dropped += 1;
         }
     }
@@ -62,74 +62,74 @@ impl Waiting {
 }
 
 impl Queue {
-    /// A queue that holds so many bytes of each class, or a single packet.
-    pub(super) fn new(bytes_most: usize) -> Self {
+    /// Creates a queue that holds, of each size class, up to `max_bytes` or a single oversized packet.
+    pub(super) fn new(max_bytes: usize) -> Self {
         Self {
-            bytes_most,
-            waiting: Mutex::default(),
-            filled: Notify::new(),
+            max_bytes,
+            state: Mutex::default(),
+            pushed: Notify::new(),
         }
     }
 
-    /// Adds a packet, for which the oldest have to go if there is no room.
+    /// Adds a packet, and evicts the oldest packets of its size class if the queue is full.
     pub(super) fn push(&self, packet: Vec<u8>) {
-        let mut waiting = self.waiting.lock();
-        let class = class(&packet);
-        while waiting.bytes[class] > 0 && waiting.bytes[class] + packet.len() > self.bytes_most {
-            waiting.make_room(class);
+        let mut state = self.state.lock();
+        let class = size_class(&packet);
+        while state.bytes[class] > 0 && state.bytes[class] + packet.len() > self.max_bytes {
+            state.evict_oldest(class);
         }
-        waiting.bytes[class] += packet.len();
-        waiting.packets.push_back((Instant::now(), packet));
-        drop(waiting);
-        self.filled.notify_one();
+        state.bytes[class] += packet.len();
+        state.packets.push_back((Instant::now(), packet));
+        drop(state);
+        self.pushed.notify_one();
     }
 
-    /// Takes the oldest packets: about so many bytes, and one at least if there is one.
+    /// Removes the oldest packets until their total size reaches `bytes` or the queue is empty.
     pub(super) fn take(&self, bytes: usize) -> Vec<Vec<u8>> {
-        let mut waiting = self.waiting.lock();
+        let mut state = self.state.lock();
         let mut taken = Vec::new();
-        let mut sum = 0;
-        while sum < bytes
-            && let Some(packet) = waiting.pop()
+        let mut total_bytes = 0;
+        while total_bytes < bytes
+            && let Some(packet) = state.pop()
         {
-            sum += packet.len();
+            total_bytes += packet.len();
             taken.push(packet);
         }
         taken
     }
 
-    /// Ready when something has been added since it was last ready.
-    pub(super) async fn filled(&self) {
-        self.filled.notified().await;
+    /// Waits until a packet has been pushed since the previous wait ended.
+    pub(super) async fn wait_for_push(&self) {
+        self.pushed.notified().await;
     }
 
-    /// Drops what has become stale while there was no connection.
+    /// Drops the packets that expired while there was no connection.
     pub(super) fn drop_stale(&self) {
         let now = Instant::now();
-        let mut waiting = self.waiting.lock();
-        while let Some((since, _)) = waiting.packets.front()
-            && now.duration_since(*since) > STALE
+        let mut state = self.state.lock();
+        while let Some((queued_at, _)) = state.packets.front()
+            && now.duration_since(*queued_at) > MAX_PACKET_AGE
         {
-            waiting.drop_oldest();
+            state.drop_oldest();
         }
     }
 
-    /// Drops everything.
+    /// Drops all packets, and counts them as dropped.
     pub(super) fn clear(&self) {
-        let mut waiting = self.waiting.lock();
-        while !waiting.packets.is_empty() {
-            waiting.drop_oldest();
+        let mut state = self.state.lock();
+        while !state.packets.is_empty() {
+            state.drop_oldest();
         }
     }
 
-    /// Bytes that wait.
+    /// Returns the total size of the queued packets.
     pub(super) fn bytes(&self) -> u64 {
-        self.waiting.lock().bytes.iter().sum::<usize>() as u64
+        self.state.lock().bytes.iter().sum::<usize>() as u64
     }
 
-    /// Packets that were dropped.
+    /// Returns the number of dropped packets.
     pub(super) fn dropped(&self) -> u64 {
-        self.waiting.lock().dropped
+        self.state.lock().dropped
     }
 }
 
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_that_is_longer_than_the_queue_has_it_for_itself() {
+    fn an_oversized_packet_occupies_the_whole_queue() {
         let queue = Queue::new(10);
         queue.push(vec![1; 4]);
         queue.push(vec![2; 100]);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_large_packet_pushes_out_a_large_one() {
+    fn only_a_large_packet_evicts_a_large_packet() {
         let (queue, large) = (Queue::new(10), |byte| vec![byte; SPLIT_BYTES + 1]);
         for packet in [vec![1; 4], large(2), vec![3; 4], large(4), vec![5; 4]] {
             queue.push(packet);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_are_taken_in_order_and_by_the_batch() {
+    fn packets_are_taken_in_order_and_in_batches() {
         let queue = Queue::new(100);
         for byte in 0..5 {
             queue.push(vec![byte; 4]);

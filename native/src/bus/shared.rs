@@ -1,4 +1,4 @@
-//! What the tasks of one bus share: its identity, its limits, and the nodes that it knows.
+//! The identity, limits and peer registry of a cluster bus.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering::Relaxed};
@@ -14,74 +14,74 @@ use trilith::sorted::SortedMap;
 use super::admission::{self, Gatekeeper};
 use super::dial;
 use super::handshake::{Identity, Session};
-use super::own::Own;
+use super::own_address::OwnAddress;
 use super::peer::Peer;
-use super::published::Listener;
-use super::refusal::{Broken, Refusals};
+use super::published::MessageHandler;
+use super::rejection::{LinkError, RejectionStats};
 use super::version;
 use crate::stream::Stream;
 use crate::task::boxed;
 
-/// Nodes that are no members and are remembered, at most.
-const STRANGERS_MOST: usize = 1024;
+/// The maximum number of registered peers that are not cluster members.
+const MAX_NON_MEMBERS: usize = 1024;
 
 /// Timeouts and size limits of the cluster bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The handshake timeout.
-    pub handshake: Duration,
+    /// How long a peer may take to complete the handshake.
+    pub handshake_timeout: Duration,
     /// How long a connection may receive nothing before it is closed.
-    pub silence: Duration,
-    /// The heartbeat interval.
-    pub alive: Duration,
+    pub read_timeout: Duration,
+    /// The interval between heartbeats on a connection.
+    pub heartbeat_interval: Duration,
     /// How long a connection to a non-member may be unused before it is closed.
-    pub idle: Duration,
+    pub idle_timeout: Duration,
     /// The initial reconnect backoff. Jitter shortens each delay by up to half.
-    pub backoff_least: Duration,
+    pub min_backoff: Duration,
     /// The maximum reconnect backoff.
-    pub backoff_most: Duration,
-    /// The size limit of the send queue for each peer, which large packets have once more for themselves. The oldest
-    /// packets are dropped to stay within it.
+    pub max_backoff: Duration,
+    /// The size limit of each peer's send queue, applied separately to ordinary and to large packets. The oldest packets
+    /// are dropped to stay within it.
     pub queue_bytes: usize,
     /// How long publishers wait for a peer that acknowledges no Pub/Sub messages.
     pub stall_timeout: Duration,
     /// The maximum number of connections that have not authenticated yet.
-    pub unauthenticated: usize,
+    pub max_unauthenticated: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            handshake: Duration::from_secs(5),
-            silence: Duration::from_secs(15),
-            alive: Duration::from_secs(5),
-            idle: Duration::from_secs(60),
-            backoff_least: Duration::from_millis(50),
-            backoff_most: Duration::from_secs(2),
+            handshake_timeout: Duration::from_secs(5),
+            read_timeout: Duration::from_secs(15),
+            heartbeat_interval: Duration::from_secs(5),
+            idle_timeout: Duration::from_secs(60),
+            min_backoff: Duration::from_millis(50),
+            max_backoff: Duration::from_secs(2),
             queue_bytes: 32 << 20,
             stall_timeout: Duration::from_secs(3),
-            unauthenticated: 64,
+            max_unauthenticated: 64,
         }
     }
 }
 
-/// See the module.
+/// The state that all tasks of one cluster bus share.
 pub(super) struct Shared {
     pub(super) identity: Identity,
-    /// Where this node is reached.
-    pub(super) own: Own,
+    /// This node's advertised address.
+    pub(super) own_address: OwnAddress,
     /// The mode of this node's cluster, once it belongs to one.
     pub(super) member_of: OnceLock<Mode>,
-    /// Grows with what is known of where members are.
-    pub(super) news_version: AtomicU64,
-    /// The oldest version of the protocol that the cluster's map admits.
+    /// Incremented whenever the known addresses of members change.
+    pub(super) gossip_version: AtomicU64,
+    /// The oldest protocol version that the cluster map allows.
     pub(super) oldest_protocol: AtomicU16,
     pub(super) limits: Limits,
-    pub(super) refusals: Refusals,
-    /// Packets for nodes whose address is not known.
+    pub(super) rejections: RejectionStats,
+    /// The number of packets for nodes whose address is unknown.
     pub(super) unaddressed: AtomicU64,
-    /// Hears what clients of other nodes publish.
-    pub(super) listener: Listener,
+    /// Receives the Pub/Sub messages that clients of other nodes publish.
+    pub(super) listener: MessageHandler,
     pub(super) handle: Handle,
     /// Dropped when the bus is closed, because it holds the driver.
     gatekeeper: Mutex<Option<Arc<dyn Gatekeeper>>>,
@@ -100,8 +100,8 @@ impl Registry {
         Arc::clone(peer.or_insert_with(|| Peer::new(node, limits)))
     }
 
-    fn sweep(&mut self) {
-        self.peers.retain(|_, peer| peer.is_wanted());
+    fn remove_unused(&mut self) {
+        self.peers.retain(|_, peer| peer.is_needed());
     }
 }
 
@@ -113,66 +113,72 @@ impl Shared {
         handle: Handle,
     ) -> Self {
         Self {
-            own: Own::new(&identity.announce),
+            own_address: OwnAddress::new(&identity.announce),
             member_of: OnceLock::new(),
-            news_version: AtomicU64::new(1),
+            gossip_version: AtomicU64::new(1),
             oldest_protocol: AtomicU16::new(identity.oldest_protocol),
             identity,
             limits,
-            refusals: Refusals::default(),
+            rejections: RejectionStats::default(),
             unaddressed: AtomicU64::new(0),
-            listener: Listener::default(),
+            listener: MessageHandler::default(),
             handle,
             gatekeeper: Mutex::new(gatekeeper),
             registry: Mutex::default(),
         }
     }
 
-    /// What this node says of itself now, on a connection that has this address at its end.
+    /// Returns the identity that this node currently presents on a connection with the local address `local`.
     pub(super) fn identity_at(&self, local: Option<SocketAddr>) -> Identity {
         Identity {
-            announce: self.own.told(local),
+            announce: self.own_address.advertised(local),
             oldest_protocol: self.oldest_protocol.load(Relaxed),
             ..self.identity.clone()
         }
     }
 
-    /// Has both sides judge each other, if their handshake calls for it.
-    pub(super) async fn admit(&self, stream: &mut Stream, session: &Session) -> Result<(), Broken> {
+    /// Runs the mutual admission check, if the handshake requires it.
+    pub(super) async fn admit(
+        &self,
+        stream: &mut Stream,
+        session: &Session,
+    ) -> Result<(), LinkError> {
         if !session.needs_admission {
             return Ok(());
         }
-        let gatekeeper = self.gatekeeper.lock().clone().ok_or_else(Broken::closed)?;
+        let gatekeeper = self
+            .gatekeeper
+            .lock()
+            .clone()
+            .ok_or_else(LinkError::closed)?;
         admission::exchange(stream, session, &*gatekeeper).await
     }
 
-    /// Ends a connection whose version the cluster has stopped admitting since the handshake.
-    pub(super) fn check_protocol(&self, protocol: u16) -> Result<(), Broken> {
+    /// Fails if the cluster has stopped allowing a connection's protocol version since the handshake.
+    pub(super) fn check_protocol(&self, protocol: u16) -> Result<(), LinkError> {
         version::check(protocol, self.oldest_protocol.load(Relaxed))
     }
 
-    /// A node that is known.
     pub(super) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.registry.lock().peers.get(&node).cloned()
     }
 
-    /// All nodes that are known.
     pub(super) fn peers(&self) -> Vec<Arc<Peer>> {
         self.registry.lock().peers.values().cloned().collect()
     }
 
-    /// A node that has just been heard of; `None` if there are too many of the kind, or the bus is closed. `with`
-    /// says what is known of it, so that it is not forgotten at once.
-    pub(super) fn acquaint<T>(
+    /// Registers a peer, and returns `None` if there are too many non-members or the bus is closed. `init` runs under the
+    /// registry's lock and records the peer's details, so that the peer is not removed as unused at once.
+    pub(super) fn register_peer<T>(
         &self,
         node: NodeId,
-        with: impl FnOnce(&Peer) -> T,
+        init: impl FnOnce(&Peer) -> T,
     ) -> Option<(Arc<Peer>, T)> {
         let mut registry = self.registry.lock();
         if !registry.peers.contains_key(&node) {
-            registry.sweep();
-            let strangers = registry.peers.values().filter(|peer| !peer.is_member());
-            if strangers.count() >= STRANGERS_MOST {
+            registry.remove_unused();
+            let non_members = registry.peers.values().filter(|peer| !peer.is_member());
+            if non_members.count() >= MAX_NON_MEMBERS {
                 return None;
             }
         }
@@ -180,18 +186,18 @@ impl Shared {
             return None;
         }
         let peer = registry.add(node, &self.limits);
-        let known = with(&peer);
-        Some((peer, known))
+        let result = init(&peer);
+        Some((peer, result))
     }
 
-    /// Records the members and drops those that are none any more.
-    pub(super) fn learn(self: &Arc<Self>, map: &ClusterMap) {
+    /// Registers the members of a new cluster map, and drops former members.
+    pub(super) fn update_members(self: &Arc<Self>, map: &ClusterMap) {
         let mut registry = self.registry.lock();
         if registry.is_closed {
             return;
         }
         self.oldest_protocol
-            .fetch_max(version::oldest_with(map.semantics), Relaxed);
+            .fetch_max(version::min_protocol_for(map.semantics), Relaxed);
         if map.members.contains_key(&self.identity.node) {
             self.member_of.get_or_init(|| map.mode);
         }
@@ -200,7 +206,7 @@ impl Shared {
                 if peer.is_member() {
                     peer.stop_sending();
                 }
-                peer.set_mapped(None);
+                peer.set_map_address(None);
             }
         }
         for (&node, member) in &map.members {
@@ -208,25 +214,25 @@ impl Shared {
                 continue;
             }
             let peer = registry.add(node, &self.limits);
-            peer.set_mapped(Some(member.address.clone()));
-            self.keep_sending(&peer);
+            peer.set_map_address(Some(member.address.clone()));
+            self.ensure_sender(&peer);
         }
-        registry.sweep();
+        registry.remove_unused();
     }
 
-    /// Starts to send a node's packets. Returns whether there is an address to send them to.
-    pub(super) fn keep_sending(self: &Arc<Self>, peer: &Arc<Peer>) -> bool {
-        peer.keep_sending(|| {
-            let task = dial::keep(Arc::clone(self), Arc::clone(peer));
+    /// Starts the peer's send task if necessary. Returns whether the peer has a usable address.
+    pub(super) fn ensure_sender(self: &Arc<Self>, peer: &Arc<Peer>) -> bool {
+        peer.ensure_sender(|| {
+            let task = dial::run(Arc::clone(self), Arc::clone(peer));
             self.handle.spawn(boxed(task)).abort_handle()
         })
     }
 
-    /// Learns this node's address from its end of a connection with an authenticated node.
-    pub(super) fn learn_address(&self, local: Option<SocketAddr>) {
-        if self.own.learn(local) {
-            self.news_version.fetch_add(1, Relaxed);
-            let address = self.own.address().unwrap_or_default();
+    /// Detects this node's address from the local end of a connection to an authenticated peer.
+    pub(super) fn detect_address(&self, local: Option<SocketAddr>) {
+        if self.own_address.learn(local) {
+            self.gossip_version.fetch_add(1, Relaxed);
+            let address = self.own_address.address().unwrap_or_default();
             tracing::info!(address, "detected this node's advertised address");
         }
     }
@@ -235,7 +241,7 @@ impl Shared {
         self.registry.lock().is_closed
     }
 
-    /// Ends all connections; no new ones are made.
+    /// Closes all connections, and prevents new ones.
     pub(super) fn close(&self) {
         self.gatekeeper.lock().take();
         let mut registry = self.registry.lock();

@@ -1,7 +1,7 @@
-//! TLS on the bus: both sides show a certificate that the cluster's authority has signed.
+//! Mutual TLS for the cluster bus: both sides present a certificate that the cluster's CA has signed.
 //!
-//! A certificate says that the node that shows it is one of this cluster, and not which: the handshake within says
-//! that. So names in certificates are not looked at, and one authority must sign for one cluster and for nothing else.
+//! A certificate proves cluster membership only; the bus handshake inside TLS identifies the node. Names in certificates
+//! are therefore not verified, and the CA must sign for this cluster and nothing else.
 
 use std::fmt;
 use std::io;
@@ -21,33 +21,33 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::handshake::linger;
-use super::refusal::{Broken, Refusal};
-use crate::credentials::{Content, Kept, Purpose, warn_if_open_to_others};
+use super::rejection::{LinkError, Rejection};
+use crate::credentials::{FileContent, PemLoader, Reloadable, warn_if_open_to_others};
 use crate::failure::Failure;
 use crate::stream::Stream;
 
-/// What TLS begins with: a record of a handshake. The bus's protocol in the clear begins with its magic.
+/// The first byte of a TLS connection: the type of a handshake record. A plaintext connection starts with the bus's magic.
 pub(super) const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// What is said of files that are of no use.
-const FILES: Purpose = Purpose {
-    user: "the cluster bus",
+/// The context and advice for errors about invalid PEM files.
+const PEM_LOADER: PemLoader = PemLoader {
+    component: "the cluster bus",
     remedy: "provide PEM files: this node's certificate in --bus-tls-cert, its unencrypted private key in \
          --bus-tls-key, and the CA certificate in --bus-tls-ca",
 };
 
-/// A name has to be given to rustls; it is neither sent nor looked at.
-const NO_NAME: &str = "node.invalid";
+/// rustls requires a server name. This one is neither sent nor verified.
+const DUMMY_SERVER_NAME: &str = "node.invalid";
 
 /// Mutual TLS credentials for the cluster bus: this node's certificate and key, and the trusted CAs. Changes to the
 /// files apply to new connections.
 #[derive(Clone)]
-pub struct Tls(Arc<Kept<Ends>>);
+pub struct Tls(Arc<Reloadable<Endpoints>>);
 
-/// Both ends of a connection, as this node plays them.
-struct Ends {
-    dial: TlsConnector,
-    accept: TlsAcceptor,
+/// This node's TLS configurations for outgoing and incoming connections.
+struct Endpoints {
+    connector: TlsConnector,
+    acceptor: TlsAcceptor,
 }
 
 impl Tls {
@@ -59,30 +59,30 @@ impl Tls {
     /// Fails if a file cannot be read or parsed, or if the key does not match the certificate.
     pub fn read(certificate: &Path, key: &Path, authority: &Path) -> Result<Self, Failure> {
         let files = [certificate, key, authority].map(PathBuf::from);
-        let kept = Kept::read("cluster bus", files.into(), Ends::of)?;
+        let reloadable = Reloadable::read("cluster bus", files.into(), Endpoints::from_pem)?;
         warn_if_open_to_others(key);
-        Ok(Self(Arc::new(kept)))
+        Ok(Self(Arc::new(reloadable)))
     }
 
-    /// Makes a connection private, as the side that has connected.
-    pub(super) async fn dial(&self, stream: TcpStream) -> Result<Stream, Broken> {
-        let name = ServerName::try_from(NO_NAME).map_err(io::Error::other)?;
-        let stream = self.0.current().dial.connect(name, stream).await?;
-        Ok(Stream::Private(Box::new(stream.into())))
+    /// Performs the TLS handshake as the client.
+    pub(super) async fn dial(&self, stream: TcpStream) -> Result<Stream, LinkError> {
+        let name = ServerName::try_from(DUMMY_SERVER_NAME).map_err(io::Error::other)?;
+        let stream = self.0.current().connector.connect(name, stream).await?;
+        Ok(Stream::Tls(Box::new(stream.into())))
     }
 
-    /// Makes a connection private, as the side that was connected to. One in the clear stays as it is.
-    pub(super) async fn accept(&self, stream: TcpStream) -> Result<Stream, Broken> {
-        let mut first = [0];
-        stream.peek(&mut first).await?;
-        if first != [HANDSHAKE_RECORD] {
-            return Ok(Stream::Plain(stream));
+    /// Performs the TLS handshake as the server. A plaintext connection is returned unchanged.
+    pub(super) async fn accept(&self, stream: TcpStream) -> Result<Stream, LinkError> {
+        let mut first_byte = [0];
+        stream.peek(&mut first_byte).await?;
+        if first_byte != [HANDSHAKE_RECORD] {
+            return Ok(Stream::Tcp(stream));
         }
-        let accept = self.0.current().accept.accept(stream).into_fallible();
+        let accept = self.0.current().acceptor.accept(stream).into_fallible();
         match accept.await {
-            Ok(stream) => Ok(Stream::Private(Box::new(stream.into()))),
+            Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
             Err((error, mut stream)) => {
-                // TLS has told the other side why.
+                // Let the peer read the TLS alert before closing.
                 linger(&mut stream).await;
                 Err(error.into())
             }
@@ -90,8 +90,8 @@ impl Tls {
     }
 
     #[cfg(test)]
-    pub(super) fn forget_look(&self) {
-        self.0.forget_look();
+    pub(super) fn allow_reload(&self) {
+        self.0.allow_reload();
     }
 }
 
@@ -101,59 +101,60 @@ impl fmt::Debug for Tls {
     }
 }
 
-impl Ends {
-    fn of(contents: &[Content]) -> Result<Self, Failure> {
+impl Endpoints {
+    fn from_pem(contents: &[FileContent]) -> Result<Self, Failure> {
         let [certificate, key, authority] = contents else {
-            unreachable!("three files are read")
+            unreachable!("TLS is configured from exactly three files")
         };
-        let chain = FILES.certificates(certificate)?;
-        let private = FILES.key(key)?;
-        let roots = Arc::new(FILES.authorities(authority)?);
+        let chain = PEM_LOADER.certificates(certificate)?;
+        let private_key = PEM_LOADER.key(key)?;
+        let roots = Arc::new(PEM_LOADER.root_store(authority)?);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let of_pair = |error| FILES.unusable("certificate or key", certificate, &error);
+        let key_pair_error =
+            |error| PEM_LOADER.load_error("certificate or key", certificate, &error);
 
-        let verifier = Arc::new(OfAuthority {
+        let verifier = Arc::new(CaOnlyVerifier {
             roots: Arc::clone(&roots),
             provider: Arc::clone(&provider),
         });
         // All peers are nodes, so none needs an older version.
         let versions = [&rustls::version::TLS13];
-        let mut dial = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
-            .map_err(of_pair)?
+            .map_err(key_pair_error)?
             .dangerous()
             .with_custom_certificate_verifier(verifier)
-            .with_client_auth_cert(chain.clone(), private.clone_key())
-            .map_err(of_pair)?;
-        dial.enable_sni = false;
-        // Connections stand for long, and a certificate is looked at for each.
-        dial.resumption = Resumption::disabled();
+            .with_client_auth_cert(chain.clone(), private_key.clone_key())
+            .map_err(key_pair_error)?;
+        client.enable_sni = false;
+        // Connections are long-lived, and the certificate must be verified for each.
+        client.resumption = Resumption::disabled();
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .build()
-            .map_err(|error| FILES.unusable("CA certificate", authority, &error))?;
-        let mut accept = ServerConfig::builder_with_provider(provider)
+            .map_err(|error| PEM_LOADER.load_error("CA certificate", authority, &error))?;
+        let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
-            .map_err(of_pair)?
+            .map_err(key_pair_error)?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(chain, private)
-            .map_err(of_pair)?;
-        accept.send_tls13_tickets = 0;
+            .with_single_cert(chain, private_key)
+            .map_err(key_pair_error)?;
+        server.send_tls13_tickets = 0;
         Ok(Self {
-            dial: Arc::new(dial).into(),
-            accept: Arc::new(accept).into(),
+            connector: Arc::new(client).into(),
+            acceptor: Arc::new(server).into(),
         })
     }
 }
 
-/// Whether the authority has signed what an acceptor shows. The counterpart for diallers is rustls's own.
+/// Verifies that the CA signed a server certificate, and ignores its names. Client certificates use rustls's own verifier.
 #[derive(Debug)]
-struct OfAuthority {
+struct CaOnlyVerifier {
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for OfAuthority {
+impl ServerCertVerifier for CaOnlyVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -198,30 +199,30 @@ impl ServerCertVerifier for OfAuthority {
     }
 }
 
-/// What TLS has against the other side, or the other side against this one; `None` if it is not TLS that failed.
-pub(super) fn judge(error: &io::Error) -> Option<Broken> {
+/// Converts a TLS error into a rejection by this node or by the peer. Returns `None` for other I/O errors.
+pub(super) fn classify_error(error: &io::Error) -> Option<LinkError> {
     use rustls::Error as Tls;
     let error = error.get_ref()?.downcast_ref::<Tls>()?;
-    let refused = |refusal, detail: &str| Broken::Refused(refusal, detail.to_owned());
+    let rejected = |rejection, detail: &str| LinkError::Rejected(rejection, detail.to_owned());
     Some(match error {
-        Tls::AlertReceived(alert) if is_about_certificates(*alert) => {
-            Broken::RefusedBy(Some(Refusal::Certificate))
+        Tls::AlertReceived(alert) if is_certificate_alert(*alert) => {
+            LinkError::RejectedByPeer(Some(Rejection::Certificate))
         }
-        Tls::NoCertificatesPresented => refused(Refusal::Certificate, "the peer presented none"),
-        // Another authority may have the same name.
+        Tls::NoCertificatesPresented => rejected(Rejection::Certificate, "the peer presented none"),
+        // A different CA with the same name results in a bad signature.
         Tls::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => refused(Refusal::Certificate, "signed by an unknown CA"),
-        Tls::InvalidCertificate(why) => refused(Refusal::Certificate, &why.to_string()),
+        ) => rejected(Rejection::Certificate, "signed by an unknown CA"),
+        Tls::InvalidCertificate(reason) => rejected(Rejection::Certificate, &reason.to_string()),
         Tls::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            refused(Refusal::Tls, "the peer does not use TLS")
+            rejected(Rejection::Tls, "the peer does not use TLS")
         }
-        Tls::DecryptError => Broken::refused(Refusal::Damaged),
-        other => refused(Refusal::Malformed, &other.to_string()),
+        Tls::DecryptError => LinkError::rejected(Rejection::Corrupt),
+        other => rejected(Rejection::Malformed, &other.to_string()),
     })
 }
 
-fn is_about_certificates(alert: AlertDescription) -> bool {
+fn is_certificate_alert(alert: AlertDescription) -> bool {
     matches!(
         alert,
         AlertDescription::NoCertificate

@@ -1,25 +1,25 @@
-//! The versions of the protocol, and the semantics of commands that come with each.
+//! The versions of the cluster bus protocol, and the command semantics that each implies.
 //!
-//! A node speaks the older versions too, so that a cluster can be upgraded node by node, until the cluster's map has
-//! semantics that nodes of that version do not know.
+//! A node also supports older versions, to allow rolling upgrades, until the cluster map requires semantics that nodes of
+//! those versions lack.
 
 use trilith::ring::meta::OLDEST_SEMANTICS;
 
-use super::refusal::{Broken, Refusal};
+use super::rejection::{LinkError, Rejection};
 
 /// The latest cluster bus protocol version that this build supports.
 pub const PROTOCOL: u16 = 5;
 
-/// The oldest one.
+/// The oldest protocol version that this build supports.
 pub(super) const OLDEST_PROTOCOL: u16 = 2;
 
-/// The first version whose nodes tell a new peer whether they belong to a cluster.
-pub(super) const NEWS_SINCE: u16 = 4;
+/// The first version in which a node reports its cluster membership to a new peer.
+pub(super) const MIN_GOSSIP_PROTOCOL: u16 = 4;
 
-/// The first version whose nodes judge each other's data directories.
-pub(super) const LINEAGE_SINCE: u16 = 5;
+/// The first version in which nodes verify the lineage of each other's data directories.
+pub(super) const MIN_LINEAGE_PROTOCOL: u16 = 5;
 
-/// The semantics that a node of this version knows.
+/// Returns the newest semantics that a node of this protocol version supports.
 pub(super) fn semantics_of(protocol: u16) -> u8 {
     match protocol {
         ..=OLDEST_PROTOCOL => OLDEST_SEMANTICS,
@@ -29,16 +29,16 @@ pub(super) fn semantics_of(protocol: u16) -> u8 {
     }
 }
 
-/// The oldest version whose nodes know these semantics.
-pub(super) fn oldest_with(semantics: u8) -> u16 {
+/// Returns the oldest protocol version whose nodes support `semantics`.
+pub(super) fn min_protocol_for(semantics: u8) -> u16 {
     let mut older = OLDEST_PROTOCOL..PROTOCOL;
     older
         .find(|&protocol| semantics_of(protocol) >= semantics)
         .unwrap_or(PROTOCOL)
 }
 
-/// Refuses a version that this node does not speak, or that is older than the cluster admits.
-pub(super) fn check(protocol: u16, oldest: u16) -> Result<(), Broken> {
+/// Rejects a protocol version that this node does not support, or that is older than the cluster allows.
+pub(super) fn check(protocol: u16, oldest: u16) -> Result<(), LinkError> {
     if (oldest..=PROTOCOL).contains(&protocol) {
         return Ok(());
     }
@@ -46,5 +46,5 @@ pub(super) fn check(protocol: u16, oldest: u16) -> Result<(), Broken> {
     if (OLDEST_PROTOCOL..oldest).contains(&protocol) {
         detail += "; the cluster may hold data that the older version cannot read";
     }
-    Err(Broken::Refused(Refusal::Version, detail))
+    Err(LinkError::Rejected(Rejection::Version, detail))
 }

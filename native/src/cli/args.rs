@@ -18,7 +18,10 @@ pub struct Cli {
 }
 
 /// The subcommands of `trilith`.
-#[expect(clippy::large_enum_variant, reason = "there is one, for a moment")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "only one short-lived value exists"
+)]
 #[derive(Debug, Subcommand)]
 pub enum Action {
     /// Start a node (default command).

@@ -27,9 +27,9 @@ Sizes accept a unit (64mb, 1.5gb), and so do durations (500ms, 30s, 5m, 24h).";
 
 /// Generates the completion script for a shell.
 pub fn completions(args: &CompletionsArgs) -> Vec<u8> {
-    let mut page = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "trilith", &mut page);
-    page
+    let mut script = Vec::new();
+    clap_complete::generate(args.shell, &mut Cli::command(), "trilith", &mut script);
+    script
 }
 
 /// Generates the man page, with a section for each subcommand.
@@ -68,7 +68,7 @@ pub(super) fn with_compact_help(command: Command) -> Command {
         .mut_subcommands(compact_command)
 }
 
-/// Lists Redis's settings without effect, which need no descriptions.
+/// Lists the Redis settings that are accepted but ignored, without descriptions.
 fn ignored_options() -> String {
     let lines = IGNORED
         .iter()
@@ -87,8 +87,8 @@ fn compact_command(command: Command) -> Command {
         .mut_subcommands(compact_command)
 }
 
-/// Folds an option's variable, values and default into its wrapped description. clap would spread them over several
-/// paragraphs.
+/// Folds an option's environment variable, possible values and default into its wrapped description. clap would spread them
+/// over several paragraphs.
 fn compact(arg: Arg) -> Arg {
     let mut text = match arg.get_long_help() {
         Some(paragraphs) => paragraphs.to_string(),
@@ -124,8 +124,8 @@ mod tests {
 
     use super::*;
 
-    fn help(words: &[&str]) -> String {
-        let parsed = with_compact_help(Cli::command()).try_get_matches_from(words);
+    fn help(args: &[&str]) -> String {
+        let parsed = with_compact_help(Cli::command()).try_get_matches_from(args);
         parsed.unwrap_err().to_string()
     }
 
@@ -145,8 +145,8 @@ mod tests {
     fn tools_wrap_their_help_and_keep_every_paragraph() {
         let page = help(&["trilith", "cluster", "rate", "--help"]);
         assert!(page.lines().all(|line| line.len() <= 80), "{page}");
-        for wanted in ["Nodes slow", "TRILITH_AT", "[default: 127.0.0.1:6379]"] {
-            assert!(page.contains(wanted), "{page}");
+        for expected in ["Nodes slow", "TRILITH_AT", "[default: 127.0.0.1:6379]"] {
+            assert!(page.contains(expected), "{page}");
         }
         assert!(!page.contains("One of"), "{page}");
     }
@@ -166,7 +166,7 @@ mod tests {
         with_compact_help(Cli::command()).debug_assert();
     }
 
-    /// The help states this rule once instead of naming each variable.
+    /// The help text states this naming rule once instead of listing each variable.
     #[test]
     fn environment_variables_are_named_after_flags() {
         for arg in Cli::command().get_arguments() {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn shells_and_manuals_know_the_subcommands() {
+    fn completions_and_the_man_page_list_the_subcommands() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let page = completions(&CompletionsArgs { shell });
             let page = String::from_utf8(page).unwrap();

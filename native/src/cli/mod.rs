@@ -1,4 +1,5 @@
-//! The command line of the program `trilith`. It names the server and every tool, so none of them may use it.
+//! The command line of the `trilith` program. This module depends on the server and on every tool, so none of them may
+//! depend on it.
 
 mod args;
 mod manual;
@@ -12,7 +13,7 @@ use clap::{Command, CommandFactory, FromArgMatches};
 use crate::failure::Failure;
 use crate::server::Config;
 use crate::server::config_file::{
-    check_password_is_kept, check_variables, rewritten_in, with_file,
+    check_env_vars, check_password_is_kept, override_path, with_file_defaults,
 };
 use crate::signals::Role;
 use manual::with_compact_help;
@@ -23,7 +24,7 @@ pub use service_links::ServiceLinks;
 pub use warnings::print_warnings;
 
 impl Cli {
-    /// The role of this process, by its first argument: a subcommand can only come first.
+    /// Determines the role of this process from its first argument, the only position where a subcommand can appear.
     pub fn role() -> Role {
         match std::env::args_os().nth(1) {
             Some(first) if first != "serve" && !first.as_encoded_bytes().starts_with(b"-") => {
@@ -39,26 +40,28 @@ impl Cli {
     /// # Errors
     /// The configuration file is unreadable or invalid, or settings conflict.
     pub fn read(links: &ServiceLinks) -> Result<Self, Failure> {
-        let words: Vec<OsString> = std::env::args_os().collect();
-        let command = in_any_case(with_compact_help(Self::command()));
-        let mut cli = parse(command.clone(), &words);
-        let mut notes = Vec::from_iter(links.note(&command));
-        if let Some(path) = cli.served().and_then(|config| config.config.clone()) {
-            let (command, left_out) = with_file(command, &path)?;
-            notes.extend(left_out);
-            cli = parse(command.clone(), &words);
-            if let Some(config) = cli.served() {
+        let args: Vec<OsString> = std::env::args_os().collect();
+        let command = case_insensitive(with_compact_help(Self::command()));
+        let mut cli = parse(command.clone(), &args);
+        let mut notes = Vec::from_iter(links.log_message(&command));
+        if let Some(path) = cli.server_config().and_then(|config| config.config.clone()) {
+            let (command, file_notes) = with_file_defaults(command, &path)?;
+            notes.extend(file_notes);
+            cli = parse(command.clone(), &args);
+            if let Some(config) = cli.server_config() {
                 check_password_is_kept(&command, config, &path)?;
             }
-            let rewritten = cli.served().map(|config| rewritten_in(&config.data));
+            let rewritten = cli
+                .server_config()
+                .map(|config| override_path(&config.data));
             if let Some(path) = rewritten.filter(|path| path.exists()) {
-                let (command, left_out) = with_file(command, &path)?;
-                notes.extend(left_out);
-                cli = parse(command, &words);
+                let (command, file_notes) = with_file_defaults(command, &path)?;
+                notes.extend(file_notes);
+                cli = parse(command, &args);
             }
         }
-        if let Some(config) = cli.served() {
-            check_variables(std::env::vars_os().map(|(name, _)| name), config)?;
+        if let Some(config) = cli.server_config() {
+            check_env_vars(std::env::vars_os().map(|(name, _)| name), config)?;
             config.close_plain_port();
             notes.extend(config.check()?);
             config.notes = notes;
@@ -66,8 +69,8 @@ impl Cli {
         Ok(cli)
     }
 
-    /// How the node runs that is to be started.
-    pub(crate) fn served(&mut self) -> Option<&mut Config> {
+    /// Returns the server's configuration, or `None` if the subcommand is a tool.
+    pub(crate) fn server_config(&mut self) -> Option<&mut Config> {
         match &mut self.action {
             None => Some(&mut self.serve),
             Some(Action::Serve(config)) => Some(config),
@@ -76,13 +79,13 @@ impl Cli {
     }
 }
 
-fn parse(command: Command, words: &[OsString]) -> Cli {
-    let matches = command.get_matches_from(words);
+fn parse(command: Command, args: &[OsString]) -> Cli {
+    let matches = command.get_matches_from(args);
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
-/// The command with words such as `YES` taken for `yes`.
-pub(crate) fn in_any_case(command: Command) -> Command {
-    let relaxed = |command: Command| command.mut_args(|arg| arg.ignore_case(true));
-    relaxed(command).mut_subcommand("serve", relaxed)
+/// Makes the server's option values case-insensitive, so that `YES` is accepted for `yes`.
+pub(crate) fn case_insensitive(command: Command) -> Command {
+    let ignore_case = |command: Command| command.mut_args(|arg| arg.ignore_case(true));
+    ignore_case(command).mut_subcommand("serve", ignore_case)
 }

@@ -30,8 +30,8 @@ impl ServiceLinks {
         Self(names)
     }
 
-    /// The log message about those that are settings of `command`, if there are any.
-    pub(super) fn note(&self, command: &Command) -> Option<String> {
+    /// Returns a log message that lists the removed variables that collide with settings of `command`, if any.
+    pub(super) fn log_message(&self, command: &Command) -> Option<String> {
         let settings = command.get_arguments();
         let settings = settings.filter_map(|setting| setting.get_env()?.to_str());
         let ignored: Vec<&str> = settings

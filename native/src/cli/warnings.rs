@@ -1,4 +1,4 @@
-//! Warnings of the tools, which have no log.
+//! Prints warnings for the command-line tools, which have no log.
 
 use std::fmt::Debug;
 use std::io::{self, Write};

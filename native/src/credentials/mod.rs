@@ -1,8 +1,8 @@
-//! Files by which nodes and clients know each other, and how they are read while the node runs.
+//! Loading and reloading of the credential files that authenticate nodes and clients.
 
-mod kept;
 mod pem;
+mod reload;
 
 pub(crate) use crate::permissions::warn_if_open_to_others;
-pub(crate) use kept::{Content, Kept};
-pub(crate) use pem::Purpose;
+pub(crate) use pem::PemLoader;
+pub(crate) use reload::{FileContent, Reloadable};

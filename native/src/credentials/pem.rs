@@ -1,4 +1,4 @@
-//! Certificates and keys in PEM.
+//! Parsing of certificates and keys in PEM format.
 
 use std::fmt;
 
@@ -6,60 +6,60 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::kept::Content;
+use super::reload::FileContent;
 use crate::failure::Failure;
 
-/// What files are for: the error about wrong ones says so.
+/// Parses PEM files, and adds their purpose and a remedy to errors.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Purpose {
-    /// What shows or believes them, as in `the key for the bus`.
-    pub(crate) user: &'static str,
-    /// The options that name them.
+pub(crate) struct PemLoader {
+    /// The component that uses the files, such as `the cluster bus`.
+    pub(crate) component: &'static str,
+    /// Advice for errors, which names the options that set the files.
     pub(crate) remedy: &'static str,
 }
 
-impl Purpose {
-    /// All certificates in a file, of which there has to be one.
+impl PemLoader {
+    /// Parses all certificates in a file. Fails if there are none.
     pub(crate) fn certificates(
         self,
-        content: &Content,
+        content: &FileContent,
     ) -> Result<Vec<CertificateDer<'static>>, Failure> {
         let found = CertificateDer::pem_slice_iter(&content.bytes).collect::<Result<Vec<_>, _>>();
-        let found = found.map_err(|error| self.unusable("certificate", content, &error))?;
+        let found = found.map_err(|error| self.load_error("certificate", content, &error))?;
         if found.is_empty() {
-            return Err(self.unusable("certificate", content, &"no PEM certificate found"));
+            return Err(self.load_error("certificate", content, &"no PEM certificate found"));
         }
         Ok(found)
     }
 
-    /// The key in a file.
-    pub(crate) fn key(self, content: &Content) -> Result<PrivateKeyDer<'static>, Failure> {
+    /// Parses the private key in a file.
+    pub(crate) fn key(self, content: &FileContent) -> Result<PrivateKeyDer<'static>, Failure> {
         PrivateKeyDer::from_pem_slice(&content.bytes)
-            .map_err(|error| self.unusable("key", content, &error))
+            .map_err(|error| self.load_error("key", content, &error))
     }
 
-    /// The authorities whose certificates are in a file.
-    pub(crate) fn authorities(self, content: &Content) -> Result<RootCertStore, Failure> {
+    /// Parses the CA certificates in a file into a root store.
+    pub(crate) fn root_store(self, content: &FileContent) -> Result<RootCertStore, Failure> {
         let mut roots = RootCertStore::empty();
         for root in self.certificates(content)? {
             let added = roots.add(root);
-            added.map_err(|error| self.unusable("CA certificate", content, &error))?;
+            added.map_err(|error| self.load_error("CA certificate", content, &error))?;
         }
         Ok(roots)
     }
 
-    /// No part of what is in the file is shown.
-    pub(crate) fn unusable(
+    /// Builds the error for an invalid file, without revealing any of its contents.
+    pub(crate) fn load_error(
         self,
-        what: &str,
-        content: &Content,
+        kind: &str,
+        content: &FileContent,
         error: &dyn fmt::Display,
     ) -> Failure {
         Failure::new(
             format!(
-                "cannot load the {what} for {} from {}: {error}",
-                self.user,
-                content.file.display()
+                "cannot load the {kind} for {} from {}: {error}",
+                self.component,
+                content.path.display()
             ),
             self.remedy,
         )

@@ -1,8 +1,8 @@
-//! Appending to one file: a buffer, and one write and one sync for all that wait for them.
+//! Buffered appends to one file, with group commit: one write and one sync serve all waiters.
 //!
-//! Bytes go buffer -> page cache (`Written`) -> disk (`Synced`). The first wait that is polled writes everything that
-//! is buffered; the others find it done. After a failed write nothing more is written, after a failed sync nothing is
-//! synced: what the kernel then holds is not known to be what was written.
+//! Bytes move from the buffer to the page cache (`Written`), and then to the disk (`Synced`). The first waiter that is
+//! polled writes the whole buffer, on behalf of the others. Nothing is written after a failed write, and nothing is synced
+//! after a failed sync, because the state of the page cache is then unknown.
 
 use std::fs::File;
 use std::future::Future;
@@ -18,21 +18,21 @@ use parking_lot::{Mutex, MutexGuard};
 use trilith::{Durability, Error, ErrorKind, Object, Result, Writer};
 
 use super::data_dir::DataDir;
-use super::directory::{Directory, sync_folder};
+use super::directory::{Directory, sync_dir};
 use super::failure::failure;
 use super::group_sync::GroupSync;
-use super::growth::Growth;
-use super::operations::Running;
+use super::growth::SpaceAllocator;
+use super::operations::OperationGuard;
 use super::{is_archive, kill_point};
 use crate::workers::{Completion, Queue};
 use crate::{blocking, sys};
 
-/// A buffer this full goes to the page cache on append, so that a writer that never waits until its bytes are durable
-/// holds little. Archive files are written only when they are settled.
-const BUFFER_FULL: usize = 1 << 20;
-/// A buffer that one huge append has grown beyond this is let go.
-const BUFFER_KEPT: usize = 4 << 20;
-/// A write that takes longer than this is waiting for the disk.
+/// At this size, an append flushes the buffer to the page cache, which bounds the memory of a writer that never waits for
+/// durability. Archive files are written only by `settle`.
+const FLUSH_THRESHOLD_BYTES: usize = 1 << 20;
+/// A buffer that a large append has grown beyond this capacity is freed instead of reused.
+const MAX_RETAINED_BYTES: usize = 4 << 20;
+/// A write that holds the lock for longer is assumed to be blocked on the disk.
 const MAX_LOCK_WAIT: Duration = Duration::from_millis(50);
 
 /// The [`trilith::Writer`] of a [`FileStorage`](super::FileStorage).
@@ -43,11 +43,15 @@ impl Writer for FileWriter {
         self.0.append(bytes)
     }
 
-    fn settle(&self, upto: u64, to: Durability) -> impl Future<Output = Result<()>> + Send + use<> {
-        Settle {
+    fn settle(
+        &self,
+        upto: u64,
+        durability: Durability,
+    ) -> impl Future<Output = Result<()>> + Send + use<> {
+        DurabilityFuture {
             file: self.0.clone(),
             upto,
-            to,
+            durability,
             ticket: None,
             job: None,
         }
@@ -59,33 +63,33 @@ impl FileWriter {
         Self(file)
     }
 
-    /// Syncs the file's name now instead of with its first sync.
-    pub(super) fn sync_name(&self) -> Result<()> {
-        let synced = self.0.sync_name();
+    /// Syncs the file's directory entry now, instead of with the file's first sync.
+    pub(super) fn sync_dir_entry(&self) -> Result<()> {
+        let synced = self.0.sync_dir_entry();
         synced.map_err(|error| failure("creating the file", &error).on(self.0.object.clone()))
     }
 }
 
-/// What a writer and the tasks that wait on it share.
+/// The state that a writer shares with the tasks that wait for its writes and syncs.
 pub(super) struct AppendFile {
     id: u64,
     object: Object,
     file: File,
     dir: Arc<DataDir>,
-    folder: PathBuf,
+    parent: PathBuf,
     pending: Mutex<Pending>,
-    disk: Mutex<Disk>,
-    /// Bytes in the page cache; moves under `disk`.
+    write_state: Mutex<WriteState>,
+    /// The number of bytes written to the page cache. Updated only while `write_state` is locked.
     written: AtomicU64,
     group: GroupSync,
-    /// Whether the directory is known to hold the file's name after a power loss.
-    is_name_synced: AtomicBool,
-    /// Set with, and read before, `failures`: it keeps their lock off the fast path.
+    /// Whether the file's directory entry is known to survive a power loss.
+    is_dir_entry_synced: AtomicBool,
+    /// Set together with `failures` and checked first, which keeps that lock off the fast path.
     has_failed: AtomicBool,
     failures: Mutex<Failures>,
     /// Keeps the store locked while it is written to.
     directory: Arc<Directory>,
-    pub(super) syncs: Arc<Queue>,
+    pub(super) sync_queue: Arc<Queue>,
 }
 
 struct Pending {
@@ -93,10 +97,10 @@ struct Pending {
     end: u64,
 }
 
-struct Disk {
-    /// The buffer that is not being appended to. Two take turns, so that nothing is allocated.
+struct WriteState {
+    /// The idle half of a double buffer. It is swapped with the pending buffer to avoid allocations.
     spare: Vec<u8>,
-    growth: Growth,
+    allocator: SpaceAllocator,
 }
 
 #[derive(Default)]
@@ -105,51 +109,55 @@ struct Failures {
     sync: Option<Error>,
 }
 
-/// What an [`AppendFile`] begins from.
-pub(super) struct Start {
-    /// Which of its object's writers this is.
+/// The initial state of an [`AppendFile`].
+pub(super) struct AppendFileInit {
+    /// Distinguishes this writer from other writers of the same object.
     pub id: u64,
     pub file: File,
     pub object: Object,
     pub dir: Arc<DataDir>,
-    /// The folder in `dir` that has the file.
-    pub folder: PathBuf,
-    /// Bytes that are there, synced and under a synced name; 0 for a new file.
+    /// The file's parent directory, relative to `dir`.
+    pub parent: PathBuf,
+    /// The existing length of the file, whose data and directory entry are already synced; 0 for a new file.
     pub len: u64,
 }
 
 impl AppendFile {
-    pub(super) fn new(start: Start, directory: Arc<Directory>, syncs: Arc<Queue>) -> Self {
-        let Start {
+    pub(super) fn new(
+        init: AppendFileInit,
+        directory: Arc<Directory>,
+        sync_queue: Arc<Queue>,
+    ) -> Self {
+        let AppendFileInit {
             id,
             file,
             object,
             dir,
-            folder,
+            parent,
             len,
-        } = start;
-        let growth = Growth::new(&file, len, &object);
+        } = init;
+        let allocator = SpaceAllocator::new(&file, len, &object);
         Self {
             id,
             object,
             file,
             dir,
-            folder,
+            parent,
             pending: Mutex::new(Pending {
                 bytes: Vec::new(),
                 end: len,
             }),
-            disk: Mutex::new(Disk {
+            write_state: Mutex::new(WriteState {
                 spare: Vec::new(),
-                growth,
+                allocator,
             }),
             written: AtomicU64::new(len),
             group: GroupSync::new(len),
-            is_name_synced: AtomicBool::new(len > 0),
+            is_dir_entry_synced: AtomicBool::new(len > 0),
             has_failed: AtomicBool::new(false),
             failures: Mutex::default(),
             directory,
-            syncs,
+            sync_queue,
         }
     }
 
@@ -164,39 +172,39 @@ impl AppendFile {
             let mut pending = self.pending.lock();
             pending.bytes.extend_from_slice(bytes);
             pending.end += bytes.len() as u64;
-            (pending.end, pending.bytes.len() >= BUFFER_FULL)
+            (pending.end, pending.bytes.len() >= FLUSH_THRESHOLD_BYTES)
         };
         if is_full && !is_archive(&self.object) {
-            // Into the page cache: a copy, not a wait. Behind a write that hangs, the bytes stay in the buffer.
-            if let Some(mut disk) = self.lock_disk() {
-                self.write_out(&mut disk)?;
+            // This only copies to the page cache. If another write is stalled, the bytes stay in the buffer.
+            if let Some(mut state) = self.lock_for_write() {
+                self.flush_buffer(&mut state)?;
             }
         }
         Ok(end)
     }
 
-    /// Bytes in the page cache.
+    /// Returns the number of bytes written to the page cache.
     pub(super) fn written(&self) -> u64 {
         self.written.load(Ordering::Acquire)
     }
 
-    /// Takes the right to write. A thread that must not block gives up if another write hangs, so that a stalled disk
-    /// takes one such thread and not all of them.
+    /// Acquires the write lock. A thread that must not block gives up if another write is stalled, so that a stalled disk
+    /// ties up only one such thread.
     #[inline]
-    fn lock_disk(&self) -> Option<MutexGuard<'_, Disk>> {
-        self.disk
+    fn lock_for_write(&self) -> Option<MutexGuard<'_, WriteState>> {
+        self.write_state
             .try_lock()
             .or_else(|| match blocking::is_allowed() {
-                true => Some(self.disk.lock()),
-                false => self.disk.try_lock_for(MAX_LOCK_WAIT),
+                true => Some(self.write_state.lock()),
+                false => self.write_state.try_lock_for(MAX_LOCK_WAIT),
             })
     }
 
-    /// Sees that the first `upto` bytes are in the page cache.
+    /// Ensures that the first `upto` bytes are in the page cache.
     #[inline]
-    fn write_through(&self, upto: u64, mut disk: MutexGuard<'_, Disk>) -> Result<()> {
+    fn ensure_written(&self, upto: u64, mut state: MutexGuard<'_, WriteState>) -> Result<()> {
         if self.written() < upto {
-            self.write_out(&mut disk)?;
+            self.flush_buffer(&mut state)?;
         }
         if self.written() < upto {
             let detail = format!("only {} bytes were appended, not {upto}", self.written());
@@ -205,52 +213,54 @@ impl AppendFile {
         Ok(())
     }
 
-    /// Writes all that is buffered, in one go.
-    fn write_out(&self, disk: &mut Disk) -> Result<()> {
+    /// Writes the whole buffer to the page cache at once.
+    fn flush_buffer(&self, state: &mut WriteState) -> Result<()> {
         if self.has_failed.load(Ordering::Acquire)
             && let Some(error) = &self.failures.lock().write
         {
             return Err(error.clone());
         }
-        let _timed = self.timed("writing");
+        let _operation = self.track_operation("writing");
         // Writes to a removed file succeed, and would be acknowledged.
         (self.dir.check_cached()).map_err(|error| failure("writing", &error))?;
-        std::mem::swap(&mut self.pending.lock().bytes, &mut disk.spare);
+        std::mem::swap(&mut self.pending.lock().bytes, &mut state.spare);
         let from = self.written.load(Ordering::Relaxed);
-        let end = from + disk.spare.len() as u64;
-        disk.growth.reserve(&self.file, end);
-        kill_point::reach_write(&self.object, &disk.spare, |half| {
+        let end = from + state.spare.len() as u64;
+        state.allocator.preallocate(&self.file, end);
+        kill_point::reach_write(&self.object, &state.spare, |half| {
             let _written = sys::write_all_at(&self.file, half, from);
         });
-        let outcome = sys::write_all_at(&self.file, &disk.spare, from);
-        disk.spare.clear();
-        if disk.spare.capacity() > BUFFER_KEPT {
-            disk.spare = Vec::new();
+        let result = sys::write_all_at(&self.file, &state.spare, from);
+        state.spare.clear();
+        if state.spare.capacity() > MAX_RETAINED_BYTES {
+            state.spare = Vec::new();
         }
-        if let Err(error) = outcome {
-            return Err(self.cut_back(disk, from, &error));
+        if let Err(error) = result {
+            return Err(self.roll_back(state, from, &error));
         }
         self.written.store(end, Ordering::Release);
-        disk.growth.written(&self.file, end, self.group.synced());
+        state
+            .allocator
+            .on_write(&self.file, end, self.group.synced());
         Ok(())
     }
 
-    /// Leaves the file as it was before the write that failed, and takes no other.
-    fn cut_back(&self, disk: &mut Disk, to: u64, error: &io::Error) -> Error {
-        // Where the cut fails too, a prefix of the write stays behind; replay recognises it.
-        if self.file.set_len(to).is_ok() {
-            disk.growth.cut(to);
+    /// Truncates the file to its length before the failed write, and makes all further writes fail.
+    fn roll_back(&self, state: &mut WriteState, len: u64, error: &io::Error) -> Error {
+        // If truncation fails too, a prefix of the write remains, which replay recognises.
+        if self.file.set_len(len).is_ok() {
+            state.allocator.on_truncate(len);
         }
-        let error = failure("writing", error).on(self.object.clone()).at(to);
+        let error = failure("writing", error).on(self.object.clone()).at(len);
         self.failures.lock().write = Some(error.clone());
         self.has_failed.store(true, Ordering::Release);
         error
     }
 
-    /// Takes no writes any more: the object is being opened again, or replaced.
+    /// Makes all further writes fail, because the object is being reopened or replaced.
     pub(super) fn retire(&self) {
-        // Behind a write that is under way.
-        let _disk = self.disk.lock();
+        // Wait for any write in progress.
+        let _guard = self.write_state.lock();
         let error = Error::new(
             ErrorKind::Closed,
             "writing",
@@ -272,16 +282,16 @@ impl AppendFile {
         &self.group
     }
 
-    /// Syncs the file, and its name once. A failure is kept: the file is never synced again.
+    /// Syncs the file and, the first time, its directory entry. A failure is permanent: the file is never synced again.
     pub(super) fn sync(&self) -> Result<()> {
-        let outcome = self.sync_name().and_then(|()| {
-            let _timed = self.timed("syncing");
+        let result = self.sync_dir_entry().and_then(|()| {
+            let _operation = self.track_operation("syncing");
             self.file.sync_data()
         });
-        outcome.map_err(|error| {
+        result.map_err(|error| {
             let at = self.group.synced();
             let error = failure("syncing", &error).on(self.object.clone()).at(at);
-            // No room for the journal is still a failed sync: freeing some does not repair this file.
+            // A full disk is reported as a failed sync too, because freeing space does not repair this file.
             let error = match error.kind() {
                 ErrorKind::Lost => error,
                 _ => error.into_kind(ErrorKind::Failed),
@@ -292,15 +302,15 @@ impl AppendFile {
         })
     }
 
-    fn timed(&self, action: &'static str) -> Option<Running<'_>> {
+    fn track_operation(&self, action: &'static str) -> Option<OperationGuard<'_>> {
         self.directory.operations.begin(action, Some(&self.object))
     }
 
-    fn sync_name(&self) -> io::Result<()> {
-        if !self.is_name_synced.load(Ordering::Acquire) {
-            let _timed = self.timed("syncing the name");
-            sync_folder(&self.dir, &self.folder)?;
-            self.is_name_synced.store(true, Ordering::Release);
+    fn sync_dir_entry(&self) -> io::Result<()> {
+        if !self.is_dir_entry_synced.load(Ordering::Acquire) {
+            let _operation = self.track_operation("syncing the name");
+            sync_dir(&self.dir, &self.parent)?;
+            self.is_dir_entry_synced.store(true, Ordering::Release);
         }
         Ok(())
     }
@@ -308,46 +318,50 @@ impl AppendFile {
 
 impl Drop for AppendFile {
     fn drop(&mut self) {
-        let growth = &self.disk.get_mut().growth;
-        growth.finish(&self.file, self.group.synced());
-        let allocated = growth.allocated();
+        let allocator = &self.write_state.get_mut().allocator;
+        allocator.finish(&self.file, self.group.synced());
+        let allocated = allocator.allocated();
         let written = *self.written.get_mut();
-        self.directory.writer_gone(&self.object, self.id, || {
+        self.directory.unregister_writer(&self.object, self.id, || {
             if allocated > written {
-                // Only space is lost if this fails: zeros at the end are a clean end.
+                // A failure only wastes space, because trailing zeros count as a clean end of the file.
                 let _ = self.dir.run(|_| self.file.set_len(written));
             }
         });
     }
 }
 
-/// The wait for some bytes to reach a durability.
-struct Settle {
+/// A future that completes when the first `upto` bytes have reached a durability level.
+struct DurabilityFuture {
     file: Arc<AppendFile>,
     upto: u64,
-    to: Durability,
-    /// Its place among the tasks that wait for a sync.
+    durability: Durability,
+    /// Identifies this future among the waiters for a sync.
     ticket: Option<u64>,
-    /// The write and sync of an archive file, or of a file on which another write hangs.
+    /// The background write and sync, used for archive files and when another write is stalled.
     job: Option<Completion<()>>,
 }
 
 impl AppendFile {
     /// Writes and syncs on a thread of the file's queue.
     #[cold]
-    fn settle_in_background(self: &Arc<Self>, upto: u64, to: Durability) -> Completion<()> {
+    fn persist_in_background(
+        self: &Arc<Self>,
+        upto: u64,
+        durability: Durability,
+    ) -> Completion<()> {
         let file = Arc::clone(self);
-        self.syncs.run(move || {
-            file.write_through(upto, file.disk.lock())?;
-            match to {
+        self.sync_queue.run(move || {
+            file.ensure_written(upto, file.write_state.lock())?;
+            match durability {
                 Durability::Written => Ok(()),
-                Durability::Synced => file.sync_here(upto),
+                Durability::Synced => file.sync_blocking(upto),
             }
         })
     }
 }
 
-impl Future for Settle {
+impl Future for DurabilityFuture {
     type Output = Result<()>;
 
     #[inline]
@@ -355,12 +369,12 @@ impl Future for Settle {
         let Self {
             file,
             upto,
-            to,
+            durability,
             ticket,
             job,
         } = &mut *self;
         if is_archive(&file.object) || job.is_some() {
-            let job = job.get_or_insert_with(|| file.settle_in_background(*upto, *to));
+            let job = job.get_or_insert_with(|| file.persist_in_background(*upto, *durability));
             return Pin::new(job).poll(context);
         }
         if file.group.synced() >= *upto {
@@ -370,13 +384,13 @@ impl Future for Settle {
             return Poll::Ready(Err(error));
         }
         if file.written() < *upto {
-            let Some(disk) = file.lock_disk() else {
-                let job = job.insert(file.settle_in_background(*upto, *to));
+            let Some(state) = file.lock_for_write() else {
+                let job = job.insert(file.persist_in_background(*upto, *durability));
                 return Pin::new(job).poll(context);
             };
-            file.write_through(*upto, disk)?;
+            file.ensure_written(*upto, state)?;
         }
-        match to {
+        match durability {
             Durability::Written => Poll::Ready(Ok(())),
             Durability::Synced => file.poll_synced(*upto, ticket, context),
         }
@@ -398,50 +412,50 @@ mod tests {
     use crate::block_on;
     use crate::workers::Workers;
 
-    /// A writer on a device that fails in its own way, or on a file.
-    fn writer_on(path: impl AsRef<Path>, syncs: &Workers) -> FileWriter {
-        let start = Start {
+    /// Creates a writer for `path`, which is a regular file or a device that simulates a failure.
+    fn writer_on(path: impl AsRef<Path>, workers: &Workers) -> FileWriter {
+        let init = AppendFileInit {
             id: 1,
             file: File::options().write(true).open(path).unwrap(),
             object: Object::Table(1),
             dir: Arc::new(DataDir::open("/".as_ref()).unwrap()),
-            folder: ".".into(),
+            parent: ".".into(),
             len: 0,
         };
         let directory = Arc::new(Directory::new("/".into(), None));
-        let file = AppendFile::new(start, directory, syncs.queue().clone());
+        let file = AppendFile::new(init, directory, workers.queue().clone());
         FileWriter::new(Arc::new(file))
     }
 
     #[test]
-    fn one_sync_serves_all_writes_that_came_before_it() {
+    fn one_sync_covers_all_earlier_writes() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let syncs = Workers::new("test", 1);
-        let mut writer = writer_on(file.path(), &syncs);
+        let workers = Workers::new("test", 1);
+        let mut writer = writer_on(file.path(), &workers);
         let (release, released) = mpsc::channel::<()>();
-        syncs.queue().submit(move || released.recv().unwrap());
+        workers.queue().submit(move || released.recv().unwrap());
         let mut context = Context::from_waker(Waker::noop());
-        let mut waits = Vec::new();
+        let mut futures = Vec::new();
         for _ in 0..5 {
             let end = writer.append(b"record").unwrap();
-            let mut wait = Box::pin(writer.settle(end, Synced));
-            assert!(wait.as_mut().poll(&mut context).is_pending());
-            waits.push(wait);
+            let mut future = Box::pin(writer.settle(end, Synced));
+            assert!(future.as_mut().poll(&mut context).is_pending());
+            futures.push(future);
         }
-        // Comes behind what the five have asked for. A second sync would have to come behind it.
+        // This job is queued after the sync that the five futures requested. A second sync would be queued after this job.
         let (done, is_done) = mpsc::channel();
-        syncs.queue().submit(move || done.send(()).unwrap());
+        workers.queue().submit(move || done.send(()).unwrap());
         release.send(()).unwrap();
         is_done.recv().unwrap();
-        for wait in &mut waits {
-            assert!(wait.as_mut().poll(&mut context).is_ready());
+        for future in &mut futures {
+            assert!(future.as_mut().poll(&mut context).is_ready());
         }
     }
 
     #[test]
-    fn a_full_disk_is_full_to_every_waiter() {
-        let syncs = Workers::new("test", 1);
-        let mut writer = writer_on("/dev/full", &syncs);
+    fn a_full_disk_is_reported_to_every_waiter() {
+        let workers = Workers::new("test", 1);
+        let mut writer = writer_on("/dev/full", &workers);
         let first = writer.append(b"one").unwrap();
         let second = writer.append(b"two").unwrap();
         for upto in [first, second] {
@@ -454,13 +468,13 @@ mod tests {
 
     #[test]
     fn after_a_failed_sync_nothing_more_is_synced() {
-        // It takes writes and refuses to be synced.
-        let syncs = Workers::new("test", 1);
-        let mut writer = writer_on("/dev/null", &syncs);
+        // `/dev/null` accepts writes, but fails syncs.
+        let workers = Workers::new("test", 1);
+        let mut writer = writer_on("/dev/null", &workers);
         let end = writer.append(b"one").unwrap();
         block_on(writer.settle(end, Written)).unwrap();
-        for to in [Synced, Synced, Written] {
-            let error = block_on(writer.settle(end, to)).unwrap_err();
+        for durability in [Synced, Synced, Written] {
+            let error = block_on(writer.settle(end, durability)).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Failed);
             assert!(error.to_string().starts_with("syncing: table 1"), "{error}");
         }
@@ -469,27 +483,27 @@ mod tests {
 
     #[test]
     fn a_failed_sync_reaches_waiters_that_do_not_block() {
-        let syncs = Workers::new("test", 1);
-        let mut writer = writer_on("/dev/null", &syncs);
+        let workers = Workers::new("test", 1);
+        let mut writer = writer_on("/dev/null", &workers);
         let end = writer.append(b"one").unwrap();
-        let mut settle = pin!(writer.settle(end, Synced));
+        let mut future = pin!(writer.settle(end, Synced));
         let mut context = Context::from_waker(Waker::noop());
         let mut polls = 0;
         let error = loop {
-            match settle.as_mut().poll(&mut context) {
-                Poll::Ready(outcome) => break outcome.unwrap_err(),
+            match future.as_mut().poll(&mut context) {
+                Poll::Ready(result) => break result.unwrap_err(),
                 Poll::Pending => polls += 1,
             }
-            assert!(polls < 10_000, "nobody syncs");
+            assert!(polls < 10_000, "the sync never ran");
             thread::sleep(Duration::from_millis(1));
         };
         assert_eq!(error.kind(), ErrorKind::Failed);
     }
 
     #[test]
-    fn what_was_not_appended_cannot_settle() {
-        let syncs = Workers::new("test", 1);
-        let mut writer = writer_on("/dev/null", &syncs);
+    fn waiting_beyond_the_appended_bytes_fails() {
+        let workers = Workers::new("test", 1);
+        let mut writer = writer_on("/dev/null", &workers);
         let end = writer.append(b"one").unwrap();
         let error = block_on(writer.settle(end + 1, Written)).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Invalid);

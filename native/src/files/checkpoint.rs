@@ -1,7 +1,7 @@
-//! A second store beside the first: tables linked where that can be done, everything else copied.
+//! Creates a checkpoint of a store: SSTables are hard-linked where possible, and all other files are copied.
 //!
-//! It is built under another name, synced, and renamed last: at its own name there is a complete store
-//! or none.
+//! The checkpoint is built under a temporary name, synced, and then renamed, so the destination is either complete or
+//! absent.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -12,114 +12,122 @@ use trilith::{Error, ErrorKind, Object, Result};
 
 use super::data_dir::DataDir;
 use super::directory::{Directory, write_synced};
-use super::durable::{create_folder, folder_of, rename_durably};
+use super::durable::{create_dir_durably, parent_dir, rename_durably};
 use super::failure::failure;
 use super::names;
 use super::tables::open_file;
 use crate::sys::{self, OpenMode};
 
-const DOING: &str = "creating a checkpoint";
+const CONTEXT: &str = "creating a checkpoint";
 
-pub(super) fn make(
-    of: &Directory,
+pub(super) fn create(
+    source: &Directory,
     to: &Path,
     objects: &[(Object, u64)],
     meta: &Bytes,
 ) -> Result<()> {
-    let fail = |error: io::Error| failure(DOING, &error);
+    let fail = |error: io::Error| failure(CONTEXT, &error);
     // The destination may be within the directory, which must not be created again.
-    of.readable().and_then(|dir| dir.check()).map_err(fail)?;
-    let building = building_path(to)?;
-    check_free(to)?;
-    if building.symlink_metadata().is_ok() {
-        names::remove_unfinished_store(&building).map_err(|error| {
+    source
+        .readable_dir()
+        .and_then(|dir| dir.check())
+        .map_err(fail)?;
+    let staging = staging_path(to)?;
+    check_vacant(to)?;
+    if staging.symlink_metadata().is_ok() {
+        names::remove_unfinished_store(&staging).map_err(|error| {
             let detail = format!(
                 "cannot remove the temporary directory {}: {error}",
-                building.display()
+                staging.display()
             );
-            Error::new(ErrorKind::Invalid, DOING, detail)
+            Error::new(ErrorKind::Invalid, CONTEXT, detail)
         })?;
     }
-    let built = build(of, &building, objects, meta);
-    if built.is_err() {
-        // What is left of it is removed by the next attempt, if not now.
-        let _ = names::remove_unfinished_store(&building);
+    let result = build(source, &staging, objects, meta);
+    if result.is_err() {
+        // If this cleanup fails, the next attempt repeats it.
+        let _ = names::remove_unfinished_store(&staging);
     }
-    built?;
-    // Refuses a directory that was filled meanwhile.
+    result?;
+    // Fails if files have appeared in the destination in the meantime.
     names::ignore_missing(fs::remove_dir(to)).map_err(fail)?;
-    rename_durably(&building, to).map_err(fail)
+    rename_durably(&staging, to).map_err(fail)
 }
 
-fn building_path(to: &Path) -> Result<PathBuf> {
+fn staging_path(to: &Path) -> Result<PathBuf> {
     let Some(name) = to.file_name() else {
         let detail = format!("{} is not a valid directory name", to.display());
-        return Err(Error::new(ErrorKind::Invalid, DOING, detail));
+        return Err(Error::new(ErrorKind::Invalid, CONTEXT, detail));
     };
     let mut name = name.to_owned();
     name.push(".new");
     Ok(to.with_file_name(name))
 }
 
-/// Only an empty directory may be where the checkpoint goes.
-fn check_free(to: &Path) -> Result<()> {
-    let is_free = match to.symlink_metadata() {
+/// Checks that the destination is absent or an empty directory.
+fn check_vacant(to: &Path) -> Result<()> {
+    let is_vacant = match to.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-        Err(error) => return Err(failure(DOING, &error)),
+        Err(error) => return Err(failure(CONTEXT, &error)),
         Ok(metadata) if !metadata.is_dir() => false,
         Ok(_) => {
-            let mut entries = fs::read_dir(to).map_err(|error| failure(DOING, &error))?;
+            let mut entries = fs::read_dir(to).map_err(|error| failure(CONTEXT, &error))?;
             entries.next().is_none()
         }
     };
-    if is_free {
+    if is_vacant {
         return Ok(());
     }
     let detail = format!(
         "{} already exists and is not an empty directory",
         to.display()
     );
-    Err(Error::new(ErrorKind::Invalid, DOING, detail))
+    Err(Error::new(ErrorKind::Invalid, CONTEXT, detail))
 }
 
-fn build(of: &Directory, into: &Path, objects: &[(Object, u64)], meta: &Bytes) -> Result<()> {
-    let fail = |error: io::Error| failure(DOING, &error);
-    let dir = of.readable().map_err(fail)?;
-    create_folder(into).map_err(fail)?;
-    let mut folders = vec![into.to_owned()];
+fn build(
+    source: &Directory,
+    staging: &Path,
+    objects: &[(Object, u64)],
+    meta: &Bytes,
+) -> Result<()> {
+    let fail = |error: io::Error| failure(CONTEXT, &error);
+    let dir = source.readable_dir().map_err(fail)?;
+    create_dir_durably(staging).map_err(fail)?;
+    let mut dirs_to_sync = vec![staging.to_owned()];
     for (object, len) in objects {
-        let from = of.source_of(object)?;
-        let to = names::path_of(into, object)?;
-        let folder = folder_of(&to);
-        create_folder(folder).map_err(fail)?;
-        if !folders.iter().any(|known| known == folder) {
-            folders.push(folder.to_owned());
+        let from = source.source_path(object)?;
+        let to = names::path_of(staging, object)?;
+        let parent = parent_dir(&to);
+        create_dir_durably(parent).map_err(fail)?;
+        if !dirs_to_sync.iter().any(|known| known == parent) {
+            dirs_to_sync.push(parent.to_owned());
         }
-        bring(&dir, object, &from, &to, *len).map_err(|error| error.on(object.clone()))?;
+        link_or_copy(&dir, object, &from, &to, *len).map_err(|error| error.on(object.clone()))?;
     }
-    write_synced(&into.join(names::META), meta).map_err(fail)?;
-    for folder in folders {
-        sys::sync_dir(&folder).map_err(fail)?;
+    write_synced(&staging.join(names::META), meta).map_err(fail)?;
+    for parent in dirs_to_sync {
+        sys::sync_dir(&parent).map_err(fail)?;
     }
     Ok(())
 }
 
-fn bring(dir: &DataDir, object: &Object, from: &Path, to: &Path, len: u64) -> Result<()> {
-    let fail = |error: io::Error| failure(DOING, &error);
-    // Windows syncs only what is open for writing.
+fn link_or_copy(dir: &DataDir, object: &Object, from: &Path, to: &Path, len: u64) -> Result<()> {
+    let fail = |error: io::Error| failure(CONTEXT, &error);
+    // Windows can sync only files that are open for writing.
     let mode = match cfg!(windows) {
         true => OpenMode::ReadWrite,
         false => OpenMode::Read,
     };
     let source = open_file(dir, from, mode).map_err(fail)?;
-    let there = source.metadata().map_err(fail)?.len();
-    if there < len {
-        let detail = format!("file is truncated: expected {len} bytes, found {there}");
-        return Err(Error::corrupt(DOING, detail).at(there));
+    let actual_len = source.metadata().map_err(fail)?.len();
+    if actual_len < len {
+        let detail = format!("file is truncated: expected {len} bytes, found {actual_len}");
+        return Err(Error::corrupt(CONTEXT, detail).at(actual_len));
     }
-    // Only tables never change again. A file system that refuses links gets a copy.
-    let is_final = matches!(object, Object::Table(_)) && there == len;
-    if is_final && dir.run(|dir| dir.link_out(from, to)).is_ok() {
+    // Only SSTables are immutable and safe to link. Fall back to a copy if the file system does not support hard links.
+    let is_immutable = matches!(object, Object::Table(_)) && actual_len == len;
+    if is_immutable && dir.run(|dir| dir.hard_link_to(from, to)).is_ok() {
         return source.sync_all().map_err(fail);
     }
     copy(source, to, len).map_err(fail)

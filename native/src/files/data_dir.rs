@@ -1,13 +1,13 @@
-//! [`DataDir`], through which a running store reaches the files in its directory.
+//! [`DataDir`], through which a running store accesses the files in its directory.
 //!
 //! The lock on LOCK does not survive `rm -rf`: a new store can then be created at the same path. Three rules keep the
 //! former owner away from it.
 //!
-//! - Names are resolved in the open directory, never by its path.
+//! - File names are resolved relative to the open directory handle, never through the directory's path.
 //! - The directory may have been emptied instead, so each operation on a name first checks that LOCK is still the file
 //!   that was locked. Appends to open files rely on a recent check, and need no system call.
-//! - The owner also locks the directory itself, until it has noticed the loss and its last operation has ended. A
-//!   successor waits for that, so no operation lands between its start and a check that came before.
+//! - The owner also locks the directory itself, until it has detected the loss and its last operation has ended. A
+//!   successor waits for that lock, so no operation that passed an earlier check takes effect after the successor starts.
 
 use std::fmt;
 use std::fs::File;
@@ -25,12 +25,12 @@ use crate::sys::{self, OpenDir};
 /// How often an open store checks its directory in the background.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long appends rely on a check. They make their own only if the background check is late.
+/// How long appends rely on a previous check. They check for themselves only if the background check is late.
 const CHECK_VALID_MS: u64 = 500;
 
-/// How long a successor waits for the former owner. One that takes longer is suspended, and checks when it resumes.
+/// How long a successor waits for the former owner. An owner that takes longer is suspended, and checks when it resumes.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
-const HANDOVER_POLL: Duration = Duration::from_millis(10);
+const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An open data directory. All access fails once the directory was removed, moved or emptied.
 #[derive(Debug)]
@@ -47,9 +47,9 @@ pub(crate) struct DataDir {
 
 /// The payload of the I/O errors of a lost [`DataDir`].
 #[derive(Debug)]
-pub(super) struct Lost(PathBuf);
+pub(super) struct DirectoryLost(PathBuf);
 
-impl fmt::Display for Lost {
+impl fmt::Display for DirectoryLost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = self.0.display();
         write!(
@@ -59,13 +59,13 @@ impl fmt::Display for Lost {
     }
 }
 
-impl std::error::Error for Lost {}
+impl std::error::Error for DirectoryLost {}
 
 impl DataDir {
     /// Opens a directory without locking it.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let mut path = std::path::absolute(path)?;
-        // `../data` stays where it is when the working directory is removed.
+        // Resolve `..` now, so that the path stays valid if the working directory is removed.
         if path.components().any(|part| part == Component::ParentDir) {
             path = path.canonicalize()?;
         }
@@ -79,16 +79,16 @@ impl DataDir {
         })
     }
 
-    /// Opens a directory for the process that has locked `lock_file`. Waits for a former owner to give it up.
+    /// Opens a directory for the process that has locked `lock_file`. Waits for any former owner to release the directory.
     pub(super) fn take_over(path: &Path, lock_file: &Arc<File>) -> io::Result<Self> {
         let this = Self {
             // Readers outlive the lock. On Windows, an open handle would keep the next owner out.
             lock_file: cfg!(unix).then(|| Arc::clone(lock_file)),
             ..Self::open(path)?
         };
-        let began = Instant::now();
-        while !this.dir.try_lock() && began.elapsed() < HANDOVER_TIMEOUT {
-            std::thread::sleep(HANDOVER_POLL);
+        let start = Instant::now();
+        while !this.dir.try_lock() && start.elapsed() < HANDOVER_TIMEOUT {
+            std::thread::sleep(HANDOVER_POLL_INTERVAL);
         }
         Ok(this)
     }
@@ -109,15 +109,15 @@ impl DataDir {
         operation: impl FnOnce(&OpenDir) -> io::Result<T>,
     ) -> io::Result<T> {
         let running = self.operations.read_recursive();
-        let outcome = match self.is_owned() {
+        let result = match self.is_owned() {
             true => operation(&self.dir),
-            false => Err(io::Error::other(Lost(self.path.clone()))),
+            false => Err(io::Error::other(DirectoryLost(self.path.clone()))),
         };
         drop(running);
         if self.is_lost.load(SeqCst) && self.operations.try_write().is_some() {
             self.release();
         }
-        outcome
+        result
     }
 
     /// Fails if the directory is lost.
@@ -128,7 +128,7 @@ impl DataDir {
     /// As [`Self::check`], but accepts the result of a recent check.
     #[inline]
     pub(super) fn check_cached(&self) -> io::Result<()> {
-        // The wall clock keeps running while the machine is suspended. A step merely causes a check.
+        // The wall clock keeps running while the machine is suspended. A clock step merely causes an extra check.
         let age_ms = sys::coarse_wall_ms().abs_diff(self.checked_ms.load(SeqCst));
         match age_ms < CHECK_VALID_MS && !self.is_lost.load(SeqCst) {
             true => Ok(()),
@@ -138,10 +138,11 @@ impl DataDir {
 
     fn is_owned(&self) -> bool {
         let now_ms = sys::coarse_wall_ms();
-        let lacks = |file: &Arc<File>| self.dir.has_lost(names::LOCK.as_ref(), file);
+        let is_lock_file_gone =
+            |file: &Arc<File>| self.dir.is_file_replaced(names::LOCK.as_ref(), file);
         if self.is_lost.load(SeqCst)
-            || self.dir.has_left(&self.path)
-            || self.lock_file.as_ref().is_some_and(lacks)
+            || self.dir.is_moved_from(&self.path)
+            || self.lock_file.as_ref().is_some_and(is_lock_file_gone)
         {
             self.is_lost.store(true, SeqCst);
             return false;
@@ -175,7 +176,7 @@ mod tests {
     #[test]
     fn the_directory_stays_locked_until_the_last_operation_has_ended() {
         let root = tempfile::tempdir().unwrap();
-        let lock = super::super::lock::take(root.path()).unwrap();
+        let lock = super::super::lock::acquire(root.path()).unwrap();
         let successor = OpenDir::open(root.path()).unwrap();
         let operation = |_: &OpenDir| {
             std::fs::remove_file(root.path().join(names::LOCK))?;

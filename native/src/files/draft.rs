@@ -21,8 +21,8 @@ use std::path::{Path, PathBuf};
 use trilith::sorted::sort_cold_by_key;
 
 use super::directory::write_synced;
-use super::durable::{create_folder, rename_durably};
-use super::kill_point::{self, Point};
+use super::durable::{create_dir_durably, rename_durably};
+use super::kill_point::{self, KillPoint};
 use super::names::{META, STAGING, ignore_missing};
 use crate::failure::Failure;
 use crate::sys;
@@ -36,38 +36,38 @@ const LOST_AND_FOUND: &str = "lost+found";
 
 /// An output directory under construction. Dropping it removes whatever was not committed.
 pub(crate) struct Draft {
-    to: PathBuf,
+    destination: PathBuf,
     staging: PathBuf,
     is_in_place: bool,
     lock: Option<File>,
 }
 
 impl Draft {
-    /// Starts a draft for `to`, which must be absent or empty, and discards that of an interrupted run.
-    pub(crate) fn begin(to: &Path) -> Result<Self, Failure> {
-        let is_in_place = to.symlink_metadata().is_ok();
+    /// Starts a draft for `destination`, which must be absent or empty, and discards any draft left by an interrupted run.
+    pub(crate) fn begin(destination: &Path) -> Result<Self, Failure> {
+        let is_in_place = destination.symlink_metadata().is_ok();
         let staging = match is_in_place {
-            true => to.join(STAGING),
+            true => destination.join(STAGING),
             false => {
-                let mut name = to.file_name().unwrap_or_default().to_owned();
+                let mut name = destination.file_name().unwrap_or_default().to_owned();
                 name.push(".unfinished");
-                to.with_file_name(name)
+                destination.with_file_name(name)
             }
         };
         if is_in_place {
-            let mut leftovers = uncommitted_entries(&staging, to);
+            let mut leftovers = uncommitted_entries(&staging, destination);
             leftovers.push(STAGING.into());
-            check_vacant(to, &leftovers)?;
+            check_vacant(destination, &leftovers)?;
         }
         let this = Self {
-            to: to.to_owned(),
+            destination: destination.to_owned(),
             lock: Some(lock_staging(&staging)?),
             staging,
             is_in_place,
         };
         // A store's WAL may contain password hashes.
         let created = (this.discard()).and_then(|()| sys::create_private_dir(&this.path()));
-        created.map_err(|error| cannot_create(to, &error))?;
+        created.map_err(|error| create_error(destination, &error))?;
         Ok(this)
     }
 
@@ -79,12 +79,13 @@ impl Draft {
     /// Moves the output to its destination. Its files must be closed and synced.
     pub(crate) fn commit(self) -> Result<(), Failure> {
         let moved = if self.is_in_place {
-            check_vacant(&self.to, &[STAGING.into()])?;
+            check_vacant(&self.destination, &[STAGING.into()])?;
             self.move_entries()
         } else {
-            sys::sync_dir(&self.path()).and_then(|()| rename_durably(&self.path(), &self.to))
+            sys::sync_dir(&self.path())
+                .and_then(|()| rename_durably(&self.path(), &self.destination))
         };
-        moved.map_err(|error| cannot_create(&self.to, &error))
+        moved.map_err(|error| create_error(&self.destination, &error))
     }
 
     fn move_entries(&self) -> io::Result<()> {
@@ -98,27 +99,27 @@ impl Draft {
             return Ok(());
         };
         if last == META {
-            // Only the owner may do this. The permissions of another user's volume are that user's choice.
-            let _ = sys::make_private_dir(&self.to);
+            // Only the directory's owner may change its permissions. Another user's volume is left as it is.
+            let _ = sys::make_private_dir(&self.destination);
         }
         write_synced(&self.staging.join(MOVING), names.join("\n").as_bytes())?;
         sys::sync_dir(&self.staging)?;
         for name in others {
-            fs::rename(content.join(name), self.to.join(name))?;
-            kill_point::reach(Point::Exchange);
+            fs::rename(content.join(name), self.destination.join(name))?;
+            kill_point::reach(KillPoint::Exchange);
         }
-        sys::sync_dir(&self.to)?;
-        rename_durably(&content.join(last), &self.to.join(last))
+        sys::sync_dir(&self.destination)?;
+        rename_durably(&content.join(last), &self.destination.join(last))
     }
 
     /// Rolls back an uncommitted move, and removes everything but the lock from the staging directory.
     fn discard(&self) -> io::Result<()> {
-        let moved = uncommitted_entries(&self.staging, &self.to);
+        let moved = uncommitted_entries(&self.staging, &self.destination);
         if self.is_in_place && !moved.is_empty() {
             for name in moved {
-                remove(&self.to.join(name))?;
+                remove(&self.destination.join(name))?;
             }
-            sys::sync_dir(&self.to)?;
+            sys::sync_dir(&self.destination)?;
         }
         for entry in fs::read_dir(&self.staging)? {
             let entry = entry?;
@@ -132,7 +133,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // After a failure the rest stays, for the next run to discard.
+        // If this fails, the next run discards the remains.
         if self.discard().is_ok() {
             // NFS cannot remove a directory that contains an open file.
             self.lock = None;
@@ -150,7 +151,7 @@ pub(crate) fn check_vacant(directory: &Path, ignored: &[OsString]) -> Result<(),
         Err(error) => match error.kind() {
             io::ErrorKind::NotFound => !directory.is_symlink(),
             io::ErrorKind::NotADirectory => false,
-            _ => return Err(cannot_create(directory, &error)),
+            _ => return Err(create_error(directory, &error)),
         },
     };
     if is_vacant {
@@ -167,7 +168,7 @@ pub(crate) fn check_vacant(directory: &Path, ignored: &[OsString]) -> Result<(),
 
 /// Creates the staging directory or takes it over from an interrupted run, and locks it.
 fn lock_staging(staging: &Path) -> Result<File, Failure> {
-    let fail = |error: io::Error| cannot_create(staging, &error);
+    let fail = |error: io::Error| create_error(staging, &error);
     let path = staging.join(LOCK);
     let is_foreign = staging.exists() && !path.exists() && check_vacant(staging, &[]).is_err();
     if is_foreign || staging.is_symlink() {
@@ -176,7 +177,7 @@ fn lock_staging(staging: &Path) -> Result<File, Failure> {
             "if an interrupted run left it behind, remove it and try again",
         ));
     }
-    create_folder(staging).map_err(fail)?;
+    create_dir_durably(staging).map_err(fail)?;
     let file = sys::create_private(&path).map_err(fail)?;
     match file.try_lock() {
         Ok(()) => sys::sync_dir(staging).map(|()| file).map_err(fail),
@@ -188,7 +189,7 @@ fn lock_staging(staging: &Path) -> Result<File, Failure> {
     }
 }
 
-/// The entries that an uncommitted move may have put into `to`.
+/// Returns the entries that an uncommitted move may have put into `to`.
 fn uncommitted_entries(staging: &Path, to: &Path) -> Vec<OsString> {
     let list = fs::read_to_string(staging.join(MOVING)).unwrap_or_default();
     let names = list.lines().filter_map(|line| Path::new(line).file_name());
@@ -208,7 +209,7 @@ fn remove(path: &Path) -> io::Result<()> {
     })
 }
 
-fn cannot_create(path: &Path, error: &io::Error) -> Failure {
+fn create_error(path: &Path, error: &io::Error) -> Failure {
     Failure::new(
         format!("cannot create {}: {error}", path.display()),
         "check the path, permissions and free disk space",
@@ -219,7 +220,7 @@ fn cannot_create(path: &Path, error: &io::Error) -> Failure {
 mod tests {
     use super::*;
 
-    fn filled(to: &Path) -> Draft {
+    fn draft_with_files(to: &Path) -> Draft {
         let draft = Draft::begin(to).unwrap();
         for name in [META, "000001.table"] {
             fs::write(draft.path().join(name), name).unwrap();
@@ -227,7 +228,7 @@ mod tests {
         draft
     }
 
-    /// Abandons a draft as a crash does.
+    /// Simulates a crash: releases the lock without cleaning up.
     fn crash(mut draft: Draft) {
         draft.lock.take().unwrap().unlock().unwrap();
         std::mem::forget(draft);
@@ -242,13 +243,13 @@ mod tests {
         for name in ["new", "."] {
             let root = tempfile::tempdir().unwrap();
             let to = root.path().join(name);
-            let first = filled(&to);
+            let first = draft_with_files(&to);
             fs::write(first.path().join("stale"), "").unwrap();
             let rejected = Draft::begin(&to).err().unwrap();
-            assert!(rejected.what.contains("another process"), "{rejected}");
+            assert!(rejected.message.contains("another process"), "{rejected}");
             assert!(first.path().join(META).exists());
             crash(first);
-            filled(&to).commit().unwrap();
+            draft_with_files(&to).commit().unwrap();
             assert_eq!(entry_count(&to), 2);
             assert!(!root.path().join("new.unfinished").exists());
         }
@@ -257,7 +258,7 @@ mod tests {
     #[test]
     fn a_committed_move_is_never_rolled_back() {
         let root = tempfile::tempdir().unwrap();
-        let draft = filled(root.path());
+        let draft = draft_with_files(root.path());
         draft.move_entries().unwrap();
         crash(draft);
         assert!(Draft::begin(root.path()).is_err());
@@ -267,7 +268,7 @@ mod tests {
     #[test]
     fn unrelated_files_are_neither_replaced_nor_removed() {
         let root = tempfile::tempdir().unwrap();
-        let draft = filled(root.path());
+        let draft = draft_with_files(root.path());
         fs::write(root.path().join(META), "another store").unwrap();
         assert!(draft.commit().is_err());
         assert_eq!(entry_count(root.path()), 1);

@@ -1,34 +1,37 @@
-//! From the system's errors to the engine's.
+//! Converts I/O errors into the engine's errors, with advice.
 
 use std::io;
 
 use trilith::{Error, ErrorKind};
 
-use super::data_dir::Lost;
+use super::data_dir::DirectoryLost;
 use crate::sys;
 
 /// Error numbers for which `std` has no kind. They are the same on every Unix.
 const EIO: i32 = 5;
 const ENFILE: i32 = 23;
 
-/// The engine's error for `error`, met while `doing` something.
-pub(crate) fn failure(doing: &'static str, error: &io::Error) -> Error {
+/// Converts an I/O error into the engine's error. `context` describes the operation that failed.
+pub(crate) fn failure(context: &'static str, error: &io::Error) -> Error {
     let detail = match advice_for(error) {
         Some(advice) => format!("{error}; {advice}"),
         None => error.to_string(),
     };
-    Error::new(kind_of(error), doing, detail)
+    Error::new(kind_of(error), context, detail)
 }
 
 fn kind_of(error: &io::Error) -> ErrorKind {
-    if error.get_ref().is_some_and(|cause| cause.is::<Lost>()) {
+    if error
+        .get_ref()
+        .is_some_and(|cause| cause.is::<DirectoryLost>())
+    {
         return ErrorKind::Lost;
     }
     if sys::is_out_of_descriptors(error) {
         return ErrorKind::OutOfDescriptors;
     }
     match error.kind() {
-        // A file that may not grow any more is as full as a disk.
+        // A file that has reached its size limit is treated like a full disk.
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge => {
             ErrorKind::Full
         }
@@ -38,7 +41,7 @@ fn kind_of(error: &io::Error) -> ErrorKind {
     }
 }
 
-/// The remedy for `error`, if its cause implies one.
+/// Returns the remedy for `error`, if its cause implies one.
 fn advice_for(error: &io::Error) -> Option<&'static str> {
     let errno = error.raw_os_error().filter(|_| cfg!(unix));
     Some(match error.kind() {
@@ -86,10 +89,10 @@ mod tests {
             let cause = io::Error::from_raw_os_error(errno.raw_os_error());
             let error = failure("opening the file", &cause);
             assert_eq!(error.kind(), kind, "{error}");
-            let given = error.detail().strip_prefix(&format!("{cause}; ")).unwrap();
-            assert!(given.contains(advice), "{error}");
-            assert_eq!(given.contains("permissions"), errno == Errno::ACCESS);
-            assert_eq!(given.contains("ulimit -n"), errno == Errno::MFILE);
+            let suffix = error.detail().strip_prefix(&format!("{cause}; ")).unwrap();
+            assert!(suffix.contains(advice), "{error}");
+            assert_eq!(suffix.contains("permissions"), errno == Errno::ACCESS);
+            assert_eq!(suffix.contains("ulimit -n"), errno == Errno::MFILE);
         }
     }
 

@@ -1,6 +1,6 @@
-//! What the fuzz target needs of a store's directory.
+//! Entry points for fuzzing the parsers of a store's directory.
 
-/// Whether a text is a LOCK.node that names a process.
+/// Returns whether `text` parses as a LOCK.node file that identifies a process.
 pub fn lock_note(text: &str) -> bool {
-    super::note::Note::read(text).is_some()
+    super::lock_note::LockNote::parse(text).is_some()
 }

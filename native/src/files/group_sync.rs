@@ -1,8 +1,8 @@
-//! One fdatasync for all tasks that wait for one.
+//! Group commit: one fdatasync serves all waiting tasks.
 //!
-//! At most one thread syncs a file at a time. A waiter that may block takes that place itself when it is free, and else
-//! sleeps until the sync in progress is over; the others leave a waker, and the storage's sync thread takes the place
-//! for them. No waiter is obliged to sync for others: one that is dropped leaves none waiting.
+//! At most one thread syncs a file at a time. A waiter that may block performs the sync itself if none is in progress, and
+//! otherwise sleeps until that sync ends. Other waiters register a waker, and the storage's sync thread syncs for them. No
+//! waiter depends on another, so dropping one never strands the rest.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,10 +23,10 @@ pub(super) struct GroupSync {
 #[derive(Default)]
 struct State {
     is_syncing: bool,
-    /// Whether the sync thread has been asked to look at this file.
+    /// Whether a job for this file is queued on the sync thread.
     is_queued: bool,
     waiters: Vec<Waiter>,
-    tickets: u64,
+    last_ticket: u64,
 }
 
 struct Waiter {
@@ -44,7 +44,7 @@ impl GroupSync {
         }
     }
 
-    /// Bytes that survive a power loss.
+    /// Returns the number of bytes that survive a power loss.
     #[inline]
     pub(super) fn synced(&self) -> u64 {
         self.synced.load(Ordering::Acquire)
@@ -52,7 +52,7 @@ impl GroupSync {
 }
 
 impl AppendFile {
-    /// Ready when the first `upto` bytes, which are written, are synced.
+    /// Polls until the first `upto` bytes, which must already be written, are synced.
     pub(super) fn poll_synced(
         self: &Arc<Self>,
         upto: u64,
@@ -60,101 +60,102 @@ impl AppendFile {
         context: &mut Context<'_>,
     ) -> Poll<Result<()>> {
         if blocking::is_allowed() {
-            return Poll::Ready(self.sync_here(upto));
+            return Poll::Ready(self.sync_blocking(upto));
         }
         let group = self.group();
         let mut state = group.state.lock();
-        if let Some(outcome) = self.outcome(upto) {
-            return Poll::Ready(outcome);
+        if let Some(result) = self.sync_result(upto) {
+            return Poll::Ready(result);
         }
-        state.enlist(upto, ticket, context.waker());
-        let must_ask = !state.is_syncing && !state.is_queued;
-        state.is_queued |= must_ask;
+        state.register(upto, ticket, context.waker());
+        let must_schedule = !state.is_syncing && !state.is_queued;
+        state.is_queued |= must_schedule;
         drop(state);
-        if must_ask {
-            self.ask_for_sync();
+        if must_schedule {
+            self.schedule_sync();
         }
         Poll::Pending
     }
 
-    fn outcome(&self, upto: u64) -> Option<Result<()>> {
+    fn sync_result(&self, upto: u64) -> Option<Result<()>> {
         if self.group().synced() >= upto {
             return Some(Ok(()));
         }
         self.sync_failure().map(Err)
     }
 
-    /// Waits for a sync on this thread, doing it if no other thread is.
-    pub(super) fn sync_here(self: &Arc<Self>, upto: u64) -> Result<()> {
+    /// Blocks until the first `upto` bytes are synced, and performs the sync unless another thread is doing so.
+    pub(super) fn sync_blocking(self: &Arc<Self>, upto: u64) -> Result<()> {
         let group = self.group();
         let mut state = group.state.lock();
         loop {
-            if let Some(outcome) = self.outcome(upto) {
-                return outcome;
+            if let Some(result) = self.sync_result(upto) {
+                return result;
             }
             if state.is_syncing {
                 group.finished.wait(&mut state);
             } else {
                 state.is_syncing = true;
                 drop(state);
-                self.sync_as_the_one();
+                self.sync_and_wake();
                 state = group.state.lock();
             }
         }
     }
 
-    fn ask_for_sync(self: &Arc<Self>) {
+    fn schedule_sync(self: &Arc<Self>) {
         let file = self.clone();
-        self.syncs.submit(move || {
+        self.sync_queue.submit(move || {
             let mut state = file.group().state.lock();
             state.is_queued = false;
-            // One that blocks may have come first: it has served them, or asks again when it is done.
+            // A blocking waiter may have started a sync first. It has either woken the waiters, or schedules this job again
+            // when done.
             if state.is_syncing || state.waiters.is_empty() {
                 return;
             }
             state.is_syncing = true;
             drop(state);
-            file.sync_as_the_one();
+            file.sync_and_wake();
         });
     }
 
-    /// Syncs what is written by now and wakes the tasks that waited for it. Called with `is_syncing` taken.
-    fn sync_as_the_one(self: &Arc<Self>) {
+    /// Syncs all written bytes, and wakes the waiters that the sync covers. The caller must have set `is_syncing`.
+    fn sync_and_wake(self: &Arc<Self>) {
         let group = self.group();
         let target = self.written();
-        let outcome = self.sync();
+        let result = self.sync();
         let mut state = group.state.lock();
         state.is_syncing = false;
-        if outcome.is_ok() {
+        if result.is_ok() {
             group.synced.store(target, Ordering::Release);
         }
-        let has_failed = outcome.is_err();
-        let is_served = |waiter: &mut Waiter| has_failed || waiter.upto <= target;
-        let served: Vec<Waiter> = state.waiters.extract_if(.., is_served).collect();
-        let must_ask = !state.waiters.is_empty() && !state.is_queued;
-        state.is_queued |= must_ask;
+        let has_failed = result.is_err();
+        let is_done = |waiter: &mut Waiter| has_failed || waiter.upto <= target;
+        let completed: Vec<Waiter> = state.waiters.extract_if(.., is_done).collect();
+        let must_schedule = !state.waiters.is_empty() && !state.is_queued;
+        state.is_queued |= must_schedule;
         drop(state);
         group.finished.notify_all();
-        for waiter in served {
+        for waiter in completed {
             waiter.waker.wake();
         }
-        if must_ask {
-            self.ask_for_sync();
+        if must_schedule {
+            self.schedule_sync();
         }
     }
 }
 
 impl State {
-    fn enlist(&mut self, upto: u64, ticket: &mut Option<u64>, waker: &Waker) {
-        let known = *ticket;
-        if let Some(waiter) = self.waiters.iter_mut().find(|w| Some(w.ticket) == known) {
+    fn register(&mut self, upto: u64, ticket: &mut Option<u64>, waker: &Waker) {
+        let existing = *ticket;
+        if let Some(waiter) = self.waiters.iter_mut().find(|w| Some(w.ticket) == existing) {
             waiter.waker.clone_from(waker);
             return;
         }
-        self.tickets += 1;
-        *ticket = Some(self.tickets);
+        self.last_ticket += 1;
+        *ticket = Some(self.last_ticket);
         self.waiters.push(Waiter {
-            ticket: self.tickets,
+            ticket: self.last_ticket,
             upto,
             waker: waker.clone(),
         });

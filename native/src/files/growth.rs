@@ -1,4 +1,4 @@
-//! How a file grows on the disk: the log ahead of its writes, everything else behind them.
+//! Disk space and page cache management for growing files: preallocation for the WAL, and early write-back for all others.
 
 use std::fs::File;
 
@@ -7,109 +7,111 @@ use trilith::Object;
 use crate::sys;
 
 const MIB: u64 = 1 << 20;
-/// Segments grow ahead in steps that double between these. In space set aside a sync has no file size
-/// to commit to the journal, which takes a third off it.
-const STEP_MIN: u64 = MIB;
-const STEP_MAX: u64 = 64 * MIB;
-/// Elsewhere write-back starts each time so much has been written: the final sync is then no burst that
-/// the log's syncs have to wait behind.
-const WRITEBACK_EVERY: u64 = 8 * MIB;
-/// A log that was synced so often in its last window of bytes has the next window filled with zeroes. The first sync
-/// of a block that was only set aside has to record that the block is written: one sync then does so for all of them.
-const FREQUENT_SYNCS: u32 = 16;
-const WINDOW: u64 = 256 << 10;
+/// WAL segments are preallocated in increments that double between these bounds. A sync within preallocated space commits
+/// no file size to the journal, which makes it take a third less time.
+const MIN_PREALLOCATION_BYTES: u64 = MIB;
+const MAX_PREALLOCATION_BYTES: u64 = 64 * MIB;
+/// Files other than the WAL start write-back after this many bytes, so that the final sync is not a burst that delays WAL
+/// syncs.
+const WRITEBACK_BYTES: u64 = 8 * MIB;
+/// If the WAL was synced this often within its last window, the next window is zero-filled. The first sync of a
+/// preallocated block must update the block's metadata; zero-filling lets one sync do that for the whole window.
+const ZERO_FILL_MIN_SYNCS: u32 = 16;
+const ZERO_FILL_WINDOW_BYTES: u64 = 256 << 10;
 static ZEROES: [u8; 16 << 10] = [0; _];
 
-pub(super) struct Growth {
-    is_log: bool,
-    /// Whether its pages leave the page cache once they are on disk. AOF and RDB files are rarely read, and would displace
-    /// SSTables. Writing to pages that were just freed is also faster, above all in a virtual machine.
-    evicts: bool,
-    can_reserve: bool,
-    /// Space was set aside up to here, and the file is as long; where none was, its first length.
+/// The preallocation and write-back state of one growing file.
+pub(super) struct SpaceAllocator {
+    is_wal: bool,
+    /// Whether pages are evicted from the page cache once they are on disk. AOF and RDB files are rarely read, and would
+    /// displace SSTables. Writing to recently freed pages is also faster, especially in a virtual machine.
+    evicts_pages: bool,
+    can_preallocate: bool,
+    /// The end of the preallocated space, which is also the file's length. Without preallocation, the initial length.
     allocated: u64,
-    step: u64,
-    /// Write-back was started up to here.
-    kicked: u64,
+    increment: u64,
+    /// The offset up to which write-back has been started.
+    writeback_end: u64,
     window_end: u64,
-    /// Syncs seen in this window, and how far the last one reached.
+    /// The number of syncs observed in this window, and the offset that the last one reached.
     syncs: u32,
     synced: u64,
 }
 
-impl Growth {
+impl SpaceAllocator {
     pub(super) fn new(file: &File, len: u64, object: &Object) -> Self {
-        let is_log = matches!(object, Object::Segment(_));
-        let mut growth = Self {
-            is_log,
-            evicts: matches!(object, Object::Archive(_)),
-            can_reserve: is_log,
+        let is_wal = matches!(object, Object::Segment(_));
+        let mut allocator = Self {
+            is_wal,
+            evicts_pages: matches!(object, Object::Archive(_)),
+            can_preallocate: is_wal,
             allocated: len,
-            step: STEP_MIN,
-            kicked: len,
-            window_end: len + WINDOW,
+            increment: MIN_PREALLOCATION_BYTES,
+            writeback_end: len,
+            window_end: len + ZERO_FILL_WINDOW_BYTES,
             syncs: 0,
             synced: len,
         };
-        growth.reserve(file, len + 1);
-        growth
+        allocator.preallocate(file, len + 1);
+        allocator
     }
 
-    /// How far the file reaches, if that is further than what was written.
+    /// Returns the end of the preallocated space. Meaningful only if it exceeds the written length.
     pub(super) fn allocated(&self) -> u64 {
         self.allocated
     }
 
-    /// Sets space aside so that the file can be written up to `end`.
-    pub(super) fn reserve(&mut self, file: &File, end: u64) {
-        if !self.can_reserve || end <= self.allocated {
+    /// Preallocates space so that the file can be written up to `end`.
+    pub(super) fn preallocate(&mut self, file: &File, end: u64) {
+        if !self.can_preallocate || end <= self.allocated {
             return;
         }
-        let len = self.step.max(end - self.allocated);
+        let len = self.increment.max(end - self.allocated);
         match sys::preallocate(file, self.allocated, len) {
             Ok(()) => {
                 self.allocated += len;
-                self.step = (self.step * 2).min(STEP_MAX);
+                self.increment = (self.increment * 2).min(MAX_PREALLOCATION_BYTES);
             }
-            // Without it writes are slower and no less safe. If the disk is full, they will say so.
+            // Without preallocation, writes are slower but equally safe. If the disk is full, the writes report it.
             Err(error) => {
                 tracing::debug!(%error, "cannot preallocate file space");
-                self.can_reserve = false;
+                self.can_preallocate = false;
             }
         }
     }
 
-    /// Told of each write: the file holds `end` bytes, the first `synced` of them synced.
-    pub(super) fn written(&mut self, file: &File, end: u64, synced: u64) {
-        if self.can_reserve {
+    /// Called after each write. The file now has `end` bytes, of which the first `synced` are synced.
+    pub(super) fn on_write(&mut self, file: &File, end: u64, synced: u64) {
+        if self.can_preallocate {
             self.zero_ahead(file, end, synced);
         }
-        if !self.is_log && end - self.kicked >= WRITEBACK_EVERY {
-            if self.evicts {
-                // Pages that are still being written stay, and get more chances.
-                let len = self.kicked.min(4 * WRITEBACK_EVERY);
-                sys::evict_pages(file, self.kicked - len, len);
+        if !self.is_wal && end - self.writeback_end >= WRITEBACK_BYTES {
+            if self.evicts_pages {
+                // Pages that are still under write-back are not evicted, so cover several earlier intervals.
+                let len = self.writeback_end.min(4 * WRITEBACK_BYTES);
+                sys::evict_pages(file, self.writeback_end - len, len);
             }
-            sys::start_writeback(file, self.kicked, end - self.kicked);
-            self.kicked = end;
+            sys::start_writeback(file, self.writeback_end, end - self.writeback_end);
+            self.writeback_end = end;
         }
     }
 
     /// Called when the file gets no more writes. A small file stays in the page cache.
     pub(super) fn finish(&self, file: &File, synced: u64) {
-        if self.evicts && synced >= WRITEBACK_EVERY {
+        if self.evicts_pages && synced >= WRITEBACK_BYTES {
             sys::evict_pages(file, 0, synced);
         }
     }
 
-    /// See [`FREQUENT_SYNCS`]. Writes only where the file reads as zeroes already.
+    /// Zero-fills the next window if syncs are frequent: see [`ZERO_FILL_MIN_SYNCS`]. Writes only where the file already
+    /// reads as zeroes.
     fn zero_ahead(&mut self, file: &File, end: u64, synced: u64) {
         self.syncs += u32::from(std::mem::replace(&mut self.synced, synced) != synced);
         if end < self.window_end {
             return;
         }
-        self.window_end = self.allocated.min(end + WINDOW);
-        if std::mem::take(&mut self.syncs) < FREQUENT_SYNCS {
+        self.window_end = self.allocated.min(end + ZERO_FILL_WINDOW_BYTES);
+        if std::mem::take(&mut self.syncs) < ZERO_FILL_MIN_SYNCS {
             return;
         }
         for at in (end..self.window_end).step_by(ZEROES.len()) {
@@ -120,10 +122,10 @@ impl Growth {
         }
     }
 
-    /// Told that the file was cut back.
-    pub(super) fn cut(&mut self, to: u64) {
-        self.allocated = to;
-        self.can_reserve = false;
+    /// Called after the file was truncated. Disables further preallocation.
+    pub(super) fn on_truncate(&mut self, len: u64) {
+        self.allocated = len;
+        self.can_preallocate = false;
     }
 }
 
@@ -132,20 +134,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_that_is_synced_often_keeps_its_bytes_and_ends_in_zeroes() {
-        let named = tempfile::NamedTempFile::new().unwrap();
-        let file = named.as_file();
-        let mut growth = Growth::new(file, 0, &Object::Segment(1));
+    fn zero_filling_a_frequently_synced_wal_preserves_its_records() {
+        let temp_file = tempfile::NamedTempFile::new().unwrap();
+        let file = temp_file.as_file();
+        let mut allocator = SpaceAllocator::new(file, 0, &Object::Segment(1));
         let (record, mut end) = ([7; 3_001], 0);
-        while end < 2 * STEP_MIN {
+        while end < 2 * MIN_PREALLOCATION_BYTES {
             let from = end;
             end += record.len() as u64;
-            growth.reserve(file, end);
+            allocator.preallocate(file, end);
             sys::write_all_at(file, &record, from).unwrap();
-            growth.written(file, end, from);
-            assert!(file.metadata().unwrap().len() <= growth.allocated().max(end));
+            allocator.on_write(file, end, from);
+            assert!(file.metadata().unwrap().len() <= allocator.allocated().max(end));
         }
-        let bytes = std::fs::read(named.path()).unwrap();
+        let bytes = std::fs::read(temp_file.path()).unwrap();
         let (records, rest) = bytes.split_at(end as usize);
         assert!(records.iter().all(|&byte| byte == 7) && rest.iter().all(|&byte| byte == 0));
     }

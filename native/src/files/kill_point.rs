@@ -1,8 +1,8 @@
-//! Where a test has this process killed.
+//! Kill points for crash tests.
 //!
-//! `TRILITH_KILL_AT=commit:3` in the environment ends the process at the third commit, in the middle of
-//! it, by SIGKILL: nothing is flushed, nothing is dropped, no handler runs. Kills from outside land between
-//! two steps of a commit only by rare luck. Without the variable nothing here does anything.
+//! `TRILITH_KILL_AT=commit:3` in the environment kills the process with SIGKILL in the middle of its third commit, so no
+//! buffers are flushed, and no destructors or handlers run. An external kill would rarely land between two stages of a
+//! commit. Without the variable, kill points do nothing.
 
 use std::io::Write;
 use std::sync::LazyLock;
@@ -13,61 +13,61 @@ use trilith::Object;
 
 use crate::sys;
 
-const VARIABLE: &str = "TRILITH_KILL_AT";
+const ENV_VAR: &str = "TRILITH_KILL_AT";
 
-/// The places, named as in the variable.
+/// The points at which the process can be killed, named as in the environment variable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Point {
-    /// A flush has written half of a piece of a table.
+pub(super) enum KillPoint {
+    /// Halfway through a write to an SSTable by a flush.
     Flush,
-    /// A compaction has.
+    /// Halfway through a write to an SSTable by a compaction.
     Compaction,
-    /// Half of what is written to the log at once is written.
+    /// Halfway through a write to the WAL.
     Log,
-    /// A segment of the log has its name and no byte yet.
+    /// A WAL segment has been created, and is still empty.
     Rotation,
-    /// META.new is written and synced, and META still the old one.
+    /// META.new is written and synced, but has not replaced META.
     Prepare,
-    /// META is the new one, and its name not synced.
+    /// META has been replaced, but the directory is not synced.
     Commit,
-    /// A file, or a folder, has moved while a recovered or restored store is put in its place.
+    /// After a file or directory was moved while installing a recovered or restored store.
     Exchange,
 }
 
 struct Plan {
-    point: Point,
-    left: AtomicU64,
+    point: KillPoint,
+    remaining: AtomicU64,
 }
 
 static PLAN: LazyLock<Option<Plan>> =
-    LazyLock::new(|| std::env::var(VARIABLE).ok().and_then(|text| parse(&text)));
+    LazyLock::new(|| std::env::var(ENV_VAR).ok().and_then(|text| parse(&text)));
 
 fn parse(text: &str) -> Option<Plan> {
     let (name, count) = text.split_once(':')?;
     let point = match name {
-        "flush" => Point::Flush,
-        "compaction" => Point::Compaction,
-        "log" => Point::Log,
-        "rotation" => Point::Rotation,
-        "prepare" => Point::Prepare,
-        "commit" => Point::Commit,
-        "exchange" => Point::Exchange,
+        "flush" => KillPoint::Flush,
+        "compaction" => KillPoint::Compaction,
+        "log" => KillPoint::Log,
+        "rotation" => KillPoint::Rotation,
+        "prepare" => KillPoint::Prepare,
+        "commit" => KillPoint::Commit,
+        "exchange" => KillPoint::Exchange,
         _ => return None,
     };
-    let left = AtomicU64::new(count.parse().ok()?);
-    Some(Plan { point, left })
+    let remaining = AtomicU64::new(count.parse().ok()?);
+    Some(Plan { point, remaining })
 }
 
-/// Kills the process if it is to end here.
+/// Kills the process if this is the planned occurrence of `point`.
 #[inline]
-pub(super) fn reach(point: Point) {
+pub(super) fn reach(point: KillPoint) {
     if is_due(point) {
         die(point);
     }
 }
 
-/// Before `bytes` are written to `object`: if the process is to end within, writes half of them by `write`
-/// and kills it.
+/// Called before `bytes` are written to `object`. If the planned kill falls within this write, passes half of the bytes to
+/// `write` and kills the process.
 #[inline]
 pub(super) fn reach_write(object: &Object, bytes: &[u8], write: impl FnOnce(&[u8])) {
     if PLAN.is_none() {
@@ -81,30 +81,30 @@ pub(super) fn reach_write(object: &Object, bytes: &[u8], write: impl FnOnce(&[u8
     }
 }
 
-/// Which point a write belongs to: tables are written by the threads of flushes and compactions.
-fn point_of(object: &Object) -> Option<Point> {
+/// Returns the kill point for a write. For SSTables, the thread's name distinguishes flushes from compactions.
+fn point_of(object: &Object) -> Option<KillPoint> {
     match object {
-        Object::Segment(_) => Some(Point::Log),
+        Object::Segment(_) => Some(KillPoint::Log),
         Object::Table(_) => match thread::current().name()? {
-            "trilith-flush" => Some(Point::Flush),
-            "trilith-compact" => Some(Point::Compaction),
+            "trilith-flush" => Some(KillPoint::Flush),
+            "trilith-compact" => Some(KillPoint::Compaction),
             _ => None,
         },
         Object::Archive(_) => None,
     }
 }
 
-/// Counts this time; true when it is the one.
-fn is_due(point: Point) -> bool {
+/// Counts an occurrence of `point`, and returns whether it is the planned one.
+fn is_due(point: KillPoint) -> bool {
     match &*PLAN {
-        Some(plan) if plan.point == point => plan.left.fetch_sub(1, Ordering::Relaxed) == 1,
+        Some(plan) if plan.point == point => plan.remaining.fetch_sub(1, Ordering::Relaxed) == 1,
         _ => false,
     }
 }
 
-fn die(point: Point) -> ! {
-    // Straight to the descriptor: the process that planned this looks for it.
-    let _told = writeln!(std::io::stderr(), "killed at {point:?}");
+fn die(point: KillPoint) -> ! {
+    // Write directly to stderr, where the parent test expects this message.
+    let _result = writeln!(std::io::stderr(), "killed at {point:?}");
     sys::kill_this_process()
 }
 
@@ -115,7 +115,10 @@ mod tests {
     #[test]
     fn a_plan_is_a_point_and_a_count() {
         let plan = parse("commit:3").unwrap();
-        assert_eq!((plan.point, plan.left.into_inner()), (Point::Commit, 3));
+        assert_eq!(
+            (plan.point, plan.remaining.into_inner()),
+            (KillPoint::Commit, 3)
+        );
         for text in ["", "commit", "commit:", "commit:x", "lunch:1"] {
             assert!(parse(text).is_none(), "{text:?}");
         }

@@ -1,7 +1,7 @@
-//! One process, one storage object: a lock on the file LOCK, which the system lets go with its holder.
+//! Exclusive access to a store, by a lock on the file LOCK. The operating system releases it when its holder exits.
 //!
-//! The npm package takes the same lock where Node can; where it cannot, its [`note`] counts. docs/internals/format.md has the
-//! protocol.
+//! The npm package takes the same lock where Node.js can. Elsewhere, its [`lock_note`] marks the store as in use.
+//! docs/internals/format.md describes the protocol.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Seek, Write};
@@ -12,12 +12,12 @@ use trilith::{Error, ErrorKind, Result};
 
 use super::data_dir::DataDir;
 use super::failure::failure;
-use super::{names, note};
+use super::{lock_note, names};
 use crate::sys;
 
-const DOING: &str = "locking the store";
+const CONTEXT: &str = "locking the store";
 
-/// The lock, which is held until this is dropped.
+/// The lock on a store, which is released on drop.
 #[derive(Debug)]
 pub(super) struct Lock {
     file: Arc<File>,
@@ -26,7 +26,7 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// The locked directory. Keeping it does not keep the lock.
+    /// Returns the locked directory. A clone of this handle does not keep the lock.
     pub(super) fn dir(&self) -> &Arc<DataDir> {
         &self.dir
     }
@@ -43,31 +43,31 @@ impl Drop for Lock {
     }
 }
 
-pub(super) fn take(root: &Path) -> Result<Lock> {
+pub(super) fn acquire(root: &Path) -> Result<Lock> {
     let opened = sys::open_lock_file(&root.join(names::LOCK));
-    let mut file = opened.map_err(|error| match sys::is_shut_by_others(&error) {
-        true => locked(root, None),
-        false => failure(DOING, &error),
+    let mut file = opened.map_err(|error| match sys::is_sharing_violation(&error) {
+        true => locked_error(root, None),
+        false => failure(CONTEXT, &error),
     })?;
     match file.try_lock() {
         Ok(()) => {
             let (file, pid) = (Arc::new(file), std::process::id());
-            let dir = DataDir::take_over(root, &file).map_err(|error| failure(DOING, &error))?;
+            let dir = DataDir::take_over(root, &file).map_err(|error| failure(CONTEXT, &error))?;
             let dir = Arc::new(dir);
             let lock = Lock { file, dir, pid };
-            if let Some(holder) = note::holder(root) {
-                return Err(locked(root, holder.pid));
+            if let Some(holder) = lock_note::holder(root) {
+                return Err(locked_error(root, holder.pid));
             }
-            // The number is for people only: without it the lock holds just as well.
+            // The PID is only informational, so the lock works without it.
             let _ = write_pid(&lock.file);
             Ok(lock)
         }
-        Err(TryLockError::WouldBlock) => Err(locked(root, read_pid(&mut file))),
-        Err(TryLockError::Error(error)) => Err(failure(DOING, &error)),
+        Err(TryLockError::WouldBlock) => Err(locked_error(root, read_pid(&mut file))),
+        Err(TryLockError::Error(error)) => Err(failure(CONTEXT, &error)),
     }
 }
 
-pub(super) fn locked(root: &Path, pid: Option<u32>) -> Error {
+pub(super) fn locked_error(root: &Path, pid: Option<u32>) -> Error {
     let root = root.display();
     let detail = match pid {
         Some(pid) if pid == std::process::id() => format!(
@@ -76,24 +76,25 @@ pub(super) fn locked(root: &Path, pid: Option<u32>) -> Error {
         Some(pid) => format!("{root} is open in process {pid}"),
         None => format!("{root} is open in another process"),
     };
-    Error::new(ErrorKind::Locked, DOING, detail)
+    Error::new(ErrorKind::Locked, CONTEXT, detail)
 }
 
 fn write_pid(mut file: &File) -> io::Result<()> {
     file.set_len(0)?;
     file.rewind()?;
-    let text = format!("{} {}", std::process::id(), note::here());
+    let text = format!("{} {}", std::process::id(), lock_note::pid_scope());
     writeln!(file, "{}", text.trim_end())
 }
 
-/// `None` where a lock also prevents reading, and for an id of another container.
+/// Reads the holder's PID. Returns `None` on systems where a lock also prevents reading, and for a PID from another
+/// container.
 fn read_pid(file: &mut File) -> Option<u32> {
     let mut text = String::new();
     file.take(200).read_to_string(&mut text).ok()?;
-    let (pid, place) = match text.trim_end().split_once(' ') {
-        Some((pid, place)) => (pid, Some(place)),
+    let (pid, scope) = match text.trim_end().split_once(' ') {
+        Some((pid, scope)) => (pid, Some(scope)),
         None => (text.trim_end(), None),
     };
-    let is_numbered_here = place.is_none_or(|place| place == note::here());
-    pid.parse().ok().filter(|_| is_numbered_here)
+    let is_local_pid = scope.is_none_or(|scope| scope == lock_note::pid_scope());
+    pid.parse().ok().filter(|_| is_local_pid)
 }

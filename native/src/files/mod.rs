@@ -8,27 +8,27 @@
 //! that hangs there delays no other file, and its caller can stop waiting.
 
 mod append;
-mod below;
+#[cfg(feature = "server")]
+pub(crate) mod archive_dir;
+mod base_store;
 mod checkpoint;
 mod data_dir;
 mod directory;
 #[cfg(feature = "operate")]
 pub(crate) mod draft;
 pub(crate) mod durable;
-mod exchange;
 mod failure;
-#[cfg(feature = "server")]
-pub(crate) mod folder;
 #[doc(hidden)]
 pub mod fuzz;
 mod group_sync;
 mod growth;
 mod kill_point;
 mod lock;
+mod lock_note;
 mod names;
-mod note;
 mod operations;
 mod read;
+mod swap;
 mod tables;
 
 use std::future::Future;
@@ -42,10 +42,10 @@ use trilith::storage::Operation;
 use trilith::{Contents, Object, Result, Storage};
 
 pub use append::FileWriter;
-pub use exchange::{Exchange, go_on};
 #[cfg(feature = "server")]
 pub(crate) use names::NODE_FILES;
 pub use read::FileReader;
+pub use swap::{StoreSwap, resume_swap};
 #[cfg(feature = "server")]
 pub(crate) use tables::MAX_OPEN_TABLES;
 pub use tables::set_max_open_tables;
@@ -57,7 +57,7 @@ pub(crate) use data_dir::DataDir;
 use directory::Directory;
 pub(crate) use failure::failure;
 
-/// Threads for reads that miss the page cache, and for whatever else waits on the directory.
+/// Threads for reads that miss the page cache, and for other blocking operations on the directory.
 const JOB_THREADS: usize = 4;
 
 /// Threads for archive files: one each for the AOF, RDB files, the hot-key list and the lost-writes file.
@@ -96,43 +96,43 @@ pub struct FileStorage(Arc<Shared>);
 
 struct Shared {
     directory: Arc<Directory>,
-    /// Syncs for tasks that wait without blocking. One thread: syncs of one disk gain nothing side by side, and none
-    /// may wait behind a read.
-    syncs: Workers,
-    jobs: Workers,
-    archive: Workers,
-    /// New tables are never created: see [`FileStorage::hold_tables`].
-    holds_tables: AtomicBool,
+    /// Runs syncs for tasks that must not block. It has one dedicated thread, because concurrent syncs of one disk gain
+    /// nothing, and a sync must never queue behind a read.
+    sync_workers: Workers,
+    io_workers: Workers,
+    archive_workers: Workers,
+    /// Whether the creation of SSTables blocks forever: see [`FileStorage::stall_table_creation`].
+    stalls_tables: AtomicBool,
 }
 
 impl FileStorage {
     /// Creates a storage for the directory `root`. No I/O happens until [`Storage::load`], which creates the directory
     /// if necessary.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        Self::of(Directory::new(root.into(), None))
+        Self::with_directory(Directory::new(root.into(), None))
     }
 
-    /// Creates a copy-on-write view of the store in `below`, which is never modified. Changes go to `root`, which must
-    /// be empty.
-    pub fn over(below: &Path, root: &Path) -> Self {
-        let below = below::Below::new(below.to_owned());
-        Self::of(Directory::new(root.to_owned(), Some(below)))
+    /// Creates a copy-on-write view of the store in `base`, which is never modified. Changes go to `root`, which must be
+    /// empty.
+    pub fn over(base: &Path, root: &Path) -> Self {
+        let base = base_store::BaseStore::new(base.to_owned());
+        Self::with_directory(Directory::new(root.to_owned(), Some(base)))
     }
 
-    fn of(directory: Directory) -> Self {
+    fn with_directory(directory: Directory) -> Self {
         Self(Arc::new(Shared {
             directory: Arc::new(directory),
-            syncs: Workers::new("trilith-sync", 1),
-            jobs: Workers::new("trilith-disk", JOB_THREADS),
-            archive: Workers::detached("trilith-archio", ARCHIVE_THREADS),
-            holds_tables: AtomicBool::new(false),
+            sync_workers: Workers::new("trilith-sync", 1),
+            io_workers: Workers::new("trilith-disk", JOB_THREADS),
+            archive_workers: Workers::detached("trilith-archio", ARCHIVE_THREADS),
+            stalls_tables: AtomicBool::new(false),
         }))
     }
 
-    /// From now on flushes and compactions wait until this process ends, as if the disk were infinitely slow.
+    /// Blocks all further flushes and compactions until the process exits, as if the disk were infinitely slow.
     #[cfg(feature = "bench")]
-    pub(crate) fn hold_tables(&self) {
-        self.0.holds_tables.store(true, Relaxed);
+    pub(crate) fn stall_table_creation(&self) {
+        self.0.stalls_tables.store(true, Relaxed);
     }
 
     /// Returns the path of the directory.
@@ -140,13 +140,13 @@ impl FileStorage {
         self.0.directory.root()
     }
 
-    /// The open directory, for the files that a node keeps beside its store.
+    /// Returns the open directory, for the files that a node keeps beside its store.
     #[cfg(feature = "server")]
     pub(crate) fn data_dir(&self) -> Result<Arc<DataDir>> {
-        self.0.directory.locked()
+        self.0.directory.locked_dir()
     }
 
-    /// Does what waits for the disk: here if this thread may block, else on a thread of the storage.
+    /// Runs a blocking job: inline if this thread may block, and otherwise on one of the storage's threads.
     fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Arc<Directory>) -> Result<T> + Send + 'static,
@@ -161,7 +161,7 @@ impl FileStorage {
         job: impl FnOnce(&Arc<Directory>) -> Result<T> + Send + 'static,
     ) -> impl Future<Output = Result<T>> + Send {
         let directory = self.0.directory.clone();
-        let queue = self.queue_for(is_archive, &self.0.jobs);
+        let queue = self.queue_for(is_archive, &self.0.io_workers);
         async move {
             if blocking::is_allowed() && !is_archive {
                 return job(&directory);
@@ -170,12 +170,12 @@ impl FileStorage {
         }
     }
 
-    fn queue_for(&self, is_archive: bool, otherwise: &Workers) -> Arc<Queue> {
+    fn queue_for(&self, is_archive: bool, default: &Workers) -> Arc<Queue> {
         Arc::clone(
             if is_archive {
-                &self.0.archive
+                &self.0.archive_workers
             } else {
-                otherwise
+                default
             }
             .queue(),
         )
@@ -196,18 +196,18 @@ impl Storage for FileStorage {
     }
 
     async fn create(&self, object: Object) -> Result<FileWriter> {
-        if matches!(object, Object::Table(_)) && self.0.holds_tables.load(Relaxed) {
+        if matches!(object, Object::Table(_)) && self.0.stalls_tables.load(Relaxed) {
             std::future::pending::<()>().await;
         }
         let is_archive = is_archive(&object);
-        let syncs = self.queue_for(is_archive, &self.0.syncs);
-        // On a slow disk, the first sync of these must not take two fsyncs: the archive times it, and writes wait for that of a
-        // segment.
-        let syncs_name = !matches!(object, Object::Table(_));
+        let sync_queue = self.queue_for(is_archive, &self.0.sync_workers);
+        // Sync the directory entry now, so that the first sync does not take two fsyncs on a slow disk: the archive times
+        // that sync, and writes wait for it on a WAL segment.
+        let syncs_dir_entry = !matches!(object, Object::Table(_));
         let created = self.run_for(is_archive, move |directory| {
-            let writer = directory.create(object, syncs)?;
-            if syncs_name {
-                writer.sync_name()?;
+            let writer = directory.create(object, sync_queue)?;
+            if syncs_dir_entry {
+                writer.sync_dir_entry()?;
             }
             Ok(writer)
         });
@@ -220,16 +220,18 @@ impl Storage for FileStorage {
         cut_at: u64,
     ) -> impl Future<Output = Result<FileWriter>> + Send {
         let is_archive = is_archive(&object);
-        let syncs = self.queue_for(is_archive, &self.0.syncs);
+        let sync_queue = self.queue_for(is_archive, &self.0.sync_workers);
         self.run_for(is_archive, move |directory| {
-            directory.resume(object, cut_at, syncs)
+            directory.resume(object, cut_at, sync_queue)
         })
     }
 
     fn open(&self, object: Object) -> impl Future<Output = Result<FileReader>> + Send {
         let is_archive = is_archive(&object);
-        let reads = self.queue_for(is_archive, &self.0.jobs);
-        self.run_for(is_archive, move |directory| directory.open(object, reads))
+        let read_queue = self.queue_for(is_archive, &self.0.io_workers);
+        self.run_for(is_archive, move |directory| {
+            directory.open(object, read_queue)
+        })
     }
 
     fn replace(&self, from: Object, to: Object) -> impl Future<Output = Result<()>> + Send {
@@ -249,7 +251,7 @@ impl Storage for FileStorage {
         objects: Vec<(Object, u64)>,
         meta: Bytes,
     ) -> impl Future<Output = Result<()>> + Send {
-        self.run(move |directory| checkpoint::make(directory, &to, &objects, &meta))
+        self.run(move |directory| checkpoint::create(directory, &to, &objects, &meta))
     }
 
     fn owner_check_interval(&self) -> Option<Duration> {
@@ -258,8 +260,8 @@ impl Storage for FileStorage {
 
     fn check_owner(&self) -> impl Future<Output = Result<()>> + Send {
         self.run(|directory| {
-            let _timed = (directory.operations).begin("checking the data directory", None);
-            let checked = directory.locked()?.check();
+            let _operation = (directory.operations).begin("checking the data directory", None);
+            let checked = directory.locked_dir()?.check();
             checked.map_err(|error| failure("checking the store's lock", &error))
         })
     }
@@ -270,7 +272,7 @@ impl Storage for FileStorage {
 
     fn room(&self) -> impl Future<Output = Result<Option<u64>>> + Send {
         self.run(|directory| {
-            let free = (directory.readable()).and_then(|dir| dir.run(|dir| dir.free_bytes()));
+            let free = (directory.readable_dir()).and_then(|dir| dir.run(|dir| dir.free_bytes()));
             free.map_err(|error| failure("checking free space", &error))
         })
     }

@@ -1,19 +1,19 @@
-//! Which file holds which object.
+//! Maps objects to file names.
 //!
 //! ```text
-//! LOCK               held while the store is open
-//! LOCK.node          names the Node process that has it open
-//! META               the blob, replaced by renaming META.new
-//! 000012.table       a table
-//! 000011.table.7.removed   a table that was removed, and is still being read
-//! 000013.segment     a segment of the log
-//! archive/NAME       a file of the archive; NAME may have folders
+//! LOCK                     locked while the store is open
+//! LOCK.node                identifies the Node.js process that has the store open
+//! META                     the manifest, replaced by renaming META.new
+//! 000012.table             an SSTable
+//! 000011.table.7.removed   a removed SSTable that still has readers
+//! 000013.segment           a WAL segment
+//! archive/NAME             an archive file; NAME may include subdirectories
 //! ```
 //!
-//! While a store is exchanged for a recovered one there are folders besides: see `exchange`. A node keeps small JSON
-//! files here too: see [`NODE_FILES`].
+//! While a store is replaced by a recovered one, there are further subdirectories: see `swap`. A node also keeps small JSON
+//! files here: see [`NODE_FILES`].
 //!
-//! A file whose name reads as none of these is not the store's and is left alone.
+//! A file whose name matches none of these patterns does not belong to the store, and is left alone.
 
 use std::fs;
 use std::io;
@@ -26,17 +26,17 @@ pub(super) const LOCK: &str = "LOCK";
 pub(super) const LOCK_NOTE: &str = "LOCK.node";
 pub(super) const META: &str = "META";
 pub(super) const META_NEW: &str = "META.new";
-/// Where a tool builds its output within an existing directory: see `draft`.
+/// The staging directory in which a tool builds its output within an existing directory: see `draft`.
 pub(super) const STAGING: &str = "trilith.unfinished";
-/// The JSON files of a node, without their extension. They are copied with its store, and set aside with it.
+/// The JSON files of a node, without their extension. They are copied and backed up together with its store.
 pub(crate) const NODE_FILES: [&str; 4] = ["cluster", "lineage", "sightings", "sentinels"];
 const ARCHIVE: &str = "archive";
-/// What a file is called while it is being written by this storage itself.
-const UNFINISHED: &str = ".new";
-/// How the name of a table ends that only stays for its readers.
-const REMOVED: &str = ".removed";
+/// The suffix of a file that this storage is still writing.
+const TEMP_SUFFIX: &str = ".new";
+/// The suffix of a removed SSTable that is kept only for its readers.
+const REMOVED_SUFFIX: &str = ".removed";
 
-/// The file that holds `object`, relative to the store's directory.
+/// Returns the path of `object`, relative to the store's directory.
 pub(super) fn name_of(object: &Object) -> Result<PathBuf> {
     object.check_name()?;
     Ok(match object {
@@ -46,29 +46,31 @@ pub(super) fn name_of(object: &Object) -> Result<PathBuf> {
     })
 }
 
-/// The file that holds `object` in the store at `root`.
+/// Returns the path of `object` in the store at `root`.
 pub(super) fn path_of(root: &Path, object: &Object) -> Result<PathBuf> {
     Ok(root.join(name_of(object)?))
 }
 
-/// Where the table at `path` stays for its readers once it is removed. `serial` makes the name unique.
-pub(super) fn removed(path: &Path, serial: u64) -> PathBuf {
+/// Returns the path under which the removed SSTable at `path` is kept for its readers. `serial` makes it unique.
+pub(super) fn removed_path(path: &Path, serial: u64) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(format!(".{serial}{REMOVED}"));
+    name.push(format!(".{serial}{REMOVED_SUFFIX}"));
     name.into()
 }
 
 fn is_removed(name: &str) -> bool {
     let parts = name
-        .strip_suffix(REMOVED)
+        .strip_suffix(REMOVED_SUFFIX)
         .and_then(|name| name.rsplit_once('.'));
-    parts.is_some_and(|(table, serial)| object_of(table).is_some() && serial.parse::<u64>().is_ok())
+    parts.is_some_and(|(table, serial)| {
+        parse_object(table).is_some() && serial.parse::<u64>().is_ok()
+    })
 }
 
-fn object_of(name: &str) -> Option<Object> {
+fn parse_object(name: &str) -> Option<Object> {
     let (stem, extension) = name.split_once('.')?;
     let id = stem.parse().ok()?;
-    // One object has one name: `+00012` and `12` are not the store's.
+    // Only the canonical spelling is accepted: `+00012` and `12` do not belong to the store.
     if format!("{id:06}") != stem {
         return None;
     }
@@ -79,11 +81,11 @@ fn object_of(name: &str) -> Option<Object> {
     }
 }
 
-/// The names of a store's own files in `root`: META, tables and segments.
-pub(super) fn of_store(root: &Path) -> io::Result<Vec<String>> {
+/// Lists the names of the store's own files in `root`: META, SSTables and WAL segments.
+pub(super) fn store_files(root: &Path) -> io::Result<Vec<String>> {
     let names = entries(root)?.into_iter().map(|(name, _)| name);
     Ok(names
-        .filter(|name| name == META || object_of(name).is_some())
+        .filter(|name| name == META || parse_object(name).is_some())
         .collect())
 }
 
@@ -92,12 +94,12 @@ pub(super) fn is_incomplete(root: &Path) -> bool {
     root.join(STAGING).exists() && !root.join(META).exists()
 }
 
-/// The objects under `root` and their lengths, in order of name.
+/// Lists the objects under `root` and their lengths, sorted by name.
 pub(super) fn list(root: &Path) -> io::Result<Vec<(Object, u64)>> {
     let mut objects = Vec::new();
     for (name, entry) in entries(root)? {
         let metadata = entry.metadata()?;
-        if let Some(object) = object_of(&name)
+        if let Some(object) = parse_object(&name)
             && metadata.is_file()
         {
             objects.push((object, metadata.len()));
@@ -114,7 +116,7 @@ pub(super) fn list(root: &Path) -> io::Result<Vec<(Object, u64)>> {
 }
 
 fn list_archive(
-    folder: &Path,
+    dir: &Path,
     prefix: &str,
     depth_left: usize,
     objects: &mut Vec<(Object, u64)>,
@@ -122,7 +124,7 @@ fn list_archive(
     if depth_left == 0 {
         return Ok(());
     }
-    for (name, entry) in entries(folder)? {
+    for (name, entry) in entries(dir)? {
         let metadata = entry.metadata()?;
         let name = format!("{prefix}{name}");
         if metadata.is_dir() {
@@ -137,23 +139,23 @@ fn list_archive(
     Ok(())
 }
 
-/// Removes what a crash left behind: the blob that was about to replace the old one, and removed tables.
+/// Removes the leftovers of a crash: temporary files such as META.new, and removed SSTables.
 pub(super) fn remove_unfinished(root: &Path) -> io::Result<()> {
     for (name, entry) in entries(root)? {
-        let is_ours = name == META_NEW
+        let is_leftover = name == META_NEW
             || is_removed(&name)
             || name
-                .strip_suffix(UNFINISHED)
-                .is_some_and(|name| object_of(name).is_some());
-        if is_ours && entry.metadata()?.is_file() {
+                .strip_suffix(TEMP_SUFFIX)
+                .is_some_and(|name| parse_object(name).is_some());
+        if is_leftover && entry.metadata()?.is_file() {
             fs::remove_file(entry.path())?;
         }
     }
     Ok(())
 }
 
-/// Removes a store that was being built when its process died, and nothing else: fails where anything
-/// but our own files is in the way.
+/// Removes a partially built store. Only the store's own files are removed, so this fails if the directory contains any
+/// others.
 pub(super) fn remove_unfinished_store(root: &Path) -> io::Result<()> {
     remove_unfinished(root)?;
     for (object, _) in list(root)? {
@@ -164,22 +166,22 @@ pub(super) fn remove_unfinished_store(root: &Path) -> io::Result<()> {
     for name in [META, LOCK, LOCK_NOTE] {
         ignore_missing(fs::remove_file(root.join(name)))?;
     }
-    remove_empty_folders(&root.join(ARCHIVE))?;
+    remove_empty_dirs(&root.join(ARCHIVE))?;
     ignore_missing(fs::remove_dir(root))
 }
 
-fn remove_empty_folders(folder: &Path) -> io::Result<()> {
-    for (_, entry) in entries(folder)? {
+fn remove_empty_dirs(dir: &Path) -> io::Result<()> {
+    for (_, entry) in entries(dir)? {
         if entry.file_type()?.is_dir() {
-            remove_empty_folders(&entry.path())?;
+            remove_empty_dirs(&entry.path())?;
         }
     }
-    ignore_missing(fs::remove_dir(folder))
+    ignore_missing(fs::remove_dir(dir))
 }
 
-/// Directory entries whose names are text; a directory that is not there has none.
-fn entries(folder: &Path) -> io::Result<Vec<(String, fs::DirEntry)>> {
-    let entries = match fs::read_dir(folder) {
+/// Lists the entries whose names are valid UTF-8. A missing directory counts as empty.
+fn entries(dir: &Path) -> io::Result<Vec<(String, fs::DirEntry)>> {
+    let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error),
@@ -194,8 +196,8 @@ fn entries(folder: &Path) -> io::Result<Vec<(String, fs::DirEntry)>> {
     Ok(named)
 }
 
-pub(super) fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
-    match outcome {
+pub(super) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
@@ -208,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_read_back_as_the_objects_they_name() {
+    fn object_names_round_trip() {
         for object in [
             Object::Table(0),
             Object::Table(12),
@@ -217,12 +219,12 @@ mod tests {
         ] {
             let path = path_of(Path::new("store"), &object).unwrap();
             let name = path.file_name().unwrap().to_str().unwrap();
-            assert_eq!(object_of(name), Some(object));
+            assert_eq!(parse_object(name), Some(object));
         }
     }
 
     #[test]
-    fn what_is_not_exactly_our_name_is_not_ours() {
+    fn non_canonical_names_are_ignored() {
         for name in [
             "12.table",
             "0000012.table",
@@ -231,12 +233,12 @@ mod tests {
             "000012",
             "META",
         ] {
-            assert_eq!(object_of(name), None, "{name}");
+            assert_eq!(parse_object(name), None, "{name}");
         }
     }
 
     #[test]
-    fn an_archive_name_cannot_leave_the_archive() {
+    fn an_archive_name_cannot_escape_the_archive_directory() {
         for name in [
             "",
             "..",

@@ -1,4 +1,4 @@
-//! The disk operations in progress on a store's own files, by which a node detects a stalled disk.
+//! Tracks the disk operations in progress on a store's own files, so that a node can detect a stalled disk.
 
 use parking_lot::Mutex;
 use trilith::Object;
@@ -14,9 +14,9 @@ struct State {
     last_id: u64,
 }
 
-/// An operation that is in progress until this is dropped.
+/// Keeps an operation registered as in progress until it is dropped.
 #[must_use]
-pub(super) struct Running<'a> {
+pub(super) struct OperationGuard<'a> {
     operations: &'a Operations,
     id: u64,
 }
@@ -28,7 +28,7 @@ impl Operations {
         &self,
         action: &'static str,
         object: Option<&Object>,
-    ) -> Option<Running<'_>> {
+    ) -> Option<OperationGuard<'_>> {
         if object.is_some_and(super::is_archive) {
             return None;
         }
@@ -36,7 +36,7 @@ impl Operations {
         state.last_id += 1;
         let (id, object) = (state.last_id, object.cloned());
         state.running.push(Operation { id, action, object });
-        Some(Running {
+        Some(OperationGuard {
             operations: self,
             id,
         })
@@ -47,7 +47,7 @@ impl Operations {
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for OperationGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.operations.0.lock();
         state.running.retain(|operation| operation.id != self.id);

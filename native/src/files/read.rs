@@ -1,4 +1,4 @@
-//! Reading one file at offsets, from the page cache if that will do.
+//! Positional reads of one file, served from the page cache when possible.
 
 use std::fs::File;
 use std::future::Future;
@@ -19,9 +19,9 @@ use crate::{blocking, sys};
 #[derive(Clone)]
 pub struct FileReader(Arc<ReadFile>);
 
-/// Where a reader gets its descriptor.
+/// The source of a reader's file descriptor.
 pub(super) enum Source {
-    /// Segments and files of the archive are few, and read briefly.
+    /// WAL segments and archive files stay open, because they are few and are read only briefly.
     Open(Arc<File>),
     Table(Arc<TableFile>),
 }
@@ -46,9 +46,9 @@ struct ReadFile {
     source: Source,
     object: Object,
     len: u64,
-    /// Cleared when the system has said that it cannot read from the cache alone.
-    can_try: AtomicBool,
-    reads: Arc<Queue>,
+    /// Cleared once the system reports that it does not support reading from the page cache only.
+    supports_cached_reads: AtomicBool,
+    read_queue: Arc<Queue>,
     operations: Arc<Operations>,
 }
 
@@ -57,15 +57,15 @@ impl FileReader {
         source: Source,
         object: Object,
         len: u64,
-        reads: Arc<Queue>,
+        read_queue: Arc<Queue>,
         operations: Arc<Operations>,
     ) -> Self {
         Self(Arc::new(ReadFile {
             source,
             object,
             len,
-            can_try: AtomicBool::new(true),
-            reads,
+            supports_cached_reads: AtomicBool::new(true),
+            read_queue,
             operations,
         }))
     }
@@ -89,8 +89,8 @@ impl Reader for FileReader {
             if file.may_block() {
                 return file.read(offset, len);
             }
-            let reads = file.reads.clone();
-            reads.run(move || file.read(offset, len)).await
+            let read_queue = file.read_queue.clone();
+            read_queue.run(move || file.read(offset, len)).await
         }
     }
 }
@@ -102,33 +102,33 @@ impl ReadFile {
     }
 
     fn read(&self, offset: u64, len: u32) -> Result<Bytes> {
-        self.check(offset, len)?;
-        let _timed = self.operations.begin("reading", Some(&self.object));
+        self.check_bounds(offset, len)?;
+        let _operation = self.operations.begin("reading", Some(&self.object));
         (self.source.open())
             .and_then(|file| sys::read_exact_at(&file, offset, len as usize))
             .map(Bytes::from)
-            .map_err(|error| self.fail(offset, &error))
+            .map_err(|error| self.read_error(offset, &error))
     }
 
     fn read_cached(&self, offset: u64, len: u32) -> Option<Result<Bytes>> {
-        if let Err(error) = self.check(offset, len) {
+        if let Err(error) = self.check_bounds(offset, len) {
             return Some(Err(error));
         }
-        if !self.can_try.load(Ordering::Relaxed) {
+        if !self.supports_cached_reads.load(Ordering::Relaxed) {
             return None;
         }
         let file = self.source.if_open()?;
         match sys::read_cached(&file, offset, len as usize) {
             Ok(bytes) => bytes.map(|bytes| Ok(Bytes::from(bytes))),
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                self.can_try.store(false, Ordering::Relaxed);
+                self.supports_cached_reads.store(false, Ordering::Relaxed);
                 None
             }
-            Err(error) => Some(Err(self.fail(offset, &error))),
+            Err(error) => Some(Err(self.read_error(offset, &error))),
         }
     }
 
-    fn check(&self, offset: u64, len: u32) -> Result<()> {
+    fn check_bounds(&self, offset: u64, len: u32) -> Result<()> {
         let end = offset.checked_add(u64::from(len));
         if end.is_some_and(|end| end <= self.len) {
             return Ok(());
@@ -139,7 +139,7 @@ impl ReadFile {
             .at(offset))
     }
 
-    fn fail(&self, offset: u64, error: &io::Error) -> Error {
+    fn read_error(&self, offset: u64, error: &io::Error) -> Error {
         failure("reading", error).on(self.object.clone()).at(offset)
     }
 }

@@ -1,8 +1,8 @@
-//! Files of tables and large values, of which only a bounded number is open.
+//! A cache of file descriptors, which bounds the number of open SSTables and value files.
 //!
-//! A reader holds a path, and borrows a descriptor for each read from a cache that all stores of the process share, as
-//! they share its limit. A file that is removed while it has readers is only renamed, and unlinked when the last of
-//! them is dropped.
+//! A reader holds a path, and borrows a descriptor for each read. All stores of a process share the cache, because they
+//! share the limit on open files. A file that is removed while it has readers is only renamed, and is unlinked when its
+//! last reader is dropped.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -19,12 +19,12 @@ use super::data_dir::DataDir;
 use super::names;
 use crate::sys::{self, OpenMode};
 
-/// Bounds on the number of open tables, whatever the limit of the process is.
+/// Bounds on the number of open tables, regardless of the process's limit.
 const MIN_OPEN_TABLES: u64 = 4;
 pub(crate) const MAX_OPEN_TABLES: u64 = 8192;
 
-/// Descriptors by [`TableFile::key`]. Unless told otherwise, it leaves three quarters of the limit to the program.
-static OPEN: LazyLock<Cache<u64, Arc<File>>> = LazyLock::new(|| {
+/// Open descriptors by [`TableFile::key`]. By default, the cache uses at most a quarter of the process's limit.
+static OPEN_FILES: LazyLock<Cache<u64, Arc<File>>> = LazyLock::new(|| {
     let tables = sys::descriptor_limit() / 4;
     let tables = tables.clamp(MIN_OPEN_TABLES, MAX_OPEN_TABLES);
     let options = OptionsBuilder::new()
@@ -49,27 +49,27 @@ static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
 /// `tables` is clamped to between 4 and 8,192. The default is a quarter of the soft limit on open files. Files beyond
 /// the limit are closed, and reopened on demand.
 pub fn set_max_open_tables(tables: u64) {
-    OPEN.set_capacity(tables.clamp(MIN_OPEN_TABLES, MAX_OPEN_TABLES));
+    OPEN_FILES.set_capacity(tables.clamp(MIN_OPEN_TABLES, MAX_OPEN_TABLES));
 }
 
-/// Runs `open`, and closes tables for as long as it fails for lack of a descriptor.
-pub(super) fn with_descriptor<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+/// Runs `open`, and closes cached tables and retries for as long as it runs out of descriptors.
+pub(super) fn with_descriptor_retry<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match open() {
             Err(error) if sys::is_out_of_descriptors(&error) => {
-                let Some((key, _)) = OPEN.iter().next() else {
+                let Some((key, _)) = OPEN_FILES.iter().next() else {
                     return Err(error);
                 };
-                OPEN.remove(&key);
+                OPEN_FILES.remove(&key);
             }
             opened => return opened,
         }
     }
 }
 
-/// Opens a file of a store, and closes tables if that takes their descriptors.
+/// Opens a file of a store, and closes cached tables if it needs their descriptors.
 pub(super) fn open_file(dir: &DataDir, name: &Path, mode: OpenMode) -> io::Result<File> {
-    dir.run(|dir| with_descriptor(|| dir.open_file(name, mode)))
+    dir.run(|dir| with_descriptor_retry(|| dir.open_file(name, mode)))
 }
 
 /// The tables of one directory that have readers, by id.
@@ -77,11 +77,11 @@ pub(super) fn open_file(dir: &DataDir, name: &Path, mode: OpenMode) -> io::Resul
 pub(super) struct Tables(Mutex<HashMap<u64, Weak<TableFile>>>);
 
 impl Tables {
-    /// The table `id` at `path` in `dir`. All of its readers share one descriptor.
+    /// Returns the handle for table `id` at `path` in `dir`. All readers of a table share one descriptor.
     pub(super) fn get(&self, id: u64, dir: Arc<DataDir>, path: PathBuf) -> Arc<TableFile> {
         let mut tables = self.0.lock();
-        let known = tables.get(&id).and_then(Weak::upgrade);
-        if let Some(table) = known.filter(|table| table.location.lock().path == path) {
+        let existing = tables.get(&id).and_then(Weak::upgrade);
+        if let Some(table) = existing.filter(|table| table.location.lock().path == path) {
             return table;
         }
         let table = Arc::new(TableFile {
@@ -104,7 +104,7 @@ impl Tables {
             return Ok(());
         };
         // A rename can fail on a full disk, where unlinking does not.
-        if !is_removed || table.set_aside(path).is_err() {
+        if !is_removed || table.mark_removed(path).is_err() {
             let pinned = table.open().map(|file| drop(table.pinned.set(file)));
             names::ignore_missing(pinned)?;
         }
@@ -113,30 +113,33 @@ impl Tables {
     }
 }
 
-/// A file that can be read for as long as this exists, whether it is open or not.
+/// A file that stays readable for the lifetime of this handle, even while its descriptor is closed.
 pub(super) struct TableFile {
     /// Unique in the process.
     key: u64,
     dir: Arc<DataDir>,
     /// Locked while the file is opened or renamed.
     location: Mutex<Location>,
-    /// The descriptor of a file that has lost its name.
+    /// Keeps the file open once it can no longer be reopened by its path.
     pinned: OnceLock<Arc<File>>,
 }
 
 struct Location {
     path: PathBuf,
-    /// The file only stays for its readers.
+    /// Whether the file was removed, and is kept only for its readers.
     is_removed: bool,
 }
 
 impl TableFile {
-    /// The file, if it is open. Never waits for the disk.
+    /// Returns the file if it is already open. Never blocks on the disk.
     pub(super) fn if_open(&self) -> Option<Arc<File>> {
-        self.pinned.get().cloned().or_else(|| OPEN.get(&self.key))
+        self.pinned
+            .get()
+            .cloned()
+            .or_else(|| OPEN_FILES.get(&self.key))
     }
 
-    /// The file, opened if necessary.
+    /// Returns the file, and opens it if necessary.
     pub(super) fn open(&self) -> io::Result<Arc<File>> {
         if let Some(file) = self.if_open() {
             return Ok(file);
@@ -147,17 +150,18 @@ impl TableFile {
         }
         let file = Arc::new(open_file(&self.dir, &location.path, OpenMode::Read)?);
         sys::skip_access_times(&file);
-        OPEN.insert(self.key, Arc::clone(&file));
+        OPEN_FILES.insert(self.key, Arc::clone(&file));
         Ok(file)
     }
 
-    /// Frees the name `path`. A file elsewhere belongs to a store that is only read, and stays there.
-    fn set_aside(&self, path: &Path) -> io::Result<()> {
+    /// Renames the file to free the name `path`. A file at another path belongs to a read-only base store, and is not
+    /// moved.
+    fn mark_removed(&self, path: &Path) -> io::Result<()> {
         let mut location = self.location.lock();
         if location.path == path {
-            let aside = names::removed(path, self.key);
-            self.dir.run(|dir| dir.rename(path, &aside))?;
-            (location.path, location.is_removed) = (aside, true);
+            let removed_path = names::removed_path(path, self.key);
+            self.dir.run(|dir| dir.rename(path, &removed_path))?;
+            (location.path, location.is_removed) = (removed_path, true);
         }
         Ok(())
     }
@@ -165,7 +169,7 @@ impl TableFile {
 
 impl Drop for TableFile {
     fn drop(&mut self) {
-        OPEN.remove(&self.key);
+        OPEN_FILES.remove(&self.key);
         let Location { path, is_removed } = self.location.get_mut();
         if *is_removed
             && let Err(error) = names::ignore_missing(self.dir.run(|dir| dir.remove_file(path)))

@@ -57,7 +57,7 @@ pub struct FollowArgs {
     pub json: bool,
 }
 
-/// Unlike a plain function as a parser, it does not repeat the URL in its error: that may contain a password.
+/// Parses the source URL. Unlike a plain parser function, it does not echo the URL in errors, as it may contain a password.
 #[derive(Clone)]
 struct SourceParser;
 
@@ -70,14 +70,14 @@ impl TypedValueParser for SourceParser {
         _: Option<&clap::Arg>,
         url: &OsStr,
     ) -> Result<String, clap::Error> {
-        parse_source(&url.to_string_lossy()).map_err(|why| {
-            let message = format!("invalid source URL: {why}");
+        parse_source(&url.to_string_lossy()).map_err(|reason| {
+            let message = format!("invalid source URL: {reason}");
             command.clone().error(ErrorKind::ValueValidation, message)
         })
     }
 }
 
-/// The HOST:PORT of a URL.
+/// Extracts `HOST:PORT` from a source URL.
 fn parse_source(url: &str) -> Result<String, &'static str> {
     let address = match url.split_once("://") {
         None => url,
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_is_a_host_and_a_port() {
+    fn source_urls_parse_to_a_host_and_port() {
         for (url, address) in [
             ("redis://old:7/", "old:7"),
             ("old", "old:6379"),

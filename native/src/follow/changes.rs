@@ -1,16 +1,16 @@
-//! Applies the writes of the replication stream, and finds those whose effect is in doubt. Their keys are *stale*, and
-//! are copied anew at the end of the round.
+//! Applies the writes of the replication stream, and detects those whose effect is uncertain. Their keys are *stale*, and
+//! are copied again at the end of the round.
 //!
-//! | a write | because |
+//! | A write is uncertain if it | Reason |
 //! |---|---|
-//! | lies before the moment of a resumption | the target may have it already |
-//! | is refused | its keys are in several slots of a cluster, it is too large, or its outcome is unknown |
-//! | depends on a key that the target lacks, or will at once | the key may have expired while the write was under way |
-//! | depends on a [hash field](super::fields) that the target lacks | the same |
-//! | depends on a key that is stale, or was copied after it | that key is not as the write found it |
+//! | precedes the source's offset at resumption | the target may have applied it already |
+//! | is rejected | its keys span several slots of a cluster, it is too large, or its outcome is unknown |
+//! | depends on a key that is missing or about to expire on the target | the key may have expired in transit |
+//! | depends on a [hash field](super::fields) that the target lacks | the field may have expired in transit |
+//! | depends on a key that is stale, or was copied later | the key differs from what the write saw on the source |
 //!
-//! A copy tells between which offsets of the stream it was made. It has the writes before these, which are left out;
-//! one between them makes it stale again.
+//! Each copy of a key records the stream offsets between which it was made. Earlier writes are contained in the copy and
+//! are skipped; a write between the offsets makes the key stale again.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::RangeInclusive;
@@ -20,38 +20,38 @@ use trilith::command::{Command, Condition, Expiry, Reply};
 use trilith::restore::written_keys;
 
 use super::copier::{Key, check_accepted, now_ms};
-use super::fields::FieldDoubts;
-use super::{Copier, Outcome};
+use super::fields::FieldExpiryTracker;
+use super::{Copier, FollowResult};
 
-/// By how much the clocks of this machine and of the target may differ.
+/// The maximum assumed clock skew between this machine and the target.
 const CLOCK_MARGIN_MS: u64 = 1000;
 
-/// See the module.
+/// Batches writes for the target, and tracks the keys that must be copied again.
 #[derive(Default)]
-pub struct Changes {
-    /// The target may have writes up to this offset.
+pub struct ChangeApplier {
+    /// The target may already have applied writes up to this offset.
     uncertain_upto: u64,
     batch: Vec<Command>,
     stale: BTreeSet<Key>,
-    fields: FieldDoubts,
-    /// The offsets of copies that the stream has not reached yet.
+    field_tracker: FieldExpiryTracker,
+    /// The offset range of each key's copy, until the stream has passed it.
     copied_at: HashMap<Key, RangeInclusive<u64>>,
 }
 
-impl Changes {
-    pub fn uncertain_upto(offset: u64) -> Self {
+impl ChangeApplier {
+    pub fn with_uncertain_upto(offset: u64) -> Self {
         Self {
             uncertain_upto: offset,
             ..Self::default()
         }
     }
 
-    /// Whether the target may have the command that ends at `offset` already.
+    /// Whether the target may already have applied the command that ends at `offset`.
     pub fn is_uncertain(&self, offset: u64) -> bool {
         offset <= self.uncertain_upto
     }
 
-    /// Takes a write that ends at `offset`.
+    /// Queues a write that ends at `offset`, or marks its keys as stale if its effect is uncertain.
     pub fn push(&mut self, database: u8, mut command: Command, offset: u64) {
         if let Some(writes) = command.unconditional_writes() {
             for write in writes {
@@ -60,53 +60,56 @@ impl Changes {
             return;
         }
         if let Command::Set(set) = &mut command {
-            // The stream only has writes that were done.
+            // The stream contains only writes that took effect, so their conditions can be dropped.
             (set.condition, set.get) = (Condition::Always, false);
         }
-        let reads_others = matches!(&command, Command::Call(call) if call.reads_unnamed_keys());
+        let reads_unnamed_keys =
+            matches!(&command, Command::Call(call) if call.reads_unnamed_keys());
         let command = command.in_database(database);
-        let is_out_of_step = |key: Key| self.stale.contains(&key) || self.may_have(&key, offset);
-        if reads_others || self.is_uncertain(offset) || keys(&command).any(is_out_of_step) {
-            self.touch(written(&command), offset);
+        let is_out_of_sync =
+            |key: Key| self.stale.contains(&key) || self.copy_may_contain(&key, offset);
+        if reads_unnamed_keys || self.is_uncertain(offset) || keys(&command).any(is_out_of_sync) {
+            self.mark_stale(modified_keys(&command), offset);
         } else {
             self.batch.push(command);
         }
     }
 
-    /// Takes the keys of a write that ends at `offset`, and is not applied.
-    pub fn touch(&mut self, keys: impl IntoIterator<Item = Key>, offset: u64) {
+    /// Marks the keys of an unapplied write that ends at `offset` as stale, unless their copies contain the write.
+    pub fn mark_stale(&mut self, keys: impl IntoIterator<Item = Key>, offset: u64) {
         for key in keys {
-            if !self.has_already(&key, offset) {
+            if !self.copy_contains(&key, offset) {
                 self.stale.insert(key);
             }
         }
     }
 
-    fn has_already(&self, key: &Key, offset: u64) -> bool {
+    fn copy_contains(&self, key: &Key, offset: u64) -> bool {
         self.copied_at
             .get(key)
             .is_some_and(|copied_at| offset <= *copied_at.start())
     }
 
-    fn may_have(&self, key: &Key, offset: u64) -> bool {
+    fn copy_may_contain(&self, key: &Key, offset: u64) -> bool {
         self.copied_at
             .get(key)
             .is_some_and(|copied_at| offset <= *copied_at.end())
     }
 
-    /// Empties a database, or all. That may be repeated: the writes behind it bring back what it takes too much.
-    pub fn clear(&mut self, database: Option<u8>, copier: &mut Copier<'_>) -> Outcome<()> {
+    /// Flushes one database, or all. Repeating a flush is safe, because the later writes restore any keys that it wrongly
+    /// removes.
+    pub fn clear(&mut self, database: Option<u8>, copier: &mut Copier<'_>) -> FollowResult<()> {
         self.apply(copier)?;
         self.copied_at
             .retain(|key, _| database.is_some_and(|database| key.database != u64::from(database)));
         let clear = database.map_or(Command::FlushAll, |database| {
             Command::FlushDb.in_database(database)
         });
-        check_accepted(&copier.ask(&[clear])?)
+        check_accepted(&copier.execute(&[clear])?)
     }
 
-    /// Brings everything up to `offset` to the target.
-    pub fn end_round(&mut self, offset: u64, copier: &mut Copier<'_>) -> Outcome<()> {
+    /// Applies the queued writes and copies the stale keys, which brings the target up to `offset`.
+    pub fn end_round(&mut self, offset: u64, copier: &mut Copier<'_>) -> FollowResult<()> {
         self.apply(copier)?;
         self.copied_at
             .retain(|_, copied_at| *copied_at.end() > offset);
@@ -119,24 +122,25 @@ impl Changes {
         Ok(())
     }
 
-    fn apply(&mut self, copier: &mut Copier<'_>) -> Outcome<()> {
+    fn apply(&mut self, copier: &mut Copier<'_>) -> FollowResult<()> {
         let batch = std::mem::take(&mut self.batch);
-        let mut deadlines = deadlines_before(&batch, copier)?;
-        let replies = copier.ask(&batch)?;
+        let mut deadlines = fetch_deadlines(&batch, copier)?;
+        let replies = copier.execute(&batch)?;
         let applied_ms = now_ms();
-        let passed_ms = applied_ms + CLOCK_MARGIN_MS;
+        let expiry_horizon_ms = applied_ms + CLOCK_MARGIN_MS;
         for (command, reply) in batch.iter().zip(replies) {
-            let is_doubtful = |key: Key| self.stale.contains(&key) || deadlines[&key] <= passed_ms;
+            let is_unreliable =
+                |key: Key| self.stale.contains(&key) || deadlines[&key] <= expiry_horizon_ms;
             if reply.is_error()
-                || self.fields.is_in_doubt(command, &reply, applied_ms)
-                || depends_on_keys(command) && keys(command).any(is_doubtful)
+                || self.field_tracker.needs_recopy(command, &reply, applied_ms)
+                || depends_on_keys(command) && keys(command).any(is_unreliable)
             {
-                self.stale.extend(written(command));
+                self.stale.extend(modified_keys(command));
             }
-            if let Some(set_ms) = deadline_set_by(command)
+            if let Some(deadline_ms) = deadline_set_by(command)
                 && let Some(key) = keys(command).next()
             {
-                deadlines.insert(key, set_ms);
+                deadlines.insert(key, deadline_ms);
             }
         }
         copier.run.output.commands += batch.len() as u64;
@@ -144,20 +148,20 @@ impl Changes {
     }
 }
 
-/// For each key that a command depends on, when it expires at the target: 0 if it is not there.
-fn deadlines_before(batch: &[Command], copier: &mut Copier<'_>) -> Outcome<HashMap<Key, u64>> {
+/// Returns the expiry time on the target of each key that the batch depends on, or 0 for a missing key.
+fn fetch_deadlines(batch: &[Command], copier: &mut Copier<'_>) -> FollowResult<HashMap<Key, u64>> {
     let keys: BTreeSet<Key> = batch
         .iter()
         .filter(|command| depends_on_keys(command))
         .flat_map(keys)
         .collect();
-    let read =
+    let pttl =
         |key: &Key| Command::call("pttl", [key.name.clone()]).in_database(key.database as u8);
-    let asked_ms = now_ms();
-    let replies = copier.ask(&keys.iter().map(read).collect::<Vec<_>>())?;
+    let requested_ms = now_ms();
+    let replies = copier.execute(&keys.iter().map(pttl).collect::<Vec<_>>())?;
     let deadlines = replies.into_iter().map(|reply| match reply {
         Reply::Int(-1) => u64::MAX,
-        Reply::Int(left_ms @ 0..) => asked_ms + left_ms.unsigned_abs(),
+        Reply::Int(ttl_ms @ 0..) => requested_ms + ttl_ms.unsigned_abs(),
         _ => 0,
     });
     Ok(keys.into_iter().zip(deadlines).collect())
@@ -171,7 +175,7 @@ fn depends_on_keys(command: &Command) -> bool {
     }
 }
 
-/// The deadline that a command gives its key; 0 if that has passed.
+/// Returns the expiry time that a command sets on its key, or 0 if that time has passed.
 fn deadline_set_by(command: &Command) -> Option<u64> {
     let expiry = match command.split_database().1 {
         Command::Set(set) => set.expiry,
@@ -191,12 +195,12 @@ fn keys(command: &Command) -> impl Iterator<Item = Key> {
     in_database(database.into(), command.keys().cloned())
 }
 
-fn written(command: &Command) -> impl Iterator<Item = Key> {
+fn modified_keys(command: &Command) -> impl Iterator<Item = Key> {
     let (database, command) = command.split_database();
     in_database(database.into(), written_keys(command))
 }
 
-/// The keys with these names in a database.
+/// Qualifies key names with a database.
 pub fn in_database(
     database: u64,
     names: impl IntoIterator<Item = Bytes>,
@@ -210,14 +214,14 @@ mod tests {
 
     #[test]
     fn a_write_during_a_copy_is_neither_applied_nor_dropped() {
-        // The offset of the write; whether the key is copied again; whether the write is applied.
+        // Each case has the write's offset, whether the key is copied again, and whether the write is applied.
         for (offset, is_stale, is_applied) in [
             (10, false, false),
             (11, true, false),
             (20, true, false),
             (21, false, true),
         ] {
-            let mut changes = Changes::default();
+            let mut changes = ChangeApplier::default();
             let keys = in_database(0, ["k".into()]);
             changes.copied_at.extend(keys.map(|key| (key, 10..=20)));
             changes.push(0, Command::call("persist", ["k".into()]), offset);

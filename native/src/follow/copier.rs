@@ -1,4 +1,5 @@
-//! Both connections, and copies of single keys: DUMP at the source, and commands of bounded size at the target.
+//! The connections to the source and the target, and copying of individual keys: DUMP on the source, and commands of
+//! bounded size on the target.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -13,19 +14,19 @@ use trilith::command::{
 };
 use trilith::restore::{Libraries, describe_skipped};
 
-use super::source::{Found, fields_of};
-use super::{Outcome, Run, Source, Trouble};
+use super::source::{DumpResult, parse_info};
+use super::{FollowError, FollowResult, FollowRun, Source};
 use crate::archive::libraries;
-use crate::archive::live::Live;
+use crate::archive::server_sink::ServerSink;
 use crate::operate::count;
 
-/// Keys in one pipeline, for which the source's other clients wait.
-const KEYS_AT_ONCE: usize = 100;
-/// The most commands that are sent to the target at a time, and the most bytes.
-const BATCH_COMMANDS: usize = 512;
-const BATCH_BYTES: usize = 1 << 20;
-/// How much of a key an error shows.
-const SHOWN_KEY_BYTES: usize = 256;
+/// Limits a DUMP pipeline, because the source's other clients wait while it runs.
+const MAX_PIPELINE_KEYS: usize = 100;
+/// The limits of one batch of commands for the target.
+const MAX_BATCH_COMMANDS: usize = 512;
+const MAX_BATCH_BYTES: usize = 1 << 20;
+/// Keys in error messages are truncated to this length.
+const MAX_PRINTED_KEY_BYTES: usize = 256;
 
 /// A key of the source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,19 +35,18 @@ pub struct Key {
     pub name: Bytes,
 }
 
-/// A key that was copied.
-pub struct Copied {
+pub struct CopiedKey {
     pub key: Key,
-    /// The source had this value somewhere between these offsets of the replication stream.
+    /// The value was read at some point between these offsets of the replication stream.
     pub offsets: Option<RangeInclusive<u64>>,
     pub is_stream: bool,
 }
 
-/// See the module.
+/// Copies keys from the source to the target, and owns the connections to both.
 pub struct Copier<'a> {
-    pub run: &'a mut Run,
+    pub run: &'a mut FollowRun,
     pub source: Source,
-    pub target: Live,
+    pub target: ServerSink,
     batch: Vec<Command>,
     batch_bytes: usize,
 }
@@ -58,42 +58,42 @@ pub fn now_ms() -> u64 {
         .as_millis() as u64
 }
 
-/// What a key is called that Trilith cannot hold.
-pub fn long_key() -> String {
+/// Returns the report label for keys that exceed Trilith's length limit.
+pub fn long_key_label() -> String {
     format!("key of more than {MAX_KEY_BYTES} bytes")
 }
 
-/// Fails at the first error among replies of the target.
-pub fn check_accepted(replies: &[Reply]) -> Outcome<()> {
+/// Fails if any of the target's replies is an error.
+pub fn check_accepted(replies: &[Reply]) -> FollowResult<()> {
     replies.iter().try_for_each(|reply| match reply {
-        Reply::Error(why) => Err(Trouble::target_refuses(why)),
+        Reply::Error(error) => Err(FollowError::target_rejected(error)),
         _ => Ok(()),
     })
 }
 
 impl<'a> Copier<'a> {
-    pub fn connect(run: &'a mut Run) -> Outcome<Self> {
+    pub fn connect(run: &'a mut FollowRun) -> FollowResult<Self> {
         let source = Source::connect(&run.args.source)?;
-        let mut target = Live::connect(&run.args.at, true).map_err(Trouble::of_target)?;
+        let mut target = ServerSink::connect(&run.args.at, true).map_err(FollowError::target_io)?;
         let info = target
             .connection
-            .ask(&["INFO", "server"])
-            .map_err(Trouble::of_target)?;
-        // This also keeps a command line with the servers exchanged, or with one twice, from emptying the source.
-        if !fields_of(&info).contains_key("trilith_version")
-            || fields_of(&info).get("run_id") == source.run_id.as_ref()
+            .request(&["INFO", "server"])
+            .map_err(FollowError::target_io)?;
+        // This also protects the source from being flushed if the two addresses are swapped or identical.
+        if !parse_info(&info).contains_key("trilith_version")
+            || parse_info(&info).get("run_id") == source.run_id.as_ref()
         {
-            let what = format!(
+            let message = format!(
                 "the target {} is not a Trilith server, or is the source itself",
                 run.args.at
             );
-            return Err(Trouble::lasting(
-                what,
+            return Err(FollowError::fatal(
+                message,
                 "pass the source as the URL and the Trilith server as --at",
             ));
         }
         if target.databases() < DATABASES {
-            return Err(Trouble::Passing(format!(
+            return Err(FollowError::Transient(format!(
                 "the target {} does not support all databases; check that every node has been upgraded",
                 run.args.at
             )));
@@ -107,24 +107,24 @@ impl<'a> Copier<'a> {
         })
     }
 
-    /// The target's reply to each command.
-    pub fn ask(&mut self, commands: &[Command]) -> Outcome<Vec<Reply>> {
+    /// Sends commands to the target, and returns their replies.
+    pub fn execute(&mut self, commands: &[Command]) -> FollowResult<Vec<Reply>> {
         self.target
-            .ask_all_nodes(commands)
-            .map_err(Trouble::of_target)
+            .execute_on_cluster(commands)
+            .map_err(FollowError::target_io)
     }
 
-    pub fn target_keys(&mut self) -> Outcome<u64> {
-        self.target.keys().map_err(Trouble::of_target)
+    pub fn target_key_count(&mut self) -> FollowResult<u64> {
+        self.target.count_keys().map_err(FollowError::target_io)
     }
 
-    /// Fails unless a full copy may replace what the target has.
-    pub fn check_replaceable(&mut self) -> Outcome<()> {
-        let keys = self.target_keys()?;
+    /// Fails unless a full copy may replace the target's data.
+    pub fn check_replaceable(&mut self) -> FollowResult<()> {
+        let keys = self.target_key_count()?;
         if keys == 0 || self.run.owns_target || self.run.args.allow_flush {
             return Ok(());
         }
-        Err(Trouble::lasting(
+        Err(FollowError::fatal(
             format!(
                 "a full copy is required, but the target {} is not empty ({})",
                 self.run.args.at,
@@ -135,75 +135,78 @@ impl<'a> Copier<'a> {
     }
 
     /// Empties the target for a full copy.
-    pub fn start_over(&mut self) -> Outcome<()> {
+    pub fn reset_target(&mut self) -> FollowResult<()> {
         self.check_replaceable()?;
-        self.run.folder.reset()?;
+        self.run.state_file.reset()?;
         if self.run.owns_libraries || self.run.args.allow_flush {
             let flushed = self
                 .target
                 .connection
-                .ask(&["FUNCTION", "FLUSH"])
-                .map_err(Trouble::of_target)?;
-            // A user who may not remove libraries has not loaded any.
-            if !matches!(&flushed, Reply::Error(why) if why.starts_with("NOPERM")) {
+                .request(&["FUNCTION", "FLUSH"])
+                .map_err(FollowError::target_io)?;
+            // A user without permission to remove libraries cannot have loaded any.
+            if !matches!(&flushed, Reply::Error(error) if error.starts_with("NOPERM")) {
                 check_accepted(&[flushed])?;
             }
         } else {
             let listed =
-                libraries::list(&mut self.target.connection).map_err(Trouble::of_target)?;
+                libraries::list(&mut self.target.connection).map_err(FollowError::target_io)?;
             self.run.owns_libraries = listed.is_ok_and(|listed| listed.iter().next().is_none());
         }
-        // Writes of the last session may not be counted yet.
-        if std::mem::replace(&mut self.run.owns_target, true) || self.target_keys()? > 0 {
-            check_accepted(&self.ask(&[Command::FlushAll])?)?;
+        // The key count may not yet include the writes of the previous session.
+        if std::mem::replace(&mut self.run.owns_target, true) || self.target_key_count()? > 0 {
+            check_accepted(&self.execute(&[Command::FlushAll])?)?;
         }
         Ok(())
     }
 
-    /// Counts something that is left out, and names it the first time.
-    pub fn pass_over(&mut self, what: String, count: u64) {
-        let Run { folder, output, .. } = &mut *self.run;
-        if !folder.state.skipped.contains_key(&what) {
-            let label = describe_skipped(&what);
-            output.note("passed over", &format!("Skipped: {label}."));
+    /// Counts skipped data, and reports each kind the first time.
+    pub fn record_skipped(&mut self, kind: String, count: u64) {
+        let FollowRun {
+            state_file, output, ..
+        } = &mut *self.run;
+        if !state_file.state.skipped.contains_key(&kind) {
+            let label = describe_skipped(&kind);
+            output.message("passed over", &format!("Skipped: {label}."));
         }
-        *folder.state.skipped.entry(what).or_default() += count;
+        *state_file.state.skipped.entry(kind).or_default() += count;
     }
 
-    /// Counts something that Trilith does not hold, or fails and names it with its key.
-    pub fn unsupported(&mut self, what: String, key: Option<&Key>) -> Outcome<()> {
+    /// Counts unsupported data as skipped. Without `--skip-unsupported`, fails with an error that names the data and its
+    /// key.
+    pub fn skip_or_fail(&mut self, kind: String, key: Option<&Key>) -> FollowResult<()> {
         if !self.run.args.skip_unsupported {
             let key = key.map(|key| {
                 format!(
                     ", at key {}",
-                    key.name[..key.name.len().min(SHOWN_KEY_BYTES)].escape_ascii()
+                    key.name[..key.name.len().min(MAX_PRINTED_KEY_BYTES)].escape_ascii()
                 )
             });
-            return Err(Trouble::unsupported(
-                &(describe_skipped(&what) + &key.unwrap_or_default()),
+            return Err(FollowError::unsupported(
+                &(describe_skipped(&kind) + &key.unwrap_or_default()),
             ));
         }
-        self.run.folder.state.incomplete = true;
-        self.pass_over(what, 1);
+        self.run.state_file.state.incomplete = true;
+        self.record_skipped(kind, 1);
         Ok(())
     }
 
-    pub fn load_libraries(&mut self, all: &Libraries) -> Outcome<()> {
-        let refusals =
-            libraries::load(&mut self.target.connection, all).map_err(Trouble::of_target)?;
-        refusals
+    pub fn load_libraries(&mut self, libraries_to_load: &Libraries) -> FollowResult<()> {
+        let rejections = libraries::load(&mut self.target.connection, libraries_to_load)
+            .map_err(FollowError::target_io)?;
+        rejections
             .into_iter()
-            .try_for_each(|refusal| self.unsupported(refusal, None))
+            .try_for_each(|rejection| self.skip_or_fail(rejection, None))
     }
 
-    /// Gives keys of the target the values and deadlines that they have at the source now, or removes them.
-    pub fn copy(&mut self, keys: BTreeSet<Key>) -> Outcome<Vec<Copied>> {
+    /// Copies the current values and expiry times of `keys` to the target, and deletes the keys that the source lacks.
+    pub fn copy(&mut self, keys: BTreeSet<Key>) -> FollowResult<Vec<CopiedKey>> {
         let keys = Vec::from_iter(keys);
         let mut copied = Vec::with_capacity(keys.len());
         let databases = keys.chunk_by(|one, other| one.database == other.database);
-        for some in databases.flat_map(|keys| keys.chunks(KEYS_AT_ONCE)) {
-            for key in self.copy_some(some, &mut copied)? {
-                self.copy_some(&[key], &mut copied)?;
+        for group in databases.flat_map(|keys| keys.chunks(MAX_PIPELINE_KEYS)) {
+            for key in self.copy_group(group, &mut copied)? {
+                self.copy_group(&[key], &mut copied)?;
             }
         }
         self.flush()?;
@@ -211,19 +214,19 @@ impl<'a> Copier<'a> {
         Ok(copied)
     }
 
-    /// Copies keys of one database with one pipeline. Returns those that have to be copied alone, because they are large.
-    fn copy_some(&mut self, keys: &[Key], copied: &mut Vec<Copied>) -> Outcome<Vec<Key>> {
+    /// Copies keys of one database with one pipeline. Returns the large keys that must be copied individually.
+    fn copy_group(&mut self, keys: &[Key], copied: &mut Vec<CopiedKey>) -> FollowResult<Vec<Key>> {
         let (dumps, mut large) = (self.source.dump(keys)?, Vec::new());
         if let Some(offsets) = &dumps.offsets {
-            self.run.folder.announce(*offsets.end())?;
+            self.run.state_file.record_intent(*offsets.end())?;
         }
         for (key, value) in keys.iter().zip(dumps.values) {
             let Some(value) = value else {
                 large.push(key.clone());
                 continue;
             };
-            let is_stream = self.admits(key, &value)? && self.write(key, value)?;
-            copied.push(Copied {
+            let is_stream = self.check_supported(key, &value)? && self.write(key, value)?;
+            copied.push(CopiedKey {
                 key: key.clone(),
                 offsets: dumps.offsets.clone(),
                 is_stream,
@@ -232,38 +235,38 @@ impl<'a> Copier<'a> {
         Ok(large)
     }
 
-    /// Whether the target can hold a key. One that it cannot hold is only missed if it exists.
-    fn admits(&mut self, key: &Key, value: &Found) -> Outcome<bool> {
-        let what = if key.name.len() > MAX_KEY_BYTES {
-            long_key()
+    /// Whether the target can store a key. An unsupported key is reported only if it exists on the source.
+    fn check_supported(&mut self, key: &Key, value: &DumpResult) -> FollowResult<bool> {
+        let label = if key.name.len() > MAX_KEY_BYTES {
+            long_key_label()
         } else if key.database >= u64::from(DATABASES) {
             format!("database {}", key.database)
         } else {
             return Ok(true);
         };
-        if !matches!(value, Found::Nothing) {
-            self.unsupported(what, Some(key))?;
+        if !matches!(value, DumpResult::Missing) {
+            self.skip_or_fail(label, Some(key))?;
         }
         Ok(false)
     }
 
-    /// Replaces a key. Returns whether it is a stream.
-    fn write(&mut self, key: &Key, value: Found) -> Outcome<bool> {
+    /// Replaces a key on the target. Returns whether it is a stream.
+    fn write(&mut self, key: &Key, value: DumpResult) -> FollowResult<bool> {
         let delete = Command::Del(vec![key.name.clone()]);
-        if let Found::Refused(why) = &value {
+        if let DumpResult::Rejected(error) = &value {
             // Trilith rejects a DUMP only for its size, and a snapshot has no such limit.
-            if self.source.is_trilith && self.run.folder.state.position.is_some() {
-                let name = key.name[..key.name.len().min(SHOWN_KEY_BYTES)].escape_ascii();
-                return Err(Trouble::Passing(format!(
-                    "the source cannot dump key {name}, which requires a full copy ({why})"
+            if self.source.is_trilith && self.run.state_file.state.position.is_some() {
+                let name = key.name[..key.name.len().min(MAX_PRINTED_KEY_BYTES)].escape_ascii();
+                return Err(FollowError::Transient(format!(
+                    "the source cannot dump key {name}, which requires a full copy ({error})"
                 )));
             }
-            self.unsupported(
-                format!("a value that the source cannot dump ({why})"),
+            self.skip_or_fail(
+                format!("a value that the source cannot dump ({error})"),
                 Some(key),
             )?;
         }
-        let Found::Value(payload, deadline_ms) = value else {
+        let DumpResult::Value(payload, deadline_ms) = value else {
             return self.send(key, delete).map(|()| false);
         };
         let deadline = (deadline_ms != 0).then_some(Deadline::At(deadline_ms.cast_signed()));
@@ -276,13 +279,13 @@ impl<'a> Copier<'a> {
             }
             Ok(DumpedValue::LongString(parts)) => {
                 self.send(key, delete)?;
-                self.write_parts(key, parts).map(|()| false)?
+                self.write_long_string(key, parts).map(|()| false)?
             }
             Ok(DumpedValue::Collection(pieces)) => {
                 self.send(key, delete)?;
-                self.write_pieces(key, pieces)?
+                self.write_collection(key, pieces)?
             }
-            Err(why) => return self.refuse(key, why).map(|()| false),
+            Err(error) => return self.skip_value(key, error).map(|()| false),
         };
         if let Some(deadline) = deadline {
             let condition = ExpireCondition::default();
@@ -298,12 +301,12 @@ impl<'a> Copier<'a> {
         Ok(is_stream)
     }
 
-    fn write_parts(&mut self, key: &Key, mut parts: DumpedString) -> Outcome<()> {
+    fn write_long_string(&mut self, key: &Key, mut parts: DumpedString) -> FollowResult<()> {
         let mut string = StringCommands::default();
         loop {
             let part = match parts.next_part() {
                 Ok(part) => part,
-                Err(why) => return self.refuse(key, why),
+                Err(error) => return self.skip_value(key, error),
             };
             if !self.send_all(key, string.commands(&key.name, part.as_ref()))? || part.is_none() {
                 return Ok(());
@@ -311,12 +314,12 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Returns whether the pieces are those of a stream.
-    fn write_pieces(&mut self, key: &Key, mut pieces: DumpedPieces) -> Outcome<bool> {
+    /// Writes a collection piece by piece. Returns whether it is a stream.
+    fn write_collection(&mut self, key: &Key, mut pieces: DumpedPieces) -> FollowResult<bool> {
         let mut is_stream = false;
         while let Some(mut piece) = pieces
             .next_piece()
-            .or_else(|why| self.refuse(key, why).map(|()| None))?
+            .or_else(|error| self.skip_value(key, error).map(|()| None))?
         {
             piece.remove_expired(pieces.deadlines(), now_ms());
             is_stream = matches!(piece, Piece::Stream(_));
@@ -327,43 +330,44 @@ impl<'a> Copier<'a> {
         Ok(is_stream)
     }
 
-    /// Sends commands that add to a key. Returns false if one is invalid, and the key has been left out.
-    fn send_all(&mut self, key: &Key, commands: Vec<Vec<Bytes>>) -> Outcome<bool> {
-        for mut words in commands {
-            let Ok(Parsed::Store(command)) = parse(&mut words) else {
-                return self.refuse(key, DumpError::BadFormat).map(|()| false);
+    /// Sends commands that add to a key. Returns false if a command is invalid, in which case the key is skipped.
+    fn send_all(&mut self, key: &Key, commands: Vec<Vec<Bytes>>) -> FollowResult<bool> {
+        for mut args in commands {
+            let Ok(Parsed::Store(command)) = parse(&mut args) else {
+                return self.skip_value(key, DumpError::BadFormat).map(|()| false);
             };
             self.send(key, command)?;
         }
         Ok(true)
     }
 
-    /// Names a value that cannot be copied. The key is left out, unless it only lacks the deadlines of its elements.
-    fn refuse(&mut self, key: &Key, why: DumpError) -> Outcome<()> {
-        let what = match why {
+    /// Reports a value that cannot be copied. The key is skipped, unless only the expiry times of its elements are
+    /// unsupported.
+    fn skip_value(&mut self, key: &Key, reason: DumpError) -> FollowResult<()> {
+        let label = match reason {
             DumpError::MemberTtls => {
-                return self.unsupported("deadlines of a key's elements".into(), Some(key));
+                return self.skip_or_fail("deadlines of a key's elements".into(), Some(key));
             }
             DumpError::UnsupportedType(kind) => format!("type {kind}"),
             DumpError::ElementTooLarge => "a stream entry that is too large".into(),
             DumpError::Corrupt | DumpError::BadFormat => "a value in an unknown encoding".into(),
         };
-        self.unsupported(what, Some(key))?;
+        self.skip_or_fail(label, Some(key))?;
         self.send(key, Command::Del(vec![key.name.clone()]))
     }
 
-    fn send(&mut self, key: &Key, command: Command) -> Outcome<()> {
+    fn send(&mut self, key: &Key, command: Command) -> FollowResult<()> {
         self.batch_bytes += command.argument_bytes();
         self.batch.push(command.in_database(key.database as u8));
-        if self.batch.len() >= BATCH_COMMANDS || self.batch_bytes >= BATCH_BYTES {
+        if self.batch.len() >= MAX_BATCH_COMMANDS || self.batch_bytes >= MAX_BATCH_BYTES {
             self.flush()?;
         }
         Ok(())
     }
 
-    fn flush(&mut self) -> Outcome<()> {
+    fn flush(&mut self) -> FollowResult<()> {
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
-        check_accepted(&self.ask(&batch)?)
+        check_accepted(&self.execute(&batch)?)
     }
 }

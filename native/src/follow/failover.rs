@@ -1,43 +1,45 @@
-//! Keeps the source's FAILOVER from choosing this process, which cannot become a primary.
+//! Prevents the source's FAILOVER from choosing this process, which cannot become a primary.
 //!
-//! FAILOVER chooses the first replica that has acknowledged exactly the source's offset, so one byte less is acknowledged.
-//! WAIT still counts this replica, because the source appends a request for acknowledgements to the writes that it waits for.
+//! FAILOVER chooses the first replica that has acknowledged exactly the source's offset, so this process acknowledges one
+//! byte less. WAIT still counts it, because the source appends an acknowledgement request after the writes that it waits
+//! for.
 
 use trilith::sorted::SortedMap;
 
 use super::output::Output;
 
-/// What to do about a failover that cannot complete.
+/// The advice for a failover that cannot complete.
 pub const REMEDY: &str = "run FAILOVER ABORT on the source";
 
 /// The fields of the source's INFO.
 type Info = SortedMap<String, String>;
 
-/// See the module.
+/// Adjusts acknowledged offsets so that FAILOVER does not choose this process, and warns of stuck failovers.
 #[derive(Default)]
-pub struct Guard {
-    is_exact: bool,
+pub struct FailoverGuard {
+    acks_exact_offset: bool,
     has_warned: bool,
 }
 
-impl Guard {
-    /// The offset to acknowledge.
+impl FailoverGuard {
+    /// Returns the offset to acknowledge.
     pub fn acknowledgement(&self, applied: u64) -> u64 {
-        applied.saturating_sub((!self.is_exact).into())
+        applied.saturating_sub((!self.acks_exact_offset).into())
     }
 
-    /// Reports a failover that is stuck, once.
+    /// Updates the guard from the source's INFO, and warns once about a stuck failover.
     pub fn observe(&mut self, info: &Info, output: &mut Output) {
-        // A source that shuts down waits for exact acknowledgements, and one without FAILOVER may as well get them.
-        self.is_exact = match field(info, "master_failover_state") {
+        // A source that is shutting down waits for exact acknowledgements. They are also safe for a source without
+        // FAILOVER.
+        self.acks_exact_offset = match field(info, "master_failover_state") {
             Some(state) => state == "no-failover" && info.contains_key("shutdown_in_milliseconds"),
             None => true,
         };
-        let stuck = why_stuck(info);
-        if let Some(why) = stuck.filter(|_| !self.has_warned) {
-            output.note(
+        let stuck = stuck_reason(info);
+        if let Some(reason) = stuck.filter(|_| !self.has_warned) {
+            output.message(
                 "failover",
-                &format!("Warning: {why}. To resume them, {REMEDY}."),
+                &format!("Warning: {reason}. To resume them, {REMEDY}."),
             );
         }
         self.has_warned = stuck.is_some();
@@ -48,16 +50,17 @@ fn field<'a>(info: &'a Info, name: &str) -> Option<&'a str> {
     info.get(name).map(String::as_str)
 }
 
-/// Why the source's failover cannot complete, if so. This process announces no port, so the source lists it with port 0.
-pub fn why_stuck(info: &Info) -> Option<&'static str> {
-    let is_server = |(name, value): (&String, &String)| {
+/// Returns the reason why the source's failover cannot complete, if any. This process announces no port, so the source
+/// lists it with port 0.
+pub fn stuck_reason(info: &Info) -> Option<&'static str> {
+    let is_promotable = |(name, value): (&String, &String)| {
         name.starts_with("slave") && value.contains(",port=") && !value.contains(",port=0,")
     };
     match field(info, "master_failover_state")? {
         "failover-in-progress" if field(info, "master_port") == Some("0") => Some(
             "the source's FAILOVER has chosen trilith follow, which cannot become a primary, and writes are paused",
         ),
-        "waiting-for-sync" if !info.iter().any(is_server) => Some(
+        "waiting-for-sync" if !info.iter().any(is_promotable) => Some(
             "the source's FAILOVER has no replica that can become a primary, and writes are paused",
         ),
         _ => None,
@@ -91,7 +94,7 @@ mod tests {
                 ("master_failover_state".into(), state.into()),
                 (name.into(), value.into()),
             ]);
-            assert_eq!(why_stuck(&info).is_some(), is_stuck, "{info:?}");
+            assert_eq!(stuck_reason(&info).is_some(), is_stuck, "{info:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The fence: a setting, or RING FENCE on Trilith, that makes the source reject writes during and after a takeover.
 //!
-//! It must not outlast a takeover that did not complete. So the setting's previous value is on disk while the fence is
-//! up, and is restored from there: by this process after an error or a signal, or by the next after a kill.
+//! The fence must not outlast an incomplete takeover. The setting's previous value is therefore kept on disk while the
+//! fence is up, and is restored by this process after an error or a signal, or by the next process after a kill.
 
 use std::io::{self, Write};
 use std::pin::pin;
@@ -13,32 +13,32 @@ use parking_lot::Mutex;
 use trilith::command::Reply;
 
 use super::copier::now_ms;
-use super::directory::Directory;
-use super::{Outcome, Source, Trouble};
-use crate::operate::Problem;
+use super::directory::StateDir;
+use super::{FollowError, FollowResult, Source};
+use crate::operate::CliError;
 use crate::server::signalled;
 
-/// A primary refuses writes while it has fewer replicas than this setting asks for.
+/// A primary rejects writes while it has fewer replicas than this setting requires.
 const SETTING: &str = "min-replicas-to-write";
-const REPLICAS: &str = "1000000";
-/// The file that has the setting's previous value.
-const RECORD: &str = "fence";
-/// The record for Trilith, which has no such setting.
+const FENCE_VALUE: &str = "1000000";
+/// The file that stores the setting's previous value.
+const RECORD_FILE: &str = "fence";
+/// The value that is recorded for a Trilith source, which has no such setting.
 const RING_FENCE: &str = "ring-fence";
 const REMEDY: &str = "stop all clients that write to the source, then add --writers-stopped";
 
-/// See the module. Clones share one fence.
+/// Raises and lifts the fence on the source. Clones share one fence.
 #[derive(Clone)]
 pub struct Fence {
     address: String,
-    directory: Directory,
-    /// Whether the source has refused writes ever since `raise`. Locked while the setting changes.
+    directory: StateDir,
+    /// Whether the source has rejected writes continuously since `raise`. Locked while the setting changes.
     is_up: Arc<Mutex<bool>>,
     handles_signals: Arc<AtomicBool>,
 }
 
 impl Fence {
-    pub fn new(address: &str, directory: Directory) -> Self {
+    pub fn new(address: &str, directory: StateDir) -> Self {
         Self {
             address: address.into(),
             directory,
@@ -47,62 +47,68 @@ impl Fence {
         }
     }
 
-    /// Makes the source refuse writes. Returns the command that undoes this.
-    pub fn raise(&self, source: &mut Source) -> Outcome<String> {
-        // An earlier takeover's fence is not a value to go back to.
-        let before = Some(check_possible(source)?).filter(|before| before != REPLICAS);
-        let before = before.unwrap_or_else(|| "0".into());
+    /// Makes the source reject writes. Returns the command that undoes this.
+    pub fn raise(&self, source: &mut Source) -> FollowResult<String> {
+        // Never restore the value that an earlier takeover's fence left behind.
+        let previous = Some(check_supported(source)?).filter(|previous| previous != FENCE_VALUE);
+        let previous = previous.unwrap_or_else(|| "0".into());
         self.lift_on_signal()?;
         let mut is_up = self.is_up.lock();
-        self.directory.write(RECORD, &before, true)?;
+        self.directory.write(RECORD_FILE, &previous, true)?;
         match source.is_trilith {
-            true => source.require(&["RING", "FENCE", "ON"])?,
-            false => source.require(&["CONFIG", "SET", SETTING, REPLICAS])?,
+            true => source.query_ok(&["RING", "FENCE", "ON"])?,
+            false => source.query_ok(&["CONFIG", "SET", SETTING, FENCE_VALUE])?,
         };
         *is_up = true;
-        Ok(undo(&before))
+        Ok(undo_command(&previous))
     }
 
     /// Lets the source accept writes again, if an incomplete takeover has fenced it.
-    pub fn lift(&self) -> Outcome<()> {
+    pub fn lift(&self) -> FollowResult<()> {
         self.lift_locked(&mut self.is_up.lock())
     }
 
-    fn lift_locked(&self, is_up: &mut bool) -> Outcome<()> {
+    fn lift_locked(&self, is_up: &mut bool) -> FollowResult<()> {
         *is_up = false;
-        let Some(before) = self.directory.read::<String>(RECORD) else {
+        let Some(previous) = self.directory.read::<String>(RECORD_FILE) else {
             return Ok(());
         };
         let mut source = Source::connect_in_any_role(&self.address)?;
-        if before == RING_FENCE {
-            source.require(&["RING", "FENCE", "OFF"])?;
-        } else if source.setting(SETTING)?.is_none_or(|now| now == REPLICAS) {
-            source.require(&["CONFIG", "SET", SETTING, &before])?;
+        if previous == RING_FENCE {
+            source.query_ok(&["RING", "FENCE", "OFF"])?;
+        } else if source
+            .setting(SETTING)?
+            .is_none_or(|current| current == FENCE_VALUE)
+        {
+            source.query_ok(&["CONFIG", "SET", SETTING, &previous])?;
         }
-        Ok(self.forget()?)
+        Ok(self.remove_record()?)
     }
 
     pub fn is_up(&self) -> bool {
         *self.is_up.lock()
     }
 
-    /// Calls `commit` and leaves the fence up for good. Returns false instead if it has been lifted meanwhile.
-    pub fn keep(&self, commit: impl FnOnce() -> Result<(), Problem>) -> Outcome<bool> {
+    /// Calls `commit` and makes the fence permanent. Returns false instead if the fence has been lifted in the meantime.
+    pub fn make_permanent(
+        &self,
+        commit: impl FnOnce() -> Result<(), CliError>,
+    ) -> FollowResult<bool> {
         let is_up = self.is_up.lock();
         if *is_up {
             commit()?;
-            self.forget()?;
+            self.remove_record()?;
         }
         Ok(*is_up)
     }
 
     /// Removes the record, so that nothing lifts the fence any more.
-    pub fn forget(&self) -> Result<(), Problem> {
-        self.directory.remove(RECORD)
+    pub fn remove_record(&self) -> Result<(), CliError> {
+        self.directory.remove(RECORD_FILE)
     }
 
-    /// From now on, SIGINT, SIGTERM and SIGHUP lift the fence before they end the process.
-    fn lift_on_signal(&self) -> Outcome<()> {
+    /// Installs handlers that lift the fence before the process exits on SIGINT, SIGTERM or SIGHUP.
+    fn lift_on_signal(&self) -> FollowResult<()> {
         if self.handles_signals.swap(true, Relaxed) {
             return Ok(());
         }
@@ -110,12 +116,15 @@ impl Fence {
             .enable_all()
             .build();
         let runtime = runtime.map_err(|error| {
-            let what = format!("cannot install signal handlers for the takeover: {error}");
-            Trouble::lasting(what, "check the open file limit (ulimit -n) and try again")
+            let message = format!("cannot install signal handlers for the takeover: {error}");
+            FollowError::fatal(
+                message,
+                "check the open file limit (ulimit -n) and try again",
+            )
         })?;
         let (first, hangup) = {
             let _context = runtime.enter();
-            (signalled(), hung_up())
+            (signalled(), hangup_signal())
         };
         let fence = self.clone();
         thread::spawn(move || {
@@ -138,25 +147,26 @@ impl Fence {
         // The lock is never released, so the takeover cannot complete without its fence.
         let mut is_up = self.is_up.lock();
         let _ = self.lift_locked(&mut is_up);
-        let before = self.directory.read::<String>(RECORD);
-        let rest = before.map(|before| {
+        let previous = self.directory.read::<String>(RECORD_FILE);
+        let advice = previous.map(|previous| {
             format!(
                 "; the source still rejects writes; to allow them, run on the source: {}",
-                undo(&before)
+                undo_command(&previous)
             )
         });
         // The terminal may be gone.
         let _ = writeln!(
             io::stderr(),
             "trilith: interrupted{}",
-            rest.unwrap_or_default()
+            advice.unwrap_or_default()
         );
         process::exit(1);
     }
 }
 
-/// Ready when the terminal is closed, unless the process was started to outlive it, as by `nohup`. Only Linux tells that.
-fn hung_up() -> impl Future<Output = ()> {
+/// Completes on SIGHUP, unless the process ignores that signal, as under `nohup`. Only Linux exposes this, so elsewhere the
+/// future never completes.
+fn hangup_signal() -> impl Future<Output = ()> {
     #[cfg(target_os = "linux")]
     let hangup = {
         use tokio::signal::unix::{SignalKind, signal};
@@ -176,74 +186,77 @@ fn hung_up() -> impl Future<Output = ()> {
     }
 }
 
-fn undo(before: &str) -> String {
-    match before {
+fn undo_command(previous: &str) -> String {
+    match previous {
         RING_FENCE => "RING FENCE OFF".into(),
-        _ => format!("CONFIG SET {SETTING} {before}"),
+        _ => format!("CONFIG SET {SETTING} {previous}"),
     }
 }
 
 /// Fails unless the source can be fenced. Returns the setting's value, and leaves it unchanged.
-pub fn check_possible(source: &mut Source) -> Outcome<String> {
+pub fn check_supported(source: &mut Source) -> FollowResult<String> {
     if source.is_trilith {
-        return match source.ask(&["RING", "FENCE"])? {
-            Reply::Error(why) => Err(Trouble::lasting(
-                format!("cannot block writes on the source: {why}"),
+        return match source.query(&["RING", "FENCE"])? {
+            Reply::Error(error) => Err(FollowError::fatal(
+                format!("cannot block writes on the source: {error}"),
                 REMEDY,
             )),
             _ => Ok(RING_FENCE.into()),
         };
     }
-    if !stops_scripts(&source.version) {
-        let what = format!(
+    if !blocks_scripts(&source.version) {
+        let message = format!(
             "cannot block writes on the source: scripts ignore {SETTING} before Redis 6.0.17 and 6.2.7, and the \
              source reports version \"{}\"",
             source.version
         );
-        return Err(Trouble::lasting(what, REMEDY));
+        return Err(FollowError::fatal(message, REMEDY));
     }
     if source
         .setting("min-replicas-max-lag")?
         .is_some_and(|seconds| seconds != "0")
-        && let Some(before) = source.setting(SETTING)?
-        && !source.ask(&["CONFIG", "SET", SETTING, &before])?.is_error()
+        && let Some(previous) = source.setting(SETTING)?
+        && !source
+            .query(&["CONFIG", "SET", SETTING, &previous])?
+            .is_error()
     {
-        return Ok(before);
+        return Ok(previous);
     }
-    let what = format!(
+    let message = format!(
         "cannot block writes on the source: CONFIG GET and CONFIG SET {SETTING} must be allowed, and \
          min-replicas-max-lag must not be 0"
     );
-    Err(Trouble::lasting(what, REMEDY))
+    Err(FollowError::fatal(message, REMEDY))
 }
 
 /// Fails if the source accepts a write, directly or from a script. The write deletes a key that does not exist.
 ///
-/// This user may not be allowed either of them, which is why [`check_possible`] also looks at the version.
-pub fn check_holds(source: &mut Source) -> Outcome<()> {
+/// The user may lack permission for either probe, so [`check_supported`] also checks the version.
+pub fn check_effective(source: &mut Source) -> FollowResult<()> {
     // The probes only reach one node, and another may have restarted.
-    if source.is_trilith && source.require(&["RING", "FENCE"])? != Reply::Int(1) {
-        return Err(Trouble::lasting(
+    if source.is_trilith && source.query_ok(&["RING", "FENCE"])? != Reply::Int(1) {
+        return Err(FollowError::fatal(
             "a node of the source accepts writes again",
             "try the takeover again",
         ));
     }
     let key = format!("trilith-follow:probe:{}:{}", process::id(), now_ms());
     let script = "return redis.call('DEL', KEYS[1])";
-    for (words, writer) in [
+    for (args, writer) in [
         (&["DEL", &key][..], "clients"),
         (&["EVAL", script, "1", &key], "scripts"),
     ] {
-        if !matches!(source.ask(words)?, Reply::Error(_)) {
-            let what = format!("the source still accepts writes from {writer} despite {SETTING}");
-            return Err(Trouble::lasting(what, REMEDY));
+        if !matches!(source.query(args)?, Reply::Error(_)) {
+            let message =
+                format!("the source still accepts writes from {writer} despite {SETTING}");
+            return Err(FollowError::fatal(message, REMEDY));
         }
     }
     Ok(())
 }
 
 /// Whether scripts obey the setting in this version of Redis.
-fn stops_scripts(version: &str) -> bool {
+fn blocks_scripts(version: &str) -> bool {
     let numbers: Vec<u32> = version
         .split('.')
         .map_while(|part| part.parse().ok())
@@ -256,12 +269,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scripts_of_old_or_unknown_versions_pass_the_fence() {
+    fn scripts_bypass_the_fence_in_old_or_unknown_versions() {
         for version in ["6.0.17", "6.2.7", "6.2.14", "7.0.0", "10.1.2"] {
-            assert!(stops_scripts(version), "{version}");
+            assert!(blocks_scripts(version), "{version}");
         }
         for version in ["5.0.14", "6.0.16", "6.1.242", "6.2.6", "", "unstable"] {
-            assert!(!stops_scripts(version), "{version}");
+            assert!(!blocks_scripts(version), "{version}");
         }
     }
 }

@@ -1,13 +1,15 @@
-//! `trilith follow`: copies a Redis, Valkey or Trilith (the *source*) to a server (the *target*), until it takes over.
+//! `trilith follow`: replicates a Redis, Valkey or Trilith server (the *source*) to a Trilith server (the *target*), until
+//! the target takes over.
 //!
-//! A `Feed` tells what changes: the replication stream (`replica`), or keyspace events (`scan`). Wherever the
-//! effect of a change is in doubt, its key is copied anew (`copier`). So no command is ever sent twice, and the
-//! program may be ended at any moment. The only change to the source is the fence of a takeover.
+//! A `ChangeFeed` reports changes: the replication stream (`replica`), or keyspace events (`scan`). Whenever the effect of
+//! a change is uncertain, its key is copied again (`copier`). No command is therefore sent twice, and the program can be
+//! stopped at any time. The only change to the source is the fence of a takeover.
 
 mod args;
 mod changes;
 mod copier;
 mod directory;
+mod error;
 mod failover;
 mod fence;
 mod fields;
@@ -22,60 +24,58 @@ mod source;
 mod spool;
 mod state;
 mod takeover;
-mod trouble;
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 pub use args::FollowArgs;
 use copier::Copier;
+use error::{FollowError, FollowResult};
 use fence::Fence;
 use output::{Output, Summary};
 use source::Source;
-use state::Folder;
+use state::StateFile;
 use takeover::Takeover;
-use trouble::{Outcome, Trouble};
 
-use crate::operate::Problem;
+use crate::operate::CliError;
 
-/// The least time between two measurements of the lag.
-const MEASURE_EVERY: Duration = Duration::from_millis(200);
-/// A takeover waits until the lag is below this, or no longer falls.
-const SHORT_LAG: Duration = Duration::from_secs(1);
-/// Between two attempts to connect.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The minimum interval between measurements of the lag.
+const LAG_INTERVAL: Duration = Duration::from_millis(200);
+/// A takeover waits until the lag is below this threshold, or stops falling.
+const LAG_THRESHOLD: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
-/// The changes of the source, in their order.
-trait Feed {
-    /// A position that lies behind every change so far.
-    fn mark(&mut self, copier: &mut Copier<'_>) -> Outcome<u64>;
+/// An ordered stream of the source's changes.
+trait ChangeFeed {
+    /// Returns a position that follows all changes that the source has made so far.
+    fn barrier(&mut self, copier: &mut Copier<'_>) -> FollowResult<u64>;
 
-    /// Brings the next changes to the target, or waits a moment for some. Returns the position behind them.
-    fn advance(&mut self, copier: &mut Copier<'_>) -> Outcome<u64>;
+    /// Applies the next changes to the target, waiting briefly if there are none. Returns the position reached.
+    fn advance(&mut self, copier: &mut Copier<'_>) -> FollowResult<u64>;
 
-    /// Copies what the feed does not tell, once the source no longer changes.
-    fn finish(&mut self, _copier: &mut Copier<'_>) -> Outcome<()> {
+    /// Copies the data that the feed does not report, once the source has stopped changing.
+    fn finish(&mut self, _copier: &mut Copier<'_>) -> FollowResult<()> {
         Ok(())
     }
 }
 
-/// What outlasts the connections.
-pub(crate) struct Run {
+/// The state of `trilith follow` that survives reconnections.
+pub(crate) struct FollowRun {
     args: FollowArgs,
-    folder: Folder,
+    state_file: StateFile,
     output: Output,
     fence: Fence,
     /// Whether the target's keys are known to be copies, which a full copy may remove.
     owns_target: bool,
-    /// The same for its libraries of functions: it had none of its own.
+    /// Whether a full copy may also remove the target's function libraries, because the target had none of its own.
     owns_libraries: bool,
 }
 
-impl Run {
-    /// The takeover that is asked for at present, by another process or by the command line.
-    fn wanted(&self) -> Option<Takeover> {
-        let requested = self.folder.directory.requested();
-        requested.or(Takeover::of(&self.args))
+impl FollowRun {
+    /// Returns the takeover that is currently requested, by another process or on the command line.
+    fn requested_takeover(&self) -> Option<Takeover> {
+        let requested = self.state_file.directory.pending_request();
+        requested.or(Takeover::from_args(&self.args))
     }
 }
 
@@ -83,132 +83,134 @@ impl Run {
 ///
 /// # Errors
 /// Replication cannot start or continue, or the takeover fails or skips data.
-pub fn follow(args: &FollowArgs) -> Result<(), Problem> {
-    let mut folder = Folder::open(args)?;
+pub fn follow(args: &FollowArgs) -> Result<(), CliError> {
+    let mut state_file = StateFile::open(args)?;
     if args.take_over && !args.writers_stopped {
-        fence::check_possible(&mut Source::connect(&args.source)?)?;
+        fence::check_supported(&mut Source::connect(&args.source)?)?;
     }
-    let is_locked = folder.try_lock()?;
-    let mut run = Run {
+    let is_locked = state_file.try_lock()?;
+    let mut run = FollowRun {
         args: args.clone(),
-        fence: Fence::new(&args.source, folder.directory.clone()),
-        folder,
+        fence: Fence::new(&args.source, state_file.directory.clone()),
+        state_file,
         output: Output::new(args.json),
         owns_target: false,
         owns_libraries: false,
     };
     let summary = match is_locked {
         true => run_sessions(&mut run)?,
-        false => await_other(&mut run)?,
+        false => delegate_takeover(&mut run)?,
     };
     run.output.summary(&summary, args)
 }
 
 /// Follows until the takeover, and reconnects after failures.
-fn run_sessions(run: &mut Run) -> Result<Summary, Problem> {
-    if run.folder.state.summary.is_some() {
+fn run_sessions(run: &mut FollowRun) -> Result<Summary, CliError> {
+    if run.state_file.state.summary.is_some() {
         // The fence of a complete takeover stays, even if its process was killed before it removed the record.
-        run.fence.forget()?;
+        run.fence.remove_record()?;
         if !run.args.allow_flush {
-            let what = format!(
+            let message = format!(
                 "{} has already taken over from {}",
                 run.args.at, run.args.source
             );
-            return Err(Problem::failed(
-                what,
+            return Err(CliError::failed(
+                message,
                 "use --allow-flush to delete the target's data and start over",
             ));
         }
         // A process that waits for this one must not mistake the summary for that of its own takeover.
-        run.folder.reset()?;
+        run.state_file.reset()?;
     }
     loop {
-        let trouble = match run.fence.lift().and_then(|()| session(run)) {
+        let error = match run.fence.lift().and_then(|()| run_session(run)) {
             Ok(summary) => return Ok(summary),
-            Err(trouble) => trouble,
+            Err(error) => error,
         };
-        // If this fails too, the output has said how to lift it, and the next session tries again.
+        // If this fails too, the output already explains how to lift the fence, and the next session retries.
         let _ = run.fence.lift();
-        match trouble {
-            Trouble::Passing(what) | Trouble::Advised(what, _) if run.owns_target => {
+        match error {
+            FollowError::Transient(message) | FollowError::TransientWithRemedy(message, _)
+                if run.owns_target =>
+            {
                 run.output
-                    .note("interrupted", &format!("Interrupted: {what}. Retrying."));
-                sleep(RETRY_AFTER);
+                    .message("interrupted", &format!("Interrupted: {message}. Retrying."));
+                sleep(RECONNECT_DELAY);
             }
-            trouble => return Err(trouble.into()),
+            error => return Err(error.into()),
         }
     }
 }
 
-/// Has the process that holds the folder take over, and waits for that.
-fn await_other(run: &mut Run) -> Result<Summary, Problem> {
-    let Some(takeover) = Takeover::of(&run.args) else {
-        let what = format!(
+/// Requests a takeover from the process that has locked the state directory, and waits for it to complete.
+fn delegate_takeover(run: &mut FollowRun) -> Result<Summary, CliError> {
+    let Some(takeover) = Takeover::from_args(&run.args) else {
+        let message = format!(
             "another trilith follow is using state directory {}",
             run.args.state.display()
         );
-        return Err(Problem::failed(
-            what,
+        return Err(CliError::failed(
+            message,
             "add --take-over to request a takeover from it, or use a different --state",
         ));
     };
-    let _request = run.folder.directory.request(takeover)?;
-    run.output.note(
+    let _request = run.state_file.directory.request(takeover)?;
+    run.output.message(
         "requested",
         "Takeover requested. The running trilith follow will perform it once it has caught up. Stop this process \
          to cancel.",
     );
-    while !run.folder.try_lock()? {
+    while !run.state_file.try_lock()? {
         sleep(Duration::from_millis(10));
     }
-    if let Some(summary) = run.folder.state.summary.clone() {
+    if let Some(summary) = run.state_file.state.summary.clone() {
         return Ok(summary);
     }
     run.fence.lift()?;
-    Err(Problem::failed(
+    Err(CliError::failed(
         "the other trilith follow exited without taking over",
         "check its output and try again",
     ))
 }
 
 /// Connects, and follows until the takeover.
-fn session(run: &mut Run) -> Outcome<Summary> {
+fn run_session(run: &mut FollowRun) -> FollowResult<Summary> {
     let mut copier = Copier::connect(run)?;
-    let mut feed: Box<dyn Feed> = match replica::Replica::begin(&mut copier)? {
+    let mut feed: Box<dyn ChangeFeed> = match replica::ReplicaFeed::begin(&mut copier)? {
         Some(replica) => Box::new(replica),
-        None => Box::new(scan::Events::begin(&mut copier)?),
+        None => Box::new(scan::ScanFeed::begin(&mut copier)?),
     };
-    let mut lag_before = Duration::MAX;
+    let mut previous_lag = Duration::MAX;
     loop {
-        let began = Instant::now();
+        let start = Instant::now();
         let lag = catch_up(&mut *feed, &mut copier)?;
         copier.run.output.lag("following", lag);
-        if let Some(takeover) = copier.run.wanted()
-            && (lag < SHORT_LAG || lag >= lag_before)
+        if let Some(takeover) = copier.run.requested_takeover()
+            && (lag < LAG_THRESHOLD || lag >= previous_lag)
         {
             if let Some(summary) = takeover.run(&mut *feed, &mut copier)? {
                 return Ok(summary);
             }
             copier.run.fence.lift()?;
-            copier.run.output.note(
+            copier.run.output.message(
                 "withdrawn",
                 "Takeover cancelled; still following the source.",
             );
         }
-        lag_before = lag;
-        while began.elapsed() < MEASURE_EVERY {
+        previous_lag = lag;
+        while start.elapsed() < LAG_INTERVAL {
             feed.advance(&mut copier)?;
         }
     }
 }
 
-/// Brings everything to the target that the source has by now. Returns how long that took: the lag.
-fn catch_up(feed: &mut dyn Feed, copier: &mut Copier<'_>) -> Outcome<Duration> {
-    let (began, mark) = (Instant::now(), feed.mark(copier)?);
-    while feed.advance(copier)? < mark {
-        if began.elapsed() > SHORT_LAG {
-            copier.run.output.lag("catching up", began.elapsed());
+/// Applies all changes that the source has made so far. Returns the time taken, which is the lag.
+fn catch_up(feed: &mut dyn ChangeFeed, copier: &mut Copier<'_>) -> FollowResult<Duration> {
+    let (start, barrier) = (Instant::now(), feed.barrier(copier)?);
+    while feed.advance(copier)? < barrier {
+        if start.elapsed() > LAG_THRESHOLD {
+            copier.run.output.lag("catching up", start.elapsed());
         }
     }
-    Ok(began.elapsed())
+    Ok(start.elapsed())
 }

@@ -1,4 +1,4 @@
-//! What `trilith follow` prints: events as they happen, and its progress once a second.
+//! The output of `trilith follow`: events as they happen, and progress once a second.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -9,89 +9,89 @@ use trilith::restore::describe_skipped;
 use trilith::sorted::SortedMap;
 
 use super::FollowArgs;
-use crate::operate::{Problem, count};
+use crate::operate::{CliError, count};
 
-const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// Takes a terminal's cursor to the line above, and empties that.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// The ANSI sequence that moves the cursor up one line and clears that line.
 const ERASE_LINE: &str = "\x1b[A\x1b[2K";
 
-/// What a takeover has come to.
+/// The result of a takeover.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Summary {
     pub keys: u64,
     pub source_keys: u64,
-    /// From the fence until the target had everything.
+    /// The time from raising the fence until the target had caught up.
     pub takeover_ms: u64,
     pub skipped: SortedMap<String, u64>,
-    /// Whether keys or their data are among what was skipped.
+    /// Whether any keys or their data were skipped.
     #[serde(default)]
     pub incomplete: bool,
     /// The command that removes the fence, if there is one.
     pub undo: Option<String>,
 }
 
-/// See the module.
+/// Prints events and progress, as text or as JSON.
 pub struct Output {
-    in_json: bool,
-    /// The phase and the time of the last line, if that was one of progress.
-    progress: Option<(&'static str, Instant)>,
-    /// Commands that were applied.
+    is_json: bool,
+    /// The phase and time of the last line, if it was a progress line.
+    last_progress: Option<(&'static str, Instant)>,
+    /// The number of commands applied to the target.
     pub commands: u64,
-    /// Keys that were copied one by one.
+    /// The number of keys copied individually with DUMP.
     pub copied: u64,
 }
 
 impl Output {
-    pub fn new(in_json: bool) -> Self {
+    pub fn new(is_json: bool) -> Self {
         Self {
-            in_json,
-            progress: None,
+            is_json,
+            last_progress: None,
             commands: 0,
             copied: 0,
         }
     }
 
-    /// Prints a sentence, or an object with it and with `fields`.
+    /// Prints `text`, or in JSON mode an object with `phase`, `text` and `fields`.
     pub fn event(&mut self, phase: &str, text: &str, mut fields: Value) {
         fields["phase"] = phase.into();
         fields["message"] = text.into();
-        let replaces = self.progress.take().is_some() && io::stdout().is_terminal();
-        // Following goes on without a reader of its output.
-        let _ = match self.in_json {
+        let overwrites_progress = self.last_progress.take().is_some() && io::stdout().is_terminal();
+        // Replication continues even if standard output is closed.
+        let _ = match self.is_json {
             true => writeln!(io::stdout(), "{fields}"),
             false => writeln!(
                 io::stdout(),
                 "{}{text}",
-                if replaces { ERASE_LINE } else { "" }
+                if overwrites_progress { ERASE_LINE } else { "" }
             ),
         };
     }
 
-    pub fn note(&mut self, phase: &str, text: &str) {
+    pub fn message(&mut self, phase: &str, text: &str) {
         self.event(phase, text, json!({}));
     }
 
     fn progress(&mut self, phase: &'static str, text: &str, fields: Value) {
         if self
-            .progress
-            .is_none_or(|(before, at)| before != phase || at.elapsed() >= PROGRESS_EVERY)
+            .last_progress
+            .is_none_or(|(last_phase, at)| last_phase != phase || at.elapsed() >= PROGRESS_INTERVAL)
         {
             self.event(phase, &format!("{phase}: {text}"), fields);
-            self.progress = Some((phase, Instant::now()));
+            self.last_progress = Some((phase, Instant::now()));
         }
     }
 
-    /// The progress of a full copy.
-    pub fn copying(&mut self, keys: u64, of_keys: u64) {
-        let text = format!("{keys} of about {}", count(of_keys.max(keys), "key"));
+    /// Reports the progress of a full copy.
+    pub fn copy_progress(&mut self, keys: u64, total_keys: u64) {
+        let text = format!("{keys} of about {}", count(total_keys.max(keys), "key"));
         self.progress(
             "copying",
             &text,
-            json!({ "keys": keys, "of_keys": of_keys }),
+            json!({ "keys": keys, "of_keys": total_keys }),
         );
     }
 
-    /// How long a write of the source takes to get to the target.
+    /// Reports the replication lag: the time that a write on the source takes to reach the target.
     pub fn lag(&mut self, phase: &'static str, lag: Duration) {
         let (lag_ms, commands, copied) = (lag.as_millis() as u64, self.commands, self.copied);
         let text = format!(
@@ -106,8 +106,8 @@ impl Output {
         );
     }
 
-    /// Prints the result of a takeover. Fails if the target lacks something that the source has.
-    pub fn summary(&mut self, summary: &Summary, args: &FollowArgs) -> Result<(), Problem> {
+    /// Prints the result of a takeover. Fails if any keys or their data were skipped.
+    pub fn summary(&mut self, summary: &Summary, args: &FollowArgs) -> Result<(), CliError> {
         let Summary {
             keys,
             source_keys,
@@ -127,7 +127,7 @@ impl Output {
             summary
                 .skipped
                 .iter()
-                .map(|(what, count)| format!("Skipped: {} ({count}).", describe_skipped(what))),
+                .map(|(label, count)| format!("Skipped: {} ({count}).", describe_skipped(label))),
         );
         lines.extend(summary.undo.iter().map(|undo| {
             format!(
@@ -137,7 +137,7 @@ impl Output {
         self.event("taken over", &lines.join("\n"), json!(summary));
         match summary.incomplete {
             false => Ok(()),
-            true => Err(Problem::incomplete(
+            true => Err(CliError::incomplete(
                 format!("{} has taken over, but some data was skipped", args.at),
                 "review the skipped items in the output before decommissioning the source",
             )),

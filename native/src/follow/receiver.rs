@@ -1,4 +1,4 @@
-//! Receives what the source pushes, commands or events, on a thread of its own.
+//! Receives the commands or events that the source pushes, on a dedicated thread.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -8,78 +8,79 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use trilith::command::Reply;
 
-use super::source::words_of;
+use super::source::bulk_strings;
 use super::spool::Spool;
-use super::{Outcome, Trouble};
+use super::{FollowError, FollowResult};
 use crate::archive::connection::{Connection, unexpected};
 use crate::resp::read_reply;
 
-/// What is applied at a time.
+/// The number of bytes that one round reads from the spool.
 const ROUND_BYTES: usize = 256 << 10;
 /// How long a round waits for its first byte.
-const ROUND_PATIENCE: Duration = Duration::from_millis(5);
-const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(200);
-/// A primary pings its replicas every 10 s, and each mark makes an event.
-const SILENCE_LIMIT: Duration = Duration::from_secs(120);
+const ROUND_TIMEOUT: Duration = Duration::from_millis(5);
+const ACK_INTERVAL: Duration = Duration::from_millis(200);
+/// A healthy source is never silent for this long: a primary pings its replicas every 10 s, and each barrier produces an
+/// event.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What a replica's connection has besides the messages.
+/// The additional state of a PSYNC connection.
 pub struct Replication {
-    /// Takes the snapshot that comes first, if one does.
+    /// Receives the initial snapshot, if the source sends one.
     pub snapshot: Option<Spool>,
     /// The offset to acknowledge.
     pub applied: Arc<AtomicU64>,
 }
 
-/// The reading end. Dropping it ends the thread and closes the connection.
+/// The consumer of the source's messages. Dropping it stops the thread and closes the connection.
 pub struct Receiver {
     spool: Spool,
     input: Vec<u8>,
-    heard_at: Option<Instant>,
+    idle_since: Option<Instant>,
 }
 
 impl Receiver {
     pub fn start(connection: Connection, spool: Spool, replication: Option<Replication>) -> Self {
         let writer = spool.clone();
         std::thread::spawn(move || {
-            if let Err(why) = receive(connection, &writer, replication) {
-                writer.close(why);
+            if let Err(error) = receive(connection, &writer, replication) {
+                writer.close(error);
             }
         });
         Self {
             spool,
             input: Vec::new(),
-            heard_at: None,
+            idle_since: None,
         }
     }
 
-    /// The next messages, each as its words and its length in bytes; none if none come within a moment.
-    pub fn messages(&mut self) -> Outcome<Vec<(Vec<Bytes>, u64)>> {
-        self.try_messages().map_err(Trouble::of_source)
+    /// Returns the next messages, each as its arguments and its length in bytes. The list is empty if none arrive promptly.
+    pub fn messages(&mut self) -> FollowResult<Vec<(Vec<Bytes>, u64)>> {
+        self.try_messages().map_err(FollowError::source_io)
     }
 
-    /// Fails if nothing has come for too long, although something is expected.
-    pub fn check_alive(&mut self) -> Outcome<()> {
-        match self.heard_at.get_or_insert_with(Instant::now).elapsed() < SILENCE_LIMIT {
+    /// Fails if nothing has been received for `IDLE_TIMEOUT`.
+    pub fn check_alive(&mut self) -> FollowResult<()> {
+        match self.idle_since.get_or_insert_with(Instant::now).elapsed() < IDLE_TIMEOUT {
             true => Ok(()),
-            false => Err(Trouble::of_source(ErrorKind::TimedOut)),
+            false => Err(FollowError::source_io(ErrorKind::TimedOut)),
         }
     }
 
     fn try_messages(&mut self) -> io::Result<Vec<(Vec<Bytes>, u64)>> {
-        // A long message is parsed anew each time, so the steps grow with it.
-        let more = self
+        // An incomplete message is parsed from its start each time, so the read size grows with it.
+        let bytes = self
             .spool
-            .read(ROUND_BYTES.max(self.input.len()), ROUND_PATIENCE)?;
-        if !more.is_empty() {
-            self.heard_at = None;
+            .read(ROUND_BYTES.max(self.input.len()), ROUND_TIMEOUT)?;
+        if !bytes.is_empty() {
+            self.idle_since = None;
         }
-        self.input.extend(more);
+        self.input.extend(bytes);
         let (mut messages, mut at) = (Vec::new(), 0);
         while let Some((message, len)) = read_reply(&self.input[at..]).map_err(unexpected)? {
-            let Reply::Array(words) = message else {
+            let Reply::Array(items) = message else {
                 return Err(unexpected("expected a RESP array"));
             };
-            messages.push((words_of(words), len as u64));
+            messages.push((bulk_strings(items), len as u64));
             at += len;
         }
         self.input.drain(..at);
@@ -96,18 +97,18 @@ fn receive(
         .as_mut()
         .and_then(|replication| replication.snapshot.take())
     {
-        if let Err(why) = super::snapshot::receive(&mut connection, &snapshot) {
-            let kind = why.kind();
-            snapshot.close(why);
+        if let Err(error) = super::snapshot::receive(&mut connection, &snapshot) {
+            let kind = error.kind();
+            snapshot.close(error);
             return Err(kind.into());
         }
         snapshot.close(unexpected("the snapshot is truncated"));
     }
-    connection.link.set_read_timeout(ACKNOWLEDGE_EVERY)?;
-    let mut due = Instant::now();
+    connection.link.set_read_timeout(ACK_INTERVAL)?;
+    let mut next_ack = Instant::now();
     while !spool.is_abandoned() {
         if let Some(replication) = &replication
-            && Instant::now() >= due
+            && Instant::now() >= next_ack
         {
             // Never 0: that is the offset of a source without writes, whose FAILOVER would choose this replica.
             connection.send(&[
@@ -115,9 +116,9 @@ fn receive(
                 "ACK",
                 &replication.applied.load(Relaxed).max(1).to_string(),
             ])?;
-            due = Instant::now() + ACKNOWLEDGE_EVERY;
+            next_ack = Instant::now() + ACK_INTERVAL;
         }
-        match connection.bytes(u64::MAX) {
+        match connection.read_bytes(u64::MAX) {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
             bytes => spool.write(&bytes?)?,
         }

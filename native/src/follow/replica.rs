@@ -1,4 +1,5 @@
-//! The feed of a replica: PSYNC, a snapshot unless the source can continue, and then its stream of commands.
+//! The change feed that acts as a Redis replica: PSYNC, a snapshot unless a partial resync is possible, and then the
+//! command stream.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -9,44 +10,45 @@ use trilith::archive::aof;
 use trilith::command::{Command, DATABASES, Parsed, Reply, parse, parse_integer};
 use trilith::restore::to_client_form;
 
-use super::changes::{Changes, in_database};
-use super::failover::Guard;
+use super::changes::{ChangeApplier, in_database};
+use super::failover::FailoverGuard;
 use super::receiver::{Receiver, Replication};
 use super::state::Position;
-use super::{Copier, Feed, Outcome, Source, Trouble, snapshot, source};
+use super::{ChangeFeed, Copier, FollowError, FollowResult, Source, snapshot, source};
 use crate::archive::connection::Connection;
 
 /// Commands of the stream that change no key.
-const IGNORED: [&str; 7] = [
+const IGNORED_COMMANDS: [&str; 7] = [
     "multi", "exec", "ping", "replconf", "publish", "spublish", "script",
 ];
 
-/// Errors after which PSYNC is tried again.
-const RETRIED: [&str; 3] = ["LOADING", "BUSY", "NOMASTERLINK"];
+/// Error codes after which PSYNC is retried.
+const RETRYABLE_ERRORS: [&str; 3] = ["LOADING", "BUSY", "NOMASTERLINK"];
 
-/// See the module.
-pub struct Replica {
+/// A change feed that reads the source's replication stream.
+pub struct ReplicaFeed {
     receiver: Receiver,
     position: Position,
     applied: Arc<AtomicU64>,
-    changes: Changes,
-    failover: Guard,
+    changes: ChangeApplier,
+    failover: FailoverGuard,
 }
 
-/// The source's answer to PSYNC.
-pub(super) enum Answer {
-    Continues(Position),
-    SendsSnapshot(Position),
-    Refuses(String),
+/// The source's reply to PSYNC.
+pub(super) enum PsyncReply {
+    Continue(Position),
+    FullResync(Position),
+    Rejected(String),
 }
 
-pub(super) fn synchronize(
+pub(super) fn psync(
     connection: &mut Connection<impl Read + Write>,
     from: Option<Position>,
-) -> io::Result<Answer> {
-    // Both may be refused. Without a version Valkey takes the replica for one that cannot read its newer encodings.
-    connection.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
-    connection.ask(&["REPLCONF", "version", "9.0.0"])?;
+) -> io::Result<PsyncReply> {
+    // The source may reject either command. Without a version, Valkey assumes that the replica cannot read its newer
+    // encodings.
+    connection.request(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+    connection.request(&["REPLCONF", "version", "9.0.0"])?;
     match &from {
         Some(from) => connection.send(&[
             "PSYNC",
@@ -55,51 +57,51 @@ pub(super) fn synchronize(
         ])?,
         None => connection.send(&["PSYNC", "?", "-1"])?,
     }
-    let line = connection.line()?;
-    let words: Vec<&str> = line.split(' ').collect();
-    let offset = words.get(2).and_then(|offset| offset.parse().ok());
-    Ok(match (&words[..], from, offset) {
-        (["+CONTINUE"], Some(from), _) => Answer::Continues(from),
-        (&["+CONTINUE", id], Some(from), _) => Answer::Continues(Position {
+    let line = connection.read_line()?;
+    let fields: Vec<&str> = line.split(' ').collect();
+    let offset = fields.get(2).and_then(|offset| offset.parse().ok());
+    Ok(match (&fields[..], from, offset) {
+        (["+CONTINUE"], Some(from), _) => PsyncReply::Continue(from),
+        (&["+CONTINUE", id], Some(from), _) => PsyncReply::Continue(Position {
             replication_id: id.into(),
             ..from
         }),
-        (&["+FULLRESYNC", id, _], _, Some(offset)) => Answer::SendsSnapshot(Position {
+        (&["+FULLRESYNC", id, _], _, Some(offset)) => PsyncReply::FullResync(Position {
             replication_id: id.into(),
             offset,
             database: 0,
         }),
-        _ => Answer::Refuses(line.trim_start_matches('-').into()),
+        _ => PsyncReply::Rejected(line.trim_start_matches('-').into()),
     })
 }
 
-/// Whether the history that the source continues has every write that the target may have. The source only knows that
-/// it has those before the saved position.
-fn covers_target(position: &Position, copier: &mut Copier<'_>) -> Outcome<bool> {
-    let state = &copier.run.folder.state;
+/// Whether the history that the source continues contains every write that the target may have. PSYNC itself verifies only
+/// the writes before the saved position.
+fn covers_target(position: &Position, copier: &mut Copier<'_>) -> FollowResult<bool> {
+    let state = &copier.run.state_file.state;
     let Some(saved) = &state.position else {
         return Ok(false);
     };
     if saved.replication_id == position.replication_id {
         return Ok(true);
     }
-    let shared = copier
+    let common_offset = copier
         .source
-        .shared_history(&saved.replication_id, &position.replication_id)?;
+        .common_history_end(&saved.replication_id, &position.replication_id)?;
     Ok(state
         .applied_upto
-        .zip(shared)
-        .is_some_and(|(applied, shared)| applied <= shared))
+        .zip(common_offset)
+        .is_some_and(|(applied, common_offset)| applied <= common_offset))
 }
 
-impl Replica {
-    /// Resumes, or makes a full copy. `None` if PSYNC is refused or not wanted.
-    pub fn begin(copier: &mut Copier<'_>) -> Outcome<Option<Self>> {
-        // An empty target is not the one that the position is about, or is quickly filled again.
-        let has_keys = copier.target_keys()? > 0;
+impl ReplicaFeed {
+    /// Resumes replication, or makes a full copy. Returns `None` if the source rejects PSYNC or `--scan` is set.
+    pub fn begin(copier: &mut Copier<'_>) -> FollowResult<Option<Self>> {
+        // Do not resume into an empty target: either the position belongs to another target, or a full copy is cheap.
+        let has_keys = copier.target_key_count()? > 0;
         let from = copier
             .run
-            .folder
+            .state_file
             .state
             .position
             .clone()
@@ -110,36 +112,38 @@ impl Replica {
         if copier.run.args.scan {
             return Ok(None);
         }
-        copier.run.output.note(
+        copier.run.output.message(
             "connected",
             "Requesting replication from the source (PSYNC).",
         );
         Self::attach(from, copier)
     }
 
-    fn attach(from: Option<Position>, copier: &mut Copier<'_>) -> Outcome<Option<Self>> {
+    fn attach(from: Option<Position>, copier: &mut Copier<'_>) -> FollowResult<Option<Self>> {
         let mut connection = source::connect(&copier.run.args.source)?;
-        match synchronize(&mut connection, from).map_err(Trouble::of_source)? {
-            Answer::Continues(position) if !covers_target(&position, copier)? => {
+        match psync(&mut connection, from).map_err(FollowError::source_io)? {
+            PsyncReply::Continue(position) if !covers_target(&position, copier)? => {
                 drop(connection);
                 let text = "The source was promoted or restarted and may lack writes that the target has. A full \
                     copy is required.";
-                copier.run.output.note("diverged", text);
+                copier.run.output.message("diverged", text);
                 copier.check_replaceable()?;
                 Self::attach(None, copier)
             }
-            Answer::Continues(position) => Self::resume(connection, position, copier).map(Some),
-            Answer::SendsSnapshot(position) => {
-                Self::copy_all(connection, position, copier).map(Some)
+            PsyncReply::Continue(position) => Self::resume(connection, position, copier).map(Some),
+            PsyncReply::FullResync(position) => {
+                Self::full_sync(connection, position, copier).map(Some)
             }
-            Answer::Refuses(why) if RETRIED.iter().any(|code| why.starts_with(code)) => {
-                Err(Trouble::source_refuses(&why))
+            PsyncReply::Rejected(error)
+                if RETRYABLE_ERRORS.iter().any(|code| error.starts_with(code)) =>
+            {
+                Err(FollowError::source_rejected(&error))
             }
-            Answer::Refuses(why) => {
+            PsyncReply::Rejected(error) => {
                 copier
                     .run
                     .output
-                    .note("refused", &format!("The source rejected PSYNC: {why}"));
+                    .message("refused", &format!("The source rejected PSYNC: {error}"));
                 Ok(None)
             }
         }
@@ -149,9 +153,9 @@ impl Replica {
         connection: Connection,
         position: Position,
         copier: &mut Copier<'_>,
-    ) -> Outcome<Self> {
+    ) -> FollowResult<Self> {
         copier.run.owns_target = true;
-        copier.run.output.note(
+        copier.run.output.message(
             "resumed",
             &format!("Resuming at offset {}.", position.offset),
         );
@@ -162,30 +166,30 @@ impl Replica {
         };
         let receiver = Receiver::start(
             connection,
-            copier.run.folder.directory.spool("stream")?,
+            copier.run.state_file.directory.spool("stream")?,
             Some(replication),
         );
         let end = source::required_offset(&copier.source.status()?)?;
-        let state = &mut copier.run.folder.state;
+        let state = &mut copier.run.state_file.state;
         state.applied_upto.get_or_insert(end);
         state.position = Some(position.clone());
         Ok(Self {
             receiver,
             position,
             applied,
-            changes: Changes::uncertain_upto(end),
-            failover: Guard::default(),
+            changes: ChangeApplier::with_uncertain_upto(end),
+            failover: FailoverGuard::default(),
         })
     }
 
-    fn copy_all(
+    fn full_sync(
         connection: Connection,
         position: Position,
         copier: &mut Copier<'_>,
-    ) -> Outcome<Self> {
+    ) -> FollowResult<Self> {
         let (applied, spool) = (
             Arc::default(),
-            copier.run.folder.directory.spool("snapshot")?,
+            copier.run.state_file.directory.spool("snapshot")?,
         );
         let replication = Replication {
             snapshot: Some(spool.clone()),
@@ -193,17 +197,17 @@ impl Replica {
         };
         let receiver = Receiver::start(
             connection,
-            copier.run.folder.directory.spool("stream")?,
+            copier.run.state_file.directory.spool("stream")?,
             Some(replication),
         );
-        copier.start_over()?;
+        copier.reset_target()?;
         snapshot::load(spool, copier)?;
-        copier.run.folder.state.applied_upto = Some(position.offset);
-        copier.run.folder.reach(&position)?;
+        copier.run.state_file.state.applied_upto = Some(position.offset);
+        copier.run.state_file.record_position(&position)?;
         // The source may have closed the idle connection meanwhile.
         let source = Source::connect(&copier.run.args.source)?;
         if source.run_id != copier.source.run_id {
-            return Err(Trouble::Passing(
+            return Err(FollowError::Transient(
                 "a different server process is now running at the source address".into(),
             ));
         }
@@ -212,14 +216,14 @@ impl Replica {
             receiver,
             position,
             applied,
-            changes: Changes::default(),
-            failover: Guard::default(),
+            changes: ChangeApplier::default(),
+            failover: FailoverGuard::default(),
         })
     }
 
-    /// Takes the command that ends at the present position.
-    fn take(&mut self, mut command: aof::Command, copier: &mut Copier<'_>) -> Outcome<()> {
-        if command.args.is_empty() || IGNORED.iter().any(|name| command.is(name)) {
+    /// Processes the command that ends at the current position.
+    fn process(&mut self, mut command: aof::Command, copier: &mut Copier<'_>) -> FollowResult<()> {
+        if command.args.is_empty() || IGNORED_COMMANDS.iter().any(|name| command.is(name)) {
             return Ok(());
         }
         if let Some([database]) = command.numeric_args("select") {
@@ -227,14 +231,14 @@ impl Replica {
             return Ok(());
         }
         if command.is("swapdb") {
-            copier.run.folder.reset()?;
-            return Err(Trouble::Passing(
+            copier.run.state_file.reset()?;
+            return Err(FollowError::Transient(
                 "the source ran SWAPDB, which requires a full copy".into(),
             ));
         }
         if command.is("function") {
-            let may_repeat = self.changes.is_uncertain(self.position.offset);
-            return forward_function(command.args, may_repeat, copier);
+            let may_be_duplicate = self.changes.is_uncertain(self.position.offset);
+            return forward_function(command.args, may_be_duplicate, copier);
         }
         to_client_form(&mut command);
         let database = u8::try_from(self.position.database)
@@ -246,30 +250,35 @@ impl Replica {
                 self.changes.clear(database, copier)?
             }
             (Ok(Parsed::Store(write)), Some(database))
-                if write.is_write() && other_database(&command).is_none() =>
+                if write.is_write() && destination_database(&command).is_none() =>
             {
                 self.changes.push(database, write, self.position.offset);
             }
-            _ => self.touch_keys(&command, copier)?,
+            _ => self.mark_keys_stale(&command, copier)?,
         }
         Ok(())
     }
 
-    /// Has the keys of a command copied that is not applied: a newer server's, a module's, one between databases.
-    fn touch_keys(&mut self, command: &aof::Command, copier: &mut Copier<'_>) -> Outcome<()> {
-        let question = [&["COMMAND".into(), "GETKEYS".into()], &command.args[..]].concat();
-        let names = copier.source.list(&question)?;
+    /// Marks the keys of a command that cannot be applied as stale: a command of a newer server or a module, or one that
+    /// spans databases.
+    fn mark_keys_stale(
+        &mut self,
+        command: &aof::Command,
+        copier: &mut Copier<'_>,
+    ) -> FollowResult<()> {
+        let request = [&["COMMAND".into(), "GETKEYS".into()], &command.args[..]].concat();
+        let names = copier.source.query_list(&request)?;
         if names.is_empty() && !command.is("flushdb") {
             let name = command.args[0].to_ascii_uppercase();
-            return copier.unsupported(format!("command {}", name.escape_ascii()), None);
+            return copier.skip_or_fail(format!("command {}", name.escape_ascii()), None);
         }
-        if let Some(other) = other_database(command) {
-            self.changes.touch(
-                in_database(other, names.last().cloned()),
+        if let Some(destination) = destination_database(command) {
+            self.changes.mark_stale(
+                in_database(destination, names.last().cloned()),
                 self.position.offset,
             );
         }
-        self.changes.touch(
+        self.changes.mark_stale(
             in_database(self.position.database, names),
             self.position.offset,
         );
@@ -277,78 +286,80 @@ impl Replica {
     }
 }
 
-/// The database that a MOVE or a COPY names.
-fn other_database(command: &aof::Command) -> Option<u64> {
-    let word = match &command.args[..] {
+/// Returns the destination database of a MOVE or COPY.
+fn destination_database(command: &aof::Command) -> Option<u64> {
+    let arg = match &command.args[..] {
         [_, _, database] if command.is("move") => database,
         [_, _, _, options @ ..] if command.is("copy") => &options
             .windows(2)
             .rfind(|pair| pair[0].eq_ignore_ascii_case(b"db"))?[1],
         _ => return None,
     };
-    parse_integer(word)?.try_into().ok()
+    parse_integer(arg)?.try_into().ok()
 }
 
-/// Runs a FUNCTION command at the target, which has it already if it `may_repeat`.
+/// Runs a FUNCTION command on the target. With `may_be_duplicate`, the target may have applied it already.
 fn forward_function(
-    mut words: Vec<Bytes>,
-    may_repeat: bool,
+    mut args: Vec<Bytes>,
+    may_be_duplicate: bool,
     copier: &mut Copier<'_>,
-) -> Outcome<()> {
-    // It has succeeded at the source, so a library of the same name at the target is out of date.
-    match &words[..] {
-        [_, verb, _] if verb.eq_ignore_ascii_case(b"load") => words.insert(2, "REPLACE".into()),
-        [_, verb, _, policy @ ..]
-            if verb.eq_ignore_ascii_case(b"restore")
-                && policy
-                    .iter()
-                    .all(|word| word.eq_ignore_ascii_case(b"append")) =>
+) -> FollowResult<()> {
+    // The command succeeded on the source, so a library of the same name on the target is out of date.
+    match &args[..] {
+        [_, subcommand, _] if subcommand.eq_ignore_ascii_case(b"load") => {
+            args.insert(2, "REPLACE".into())
+        }
+        [_, subcommand, _, policy @ ..]
+            if subcommand.eq_ignore_ascii_case(b"restore")
+                && policy.iter().all(|arg| arg.eq_ignore_ascii_case(b"append")) =>
         {
-            words.truncate(3);
-            words.push("REPLACE".into());
+            args.truncate(3);
+            args.push("REPLACE".into());
         }
         _ => {}
     }
     match copier
         .target
         .connection
-        .ask(&words)
-        .map_err(Trouble::of_target)?
+        .request(&args)
+        .map_err(FollowError::target_io)?
     {
-        Reply::Error(why)
-            if (may_repeat && why.contains("already exists"))
-                || why.contains("Library not found") =>
+        Reply::Error(error)
+            if (may_be_duplicate && error.contains("already exists"))
+                || error.contains("Library not found") =>
         {
             Ok(())
         }
-        Reply::Error(why) if why.starts_with("ERR") => {
-            copier.unsupported(format!("a library ({why})"), None)
+        Reply::Error(error) if error.starts_with("ERR") => {
+            copier.skip_or_fail(format!("a library ({error})"), None)
         }
-        Reply::Error(why) => Err(Trouble::target_refuses(&why)),
+        Reply::Error(error) => Err(FollowError::target_rejected(&error)),
         _ => Ok(()),
     }
 }
 
-impl Feed for Replica {
-    fn mark(&mut self, copier: &mut Copier<'_>) -> Outcome<u64> {
+impl ChangeFeed for ReplicaFeed {
+    fn barrier(&mut self, copier: &mut Copier<'_>) -> FollowResult<u64> {
         let status = copier.source.status()?;
         self.failover.observe(&status, &mut copier.run.output);
-        // Trilith's offset stands still once it has dropped its last replica, which would look like having caught up.
+        // Trilith's offset stops advancing once it has dropped its last replica, which would look like having caught up.
         if copier.source.is_trilith
             && status.get("master_replid") != Some(&self.position.replication_id)
         {
-            return Err(Trouble::Passing("the source has ended replication".into()));
+            return Err(FollowError::Transient(
+                "the source has ended replication".into(),
+            ));
         }
         source::required_offset(&status)
     }
 
-    fn advance(&mut self, copier: &mut Copier<'_>) -> Outcome<u64> {
+    fn advance(&mut self, copier: &mut Copier<'_>) -> FollowResult<u64> {
         let messages = self.receiver.messages()?;
         let bytes = messages.iter().map(|(_, bytes)| bytes).sum();
         copier
             .run
-            .folder
-            .announce(self.position.offset.saturating_add(bytes))?;
+            .state_file
+            .record_intent(self.position.offset.saturating_add(bytes))?;
         for (args, bytes) in messages {
             let command = aof::Command {
                 offset: self.position.offset,
@@ -356,12 +367,12 @@ impl Feed for Replica {
                 long_value: None,
             };
             self.position.offset = self.position.offset.saturating_add(bytes);
-            self.take(command, copier)?;
+            self.process(command, copier)?;
         }
         self.changes.end_round(self.position.offset, copier)?;
         self.applied
             .store(self.failover.acknowledgement(self.position.offset), Relaxed);
-        copier.run.folder.reach(&self.position)?;
+        copier.run.state_file.record_position(&self.position)?;
         self.receiver.check_alive()?;
         Ok(self.position.offset)
     }

@@ -1,4 +1,4 @@
-//! The snapshot of a full synchronization, which is loaded while it still arrives.
+//! Loads the RDB snapshot of a full synchronisation while it is still being received.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -9,115 +9,122 @@ use trilith::command::{Command, Reply};
 use trilith::restore::{Options, Progress, Sink, load_rdb};
 use trilith::{Error, ErrorKind, Object, Reader};
 
-use super::copier::{check_accepted, long_key, now_ms};
+use super::copier::{check_accepted, long_key_label, now_ms};
 use super::spool::Spool;
-use super::{Copier, Outcome, Trouble};
+use super::{Copier, FollowError, FollowResult};
 use crate::archive::connection::{Connection, unexpected};
-use crate::archive::live::{Live, Sent};
+use crate::archive::server_sink::{PendingBatch, ServerSink};
 use crate::block_on;
-use crate::operate::in_words;
+use crate::operate::describe_io_error;
 
-/// Batches that are sent before the oldest is answered, so that the target never waits for the next.
-const BATCHES_UNDER_WAY: usize = 4;
+/// Several batches are pipelined, so that the target never waits for the next one.
+const MAX_BATCHES_IN_FLIGHT: usize = 4;
 
 /// Copies the source's snapshot to `spool`.
 pub fn receive(connection: &mut Connection, spool: &Spool) -> io::Result<()> {
-    read_framed(connection, |bytes, may_be_mark| {
-        // The load has failed, unless it has only left the mark.
-        if spool.is_abandoned() && !may_be_mark {
+    read_framed(connection, |bytes, may_be_delimiter| {
+        // A dropped reader means that the load has failed, unless only the closing delimiter remains.
+        if spool.is_abandoned() && !may_be_delimiter {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
         spool.write(bytes)
     })
 }
 
-/// Reads a snapshot that follows its length, or, from a diskless source, lies between two equal marks. `accept` gets
-/// each piece, the second mark included, and whether the piece is short enough to be part of that mark.
+/// Reads a snapshot that is prefixed by its length or, from a diskless source, enclosed in two equal delimiters. `accept`
+/// receives each piece, including the closing delimiter, and whether the piece is short enough to be part of it.
 pub(super) fn read_framed(
     connection: &mut Connection<impl Read + Write>,
     mut accept: impl FnMut(&[u8], bool) -> io::Result<()>,
 ) -> io::Result<()> {
-    let head = connection.line()?;
-    let mark = head.strip_prefix("$EOF:").map(str::as_bytes);
-    let length = head
+    let header = connection.read_line()?;
+    let delimiter = header.strip_prefix("$EOF:").map(str::as_bytes);
+    let length = header
         .strip_prefix('$')
         .and_then(|length| length.parse().ok());
-    let mut left = length
-        .or(mark.map(|_| u64::MAX))
-        .ok_or_else(|| unexpected(&head))?;
+    let mut remaining = length
+        .or(delimiter.map(|_| u64::MAX))
+        .ok_or_else(|| unexpected(&header))?;
     let mut tail = Vec::new();
-    // Nothing follows the second mark until it is acknowledged.
-    while left > 0 && mark != Some(&tail[..]) {
-        let bytes = connection.bytes(left)?;
-        left -= bytes.len() as u64;
+    // The source sends nothing after the closing delimiter until it receives an acknowledgement.
+    while remaining > 0 && delimiter != Some(&tail[..]) {
+        let bytes = connection.read_bytes(remaining)?;
+        remaining -= bytes.len() as u64;
         tail.extend_from_slice(&bytes);
-        tail.drain(..tail.len().saturating_sub(mark.map_or(0, <[u8]>::len)));
+        tail.drain(..tail.len().saturating_sub(delimiter.map_or(0, <[u8]>::len)));
         accept(&bytes, bytes.len() <= tail.len())?;
     }
     Ok(())
 }
 
 /// Loads the snapshot in `spool` into the target.
-pub fn load(spool: Spool, copier: &mut Copier<'_>) -> Outcome<()> {
-    let of_keys = copier.source.databases()?.values().sum();
+pub fn load(spool: Spool, copier: &mut Copier<'_>) -> FollowResult<()> {
+    let total_keys = copier.source.databases()?.values().sum();
     let run = &mut *copier.run;
     let options = Options {
         skip_unsupported: run.args.skip_unsupported,
         until: None,
         now_ms: now_ms(),
     };
-    let mut sink = Pipeline {
+    let mut sink = PipelinedSink {
         target: &mut copier.target,
-        under_way: VecDeque::new(),
-        trouble: None,
+        in_flight: VecDeque::new(),
+        error: None,
     };
-    run.output.copying(0, of_keys);
-    let progress = |progress: Progress| run.output.copying(progress.items, of_keys);
+    run.output.copy_progress(0, total_keys);
+    let progress = |progress: Progress| run.output.copy_progress(progress.items, total_keys);
     let object = Object::Archive("snapshot".into());
     let loaded = block_on(load_rdb(
-        Arriving(spool),
+        SpoolReader(spool),
         object,
         options,
         &mut sink,
         progress,
     ));
-    let report =
-        loaded.map_err(|error| sink.trouble.take().unwrap_or_else(|| unreadable(&error)))?;
+    let report = loaded.map_err(|error| {
+        sink.error
+            .take()
+            .unwrap_or_else(|| classify_load_error(&error))
+    })?;
     sink.drain_to(0)?;
     if copier
         .target
         .may_have_truncated()
-        .map_err(Trouble::of_target)?
+        .map_err(FollowError::target_io)?
     {
-        return Err(Trouble::lasting(Live::TRUNCATED, Live::TRUNCATED_REMEDY));
+        return Err(FollowError::fatal(
+            ServerSink::TRUNCATED,
+            ServerSink::TRUNCATED_HINT,
+        ));
     }
     if report.lost > 0 {
-        // Without --skip-unsupported, the loader fails at everything but keys that are too long.
+        // Without --skip-unsupported, the loader itself fails on all unsupported data except keys that are too long.
         if !copier.run.args.skip_unsupported {
-            return Err(Trouble::unsupported(&long_key()));
+            return Err(FollowError::unsupported(&long_key_label()));
         }
-        copier.run.folder.state.incomplete = true;
+        copier.run.state_file.state.incomplete = true;
     }
-    for (what, count) in report.skipped() {
-        copier.pass_over(what, count);
+    for (label, count) in report.skipped() {
+        copier.record_skipped(label, count);
     }
     copier.load_libraries(&report.libraries)
 }
 
-fn unreadable(error: &Error) -> Trouble {
-    let what = format!("cannot load the source's snapshot: {error}");
+fn classify_load_error(error: &Error) -> FollowError {
+    let message = format!("cannot load the source's snapshot: {error}");
     match error.kind() {
-        ErrorKind::Invalid => Trouble::unsupported(&error.to_string()),
-        ErrorKind::Failed => Trouble::Passing(what),
-        _ => Trouble::lasting(what, "try --scan, or upgrade Trilith"),
+        ErrorKind::Invalid => FollowError::unsupported(&error.to_string()),
+        ErrorKind::Failed => FollowError::Transient(message),
+        _ => FollowError::fatal(message, "try --scan, or upgrade Trilith"),
     }
 }
 
-/// A snapshot of unknown length. Only for the RDB reader, which reads in order, and takes fewer bytes than it asks for.
+/// A reader of a snapshot of unknown length. It suits only the RDB reader, which reads sequentially and accepts short
+/// reads.
 #[derive(Clone)]
-struct Arriving(Spool);
+struct SpoolReader(Spool);
 
-impl Reader for Arriving {
+impl Reader for SpoolReader {
     fn len(&self) -> u64 {
         u64::MAX
     }
@@ -127,50 +134,50 @@ impl Reader for Arriving {
     }
 
     async fn read_at(&self, _offset: u64, len: u32) -> trilith::Result<Bytes> {
-        // The receiver closes the spool if the source falls silent.
+        // The receiver closes the spool if the source times out.
         self.0
             .read(len as usize, Duration::MAX)
             .map(Bytes::from)
             .map_err(|error| {
-                let is_damage = error.kind() == io::ErrorKind::InvalidData;
-                let kind = if is_damage {
+                let is_corrupt = error.kind() == io::ErrorKind::InvalidData;
+                let kind = if is_corrupt {
                     ErrorKind::Corrupt
                 } else {
                     ErrorKind::Failed
                 };
-                Error::new(kind, "receiving", in_words(&error))
+                Error::new(kind, "receiving", describe_io_error(&error))
             })
     }
 }
 
-/// A sink that answers before the target has: loading a snapshot reads nothing.
-struct Pipeline<'a> {
-    target: &'a mut Live,
-    under_way: VecDeque<Sent>,
-    trouble: Option<Trouble>,
+/// A sink that returns success before the target has replied. This is safe because loading a snapshot reads nothing.
+struct PipelinedSink<'a> {
+    target: &'a mut ServerSink,
+    in_flight: VecDeque<PendingBatch>,
+    error: Option<FollowError>,
 }
 
-impl Pipeline<'_> {
-    fn push(&mut self, batch: &[Command]) -> Outcome<()> {
-        self.under_way
-            .push_back(self.target.send(batch).map_err(Trouble::of_target)?);
-        self.drain_to(BATCHES_UNDER_WAY)
+impl PipelinedSink<'_> {
+    fn push(&mut self, batch: &[Command]) -> FollowResult<()> {
+        self.in_flight
+            .push_back(self.target.send(batch).map_err(FollowError::target_io)?);
+        self.drain_to(MAX_BATCHES_IN_FLIGHT)
     }
 
-    fn drain_to(&mut self, batches: usize) -> Outcome<()> {
-        while self.under_way.len() > batches
-            && let Some(sent) = self.under_way.pop_front()
+    fn drain_to(&mut self, max_in_flight: usize) -> FollowResult<()> {
+        while self.in_flight.len() > max_in_flight
+            && let Some(sent) = self.in_flight.pop_front()
         {
-            check_accepted(&self.target.receive(sent).map_err(Trouble::of_target)?)?;
+            check_accepted(&self.target.receive(sent).map_err(FollowError::target_io)?)?;
         }
         Ok(())
     }
 }
 
-impl Sink for Pipeline<'_> {
+impl Sink for PipelinedSink<'_> {
     async fn run(&mut self, batch: Vec<Command>) -> trilith::Result<Vec<Reply>> {
-        self.trouble = self.push(&batch).err();
-        match self.trouble {
+        self.error = self.push(&batch).err();
+        match self.error {
             None => Ok(vec![Reply::OK; batch.len()]),
             Some(_) => Err(Error::new(
                 ErrorKind::Failed,

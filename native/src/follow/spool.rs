@@ -1,7 +1,7 @@
-//! A pipe between two threads that is never full, as it lies in a file.
+//! An unbounded, file-backed pipe between two threads.
 //!
-//! The source disconnects a replica for which it has to buffer much. So everything is taken from it at once, however
-//! far behind the target is.
+//! The source disconnects a replica whose output buffer grows too large. All data is therefore read from it immediately,
+//! however far the target lags.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,20 +13,20 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::sys;
 
-/// One end of it; a clone is the other.
+/// One end of a file-backed pipe. A clone serves as the other end.
 #[derive(Clone)]
-pub struct Spool(Arc<(Mutex<Content>, Condvar)>);
+pub struct Spool(Arc<(Mutex<SpoolState>, Condvar)>);
 
-struct Content {
+struct SpoolState {
     file: File,
     read: u64,
     written: u64,
-    /// Why nothing more is written.
-    end: Option<io::Error>,
+    /// The reason why the writer closed the spool.
+    close_reason: Option<io::Error>,
 }
 
 impl Spool {
-    /// Makes the file and removes its name, so that nothing is left however the process ends.
+    /// Creates the backing file and unlinks it at once, so that nothing is left behind however the process exits.
     pub fn create(path: &Path) -> io::Result<Self> {
         let file = File::options()
             .read(true)
@@ -35,13 +35,13 @@ impl Spool {
             .truncate(true)
             .open(path)?;
         fs::remove_file(path)?;
-        let content = Content {
+        let state = SpoolState {
             file,
             read: 0,
             written: 0,
-            end: None,
+            close_reason: None,
         };
-        Ok(Self(Arc::new((Mutex::new(content), Condvar::new()))))
+        Ok(Self(Arc::new((Mutex::new(state), Condvar::new()))))
     }
 
     /// Whether the other end has been dropped.
@@ -50,44 +50,44 @@ impl Spool {
     }
 
     pub fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        let (content, changed) = &*self.0;
-        let mut content = content.lock();
-        if content.read == content.written {
-            (content.read, content.written) = (0, 0);
+        let (state, changed) = &*self.0;
+        let mut state = state.lock();
+        if state.read == state.written {
+            (state.read, state.written) = (0, 0);
         }
-        let written = sys::write_all_at(&content.file, bytes, content.written);
+        let written = sys::write_all_at(&state.file, bytes, state.written);
         written.map_err(|error| {
             io::Error::other(format!(
                 "cannot buffer received data in the --state directory: {error}"
             ))
         })?;
-        content.written += bytes.len() as u64;
+        state.written += bytes.len() as u64;
         changed.notify_one();
         Ok(())
     }
 
-    /// Has the reader get `why` behind the last byte.
-    pub fn close(&self, why: io::Error) {
-        let (content, changed) = &*self.0;
-        content.lock().end = Some(why);
+    /// Closes the spool. The reader receives `error` after the last byte.
+    pub fn close(&self, error: io::Error) {
+        let (state, changed) = &*self.0;
+        state.lock().close_reason = Some(error);
         changed.notify_one();
     }
 
-    /// Up to `bytes_max` of the next bytes; none if there are none within `patience`.
-    pub fn read(&self, bytes_max: usize, patience: Duration) -> io::Result<Vec<u8>> {
-        let (content, changed) = &*self.0;
-        let mut content = content.lock();
+    /// Reads up to `max_bytes`. Returns an empty buffer if no data arrives within `timeout`.
+    pub fn read(&self, max_bytes: usize, timeout: Duration) -> io::Result<Vec<u8>> {
+        let (state, changed) = &*self.0;
+        let mut state = state.lock();
         changed.wait_while_for(
-            &mut content,
-            |content| content.read == content.written && content.end.is_none(),
-            patience,
+            &mut state,
+            |state| state.read == state.written && state.close_reason.is_none(),
+            timeout,
         );
-        let len = (content.written - content.read).min(bytes_max as u64);
-        if let (0, Some(why)) = (len, &content.end) {
-            return Err(io::Error::new(why.kind(), why.to_string()));
+        let len = (state.written - state.read).min(max_bytes as u64);
+        if let (0, Some(error)) = (len, &state.close_reason) {
+            return Err(io::Error::new(error.kind(), error.to_string()));
         }
-        let bytes = sys::read_exact_at(&content.file, content.read, len as usize)?;
-        content.read += len;
+        let bytes = sys::read_exact_at(&state.file, state.read, len as usize)?;
+        state.read += len;
         Ok(bytes)
     }
 }

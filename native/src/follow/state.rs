@@ -1,4 +1,4 @@
-//! What a later run resumes from.
+//! The persistent state from which a later run of `trilith follow` resumes.
 
 use std::fs::{self, File};
 use std::time::{Duration, Instant};
@@ -7,20 +7,20 @@ use serde::{Deserialize, Serialize};
 use trilith::sorted::SortedMap;
 
 use super::FollowArgs;
-use super::directory::Directory;
+use super::directory::StateDir;
 use super::output::Summary;
-use crate::operate::Problem;
+use crate::operate::CliError;
 
-const STATE: &str = "state.json";
-/// Any earlier position will do, as long as the source's backlog reaches back to it.
-const SAVE_EVERY: Duration = Duration::from_millis(100);
+const STATE_FILE: &str = "state.json";
+/// Saving the position late is safe: a run can resume from any earlier position that is still in the source's backlog.
+const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A place in the replication stream. The target has everything before it, and perhaps more.
+/// A position in the replication stream. The target has applied all writes before it, and possibly later ones.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
     pub replication_id: String,
     pub offset: u64,
-    /// The database that is selected there.
+    /// The database that is selected at this offset.
     pub database: u64,
 }
 
@@ -30,31 +30,31 @@ pub struct State {
     source: String,
     target: String,
     pub position: Option<Position>,
-    /// The target has no write behind this offset. `None` if that is not known.
+    /// An upper bound on the offsets of the writes that the target has applied, or `None` if unknown.
     pub applied_upto: Option<u64>,
-    /// The system's boot in which this was written. After a power loss, the file may be older than the target.
+    /// The ID of the system boot in which the file was written. After a power loss, the file may lag the target.
     boot_id: Option<String>,
     pub skipped: SortedMap<String, u64>,
-    /// Whether keys or their data are among what was skipped.
+    /// Whether any keys or their data were skipped.
     #[serde(default)]
     pub incomplete: bool,
     pub summary: Option<Summary>,
 }
 
-/// The state, and the directory that it is saved in.
-pub struct Folder {
-    pub directory: Directory,
+/// The resume state, with its directory and the lock on that directory.
+pub struct StateFile {
+    pub directory: StateDir,
     lock: Option<File>,
     pub state: State,
     saved_at: Instant,
 }
 
-impl Folder {
-    /// Opens or makes it.
-    pub fn open(args: &FollowArgs) -> Result<Self, Problem> {
+impl StateFile {
+    /// Opens the state directory, creating it if necessary.
+    pub fn open(args: &FollowArgs) -> Result<Self, CliError> {
         let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
         Ok(Self {
-            directory: Directory::open(&args.state)?,
+            directory: StateDir::open(&args.state)?,
             lock: None,
             state: State {
                 source: args.source.clone(),
@@ -66,20 +66,20 @@ impl Folder {
         })
     }
 
-    /// Takes the lock if it is free, and reads the state in any case.
-    pub fn try_lock(&mut self) -> Result<bool, Problem> {
+    /// Tries to lock the directory, and returns whether that succeeded. Loads the saved state in either case.
+    pub fn try_lock(&mut self) -> Result<bool, CliError> {
         self.lock = self.directory.try_lock()?;
-        // A state that a power loss has torn is as good as none.
-        if let Some(mut state) = self.directory.read::<State>(STATE) {
+        // A file that was torn by a power loss is treated as missing.
+        if let Some(mut state) = self.directory.read::<State>(STATE_FILE) {
             if (&state.source, &state.target) != (&self.state.source, &self.state.target) {
-                let what = format!(
+                let message = format!(
                     "state directory {} belongs to source {} and target {}",
                     self.directory.path().display(),
                     state.source,
                     state.target
                 );
-                return Err(Problem::failed(
-                    what,
+                return Err(CliError::failed(
+                    message,
                     "use the same source and target, or a different --state",
                 ));
             }
@@ -92,16 +92,16 @@ impl Folder {
         Ok(self.lock.is_some())
     }
 
-    /// Forgets the position for good, before a full copy.
-    pub fn reset(&mut self) -> Result<(), Problem> {
+    /// Durably clears the saved position, before a full copy.
+    pub fn reset(&mut self) -> Result<(), CliError> {
         (self.state.position, self.state.summary) = (None, None);
         (self.state.applied_upto, self.state.incomplete) = (None, false);
         self.state.skipped.clear();
         self.save(true)
     }
 
-    /// Records that the target is about to get writes up to `offset`.
-    pub fn announce(&mut self, offset: u64) -> Result<(), Problem> {
+    /// Records that writes up to `offset` are about to be sent to the target.
+    pub fn record_intent(&mut self, offset: u64) -> Result<(), CliError> {
         if self.state.position.is_none() || self.state.applied_upto >= Some(offset) {
             return Ok(());
         }
@@ -109,10 +109,10 @@ impl Folder {
         self.save(false)
     }
 
-    /// Notes a position that the target has reached, if the last was not noted just now.
-    pub fn reach(&mut self, position: &Position) -> Result<(), Problem> {
+    /// Saves a position that the target has reached, at most once per `SAVE_INTERVAL`.
+    pub fn record_position(&mut self, position: &Position) -> Result<(), CliError> {
         let is_due =
-            |before: &Position| before != position && self.saved_at.elapsed() >= SAVE_EVERY;
+            |saved: &Position| saved != position && self.saved_at.elapsed() >= SAVE_INTERVAL;
         if !self.state.position.as_ref().is_none_or(is_due) {
             return Ok(());
         }
@@ -120,13 +120,13 @@ impl Folder {
         self.save(false)
     }
 
-    /// Notes the takeover, after which nothing is resumed.
-    pub fn finish(&mut self, summary: Summary) -> Result<(), Problem> {
+    /// Durably records the completed takeover. Later runs do not resume.
+    pub fn finish(&mut self, summary: Summary) -> Result<(), CliError> {
         (self.state.position, self.state.summary) = (None, Some(summary));
         self.save(true)
     }
 
-    fn save(&self, must_last: bool) -> Result<(), Problem> {
-        self.directory.write(STATE, &self.state, must_last)
+    fn save(&self, sync: bool) -> Result<(), CliError> {
+        self.directory.write(STATE_FILE, &self.state, sync)
     }
 }

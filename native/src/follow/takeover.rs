@@ -1,4 +1,4 @@
-//! The takeover: fences the source, applies the rest, and records that the target is now the primary copy.
+//! The takeover: fences the source, applies the remaining writes, and records that the target is now the primary.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::output::Summary;
-use super::{Copier, Feed, FollowArgs, Outcome, catch_up, fence};
+use super::{ChangeFeed, Copier, FollowArgs, FollowResult, catch_up, fence};
 
-/// How soon a withdrawn request lifts the fence.
-const WATCH_EVERY: Duration = Duration::from_millis(50);
+/// How often to check for a withdrawn takeover request, which lifts the fence.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How the source's writes end.
+/// The method by which writes to the source are stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Takeover {
     Fence,
@@ -21,7 +21,7 @@ pub enum Takeover {
 }
 
 impl Takeover {
-    pub fn of(args: &FollowArgs) -> Option<Self> {
+    pub fn from_args(args: &FollowArgs) -> Option<Self> {
         args.take_over.then_some(if args.writers_stopped {
             Self::WritersStopped
         } else {
@@ -29,51 +29,63 @@ impl Takeover {
         })
     }
 
-    /// Takes over. Returns `None` if the request is withdrawn first. Without a summary, the caller has to lift the fence.
-    pub fn run(self, feed: &mut dyn Feed, copier: &mut Copier<'_>) -> Outcome<Option<Summary>> {
-        let (began, fence) = (Instant::now(), copier.run.fence.clone());
+    /// Performs the takeover. Returns `None` if the request is withdrawn first. Unless a summary is returned, the caller
+    /// must lift the fence.
+    pub fn run(
+        self,
+        feed: &mut dyn ChangeFeed,
+        copier: &mut Copier<'_>,
+    ) -> FollowResult<Option<Summary>> {
+        let (start, fence) = (Instant::now(), copier.run.fence.clone());
         if self == Self::WritersStopped {
-            let summary = apply_rest(began, None, feed, copier)?;
-            if copier.run.wanted() != Some(self) {
+            let summary = apply_remaining(start, None, feed, copier)?;
+            if copier.run.requested_takeover() != Some(self) {
                 return Ok(None);
             }
-            copier.run.folder.finish(summary.clone())?;
+            copier.run.state_file.finish(summary.clone())?;
             return Ok(Some(summary));
         }
-        let undo = fence.raise(&mut copier.source)?;
-        fence::check_holds(&mut copier.source)?;
+        let undo_command = fence.raise(&mut copier.source)?;
+        fence::check_effective(&mut copier.source)?;
         let text = format!(
-            "Writes to the source are now blocked. To allow them again, run on the source: {undo}"
+            "Writes to the source are now blocked. To allow them again, run on the source: {undo_command}"
         );
         copier
             .run
             .output
-            .event("fenced", &text, json!({ "undo": undo }));
-        let summary = while_watching(copier, |copier| apply_rest(began, Some(undo), feed, copier))?;
-        if copier.run.wanted().is_none() || !fence.is_up() {
+            .event("fenced", &text, json!({ "undo": undo_command }));
+        let summary = with_withdrawal_monitor(copier, |copier| {
+            apply_remaining(start, Some(undo_command), feed, copier)
+        })?;
+        if copier.run.requested_takeover().is_none() || !fence.is_up() {
             return Ok(None);
         }
-        // Someone else may have changed the setting meanwhile.
-        fence::check_holds(&mut copier.source)?;
-        let is_kept = fence.keep(|| copier.run.folder.finish(summary.clone()))?;
-        Ok(is_kept.then_some(summary))
+        // Another client may have changed the setting in the meantime.
+        fence::check_effective(&mut copier.source)?;
+        let is_committed =
+            fence.make_permanent(|| copier.run.state_file.finish(summary.clone()))?;
+        Ok(is_committed.then_some(summary))
     }
 }
 
-/// Runs `work`, and lifts the fence as soon as the request is withdrawn: `work` may wait minutes for a target that hangs.
-fn while_watching<T>(copier: &mut Copier<'_>, work: impl FnOnce(&mut Copier<'_>) -> T) -> T {
+/// Runs `work`, and lifts the fence as soon as the takeover request is withdrawn, because `work` may block for minutes on
+/// an unresponsive target.
+fn with_withdrawal_monitor<T>(
+    copier: &mut Copier<'_>,
+    work: impl FnOnce(&mut Copier<'_>) -> T,
+) -> T {
     if copier.run.args.take_over {
         return work(copier);
     }
     let (directory, fence) = (
-        copier.run.folder.directory.clone(),
+        copier.run.state_file.directory.clone(),
         copier.run.fence.clone(),
     );
     thread::scope(|scope| {
-        let (_working, done) = mpsc::channel::<()>();
+        let (_done_sender, done) = mpsc::channel::<()>();
         scope.spawn(move || {
-            while done.recv_timeout(WATCH_EVERY) == Err(RecvTimeoutError::Timeout) {
-                if directory.requested().is_none() && fence.lift().is_ok() {
+            while done.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                if directory.pending_request().is_none() && fence.lift().is_ok() {
                     return;
                 }
             }
@@ -82,24 +94,24 @@ fn while_watching<T>(copier: &mut Copier<'_>, work: impl FnOnce(&mut Copier<'_>)
     })
 }
 
-fn apply_rest(
-    began: Instant,
-    undo: Option<String>,
-    feed: &mut dyn Feed,
+fn apply_remaining(
+    start: Instant,
+    undo_command: Option<String>,
+    feed: &mut dyn ChangeFeed,
     copier: &mut Copier<'_>,
-) -> Outcome<Summary> {
+) -> FollowResult<Summary> {
     catch_up(feed, copier)?;
     feed.finish(copier)?;
-    let keys = copier.target_keys()?;
-    // A source that was demoted meanwhile refuses writes too, while its successor accepts them. This comes after the
-    // last request to the target, which may hang.
+    let keys = copier.target_key_count()?;
+    // A source that was demoted in the meantime also rejects writes, while its successor accepts them. This check must
+    // follow the last request to the target, which may hang.
     copier.source.check_is_primary()?;
     Ok(Summary {
         keys,
         source_keys: copier.source.databases()?.values().sum(),
-        takeover_ms: began.elapsed().as_millis() as u64,
-        skipped: copier.run.folder.state.skipped.clone(),
-        incomplete: copier.run.folder.state.incomplete,
-        undo,
+        takeover_ms: start.elapsed().as_millis() as u64,
+        skipped: copier.run.state_file.state.skipped.clone(),
+        incomplete: copier.run.state_file.state.incomplete,
+        undo: undo_command,
     })
 }

@@ -1,21 +1,21 @@
-//! `trilith checkpoint`.
+//! `trilith checkpoint`: copies the data directory of a stopped node.
 
 use std::path::PathBuf;
 
 use super::{MEMORY_BYTES, check_directory};
-use crate::archive::Reading;
+use crate::archive::ReadOnlyDir;
 use crate::block_on;
 use crate::files::draft::Draft;
 use crate::node_files;
-use crate::operate::{Problem, put_out};
+use crate::operate::{CliError, print_line};
 
-const NOTES: &str = "\
+const AFTER_HELP: &str = "\
     On the same file system, hard links make a checkpoint fast and save disk space.\n\
     To copy a running node or cluster, use trilith backup.";
 
 /// Copy the data directory of a stopped node, using hard links where possible.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = NOTES)]
+#[command(after_help = AFTER_HELP)]
 pub struct CheckpointArgs {
     /// Data directory of a stopped node.
     #[arg(
@@ -35,30 +35,30 @@ pub struct CheckpointArgs {
 ///
 /// # Errors
 /// The destination is not empty, the data directory is in use, or the copy fails.
-pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
+pub fn checkpoint(args: &CheckpointArgs) -> Result<(), CliError> {
     let (from, to) = (args.data.display(), args.to.display());
     block_on(async {
         check_directory(&args.data)?;
-        let draft = Draft::begin(&args.to).map_err(Problem::of)?;
-        let reading = Reading::of(&args.data)?;
-        let node = reading.open(MEMORY_BYTES).await?;
-        let made = node.store().db().checkpoint(draft.path()).await;
+        let draft = Draft::begin(&args.to).map_err(CliError::from_failure)?;
+        let source = ReadOnlyDir::new(&args.data)?;
+        let node = source.open(MEMORY_BYTES).await?;
+        let created = node.store().db().checkpoint(draft.path()).await;
         let closed = node.close().await;
-        let fail = |error: trilith::Error| {
-            Problem::failed(
+        let to_cli_error = |error: trilith::Error| {
+            CliError::failed(
                 format!("cannot create a checkpoint of {from} in {to}: {error}"),
                 "check free disk space and permissions",
             )
         };
-        made.map_err(fail)?;
-        closed.map_err(fail)?;
+        created.map_err(to_cli_error)?;
+        closed.map_err(to_cli_error)?;
         node_files::copy_all(&args.data, &draft.path()).map_err(|error| {
-            Problem::failed(
+            CliError::failed(
                 format!("cannot copy the cluster map and lineage of {from} to {to}: {error}"),
                 "check free disk space and permissions",
             )
         })?;
-        draft.commit().map_err(Problem::of)
+        draft.commit().map_err(CliError::from_failure)
     })?;
-    put_out(format!("Created a checkpoint of {from} in {to}."))
+    print_line(format!("Created a checkpoint of {from} in {to}."))
 }

@@ -5,17 +5,17 @@ mod verify;
 
 use std::path::Path;
 
-use crate::operate::Problem;
+use crate::operate::CliError;
 
 pub use checkpoint::{CheckpointArgs, checkpoint};
 pub use verify::{VerifyArgs, verify};
 
-/// Memory that is used for it.
+/// The memory budget with which the store is opened.
 const MEMORY_BYTES: u64 = 256 << 20;
 
-fn check_directory(path: &Path) -> Result<(), Problem> {
+fn check_directory(path: &Path) -> Result<(), CliError> {
     if !path.join("META").is_file() {
-        return Err(Problem::failed(
+        return Err(CliError::failed(
             format!("{} is not a Trilith data directory", path.display()),
             "specify the directory that was passed to trilith serve --data",
         ));

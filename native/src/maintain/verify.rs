@@ -1,18 +1,18 @@
-//! `trilith verify`.
+//! `trilith verify`: checks the data directory of a stopped node for corruption.
 
 use std::path::PathBuf;
 
 use super::{MEMORY_BYTES, check_directory};
-use crate::archive::Reading;
+use crate::archive::ReadOnlyDir;
 use crate::block_on;
-use crate::operate::{Problem, count, put_out};
+use crate::operate::{CliError, count, print_line};
 
-const NOTES: &str = "\
+const AFTER_HELP: &str = "\
     The exit code is 0 if the data directory is intact, and 1 if it is corrupt or cannot be read.";
 
 /// Verify all checksums and invariants in the data directory of a stopped node.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = NOTES)]
+#[command(after_help = AFTER_HELP)]
 pub struct VerifyArgs {
     /// Data directory of a stopped node.
     #[arg(
@@ -31,61 +31,61 @@ pub struct VerifyArgs {
 ///
 /// # Errors
 /// The data directory is corrupt, in use or unreadable.
-pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
-    let shown = args.data.display();
-    let (verified, mode) = block_on(async {
+pub fn verify(args: &VerifyArgs) -> Result<(), CliError> {
+    let path = args.data.display();
+    let (report, mode) = block_on(async {
         check_directory(&args.data)?;
-        let reading = Reading::of(&args.data)?;
-        let node = reading.open(MEMORY_BYTES).await?;
-        let verified = node.store().db().verify().await;
+        let source = ReadOnlyDir::new(&args.data)?;
+        let node = source.open(MEMORY_BYTES).await?;
+        let report = node.store().db().verify().await;
         let (mode, closed) = (node.mode(), node.close().await);
-        let fail = |error: trilith::Error| {
-            Problem::failed(
-                format!("cannot read {shown}: {error}"),
+        let to_cli_error = |error: trilith::Error| {
+            CliError::failed(
+                format!("cannot read {path}: {error}"),
                 "check the disk and permissions",
             )
         };
-        let verified = verified.map_err(fail)?;
-        closed.map_err(fail)?;
-        Ok::<_, Problem>((verified, mode))
+        let report = report.map_err(to_cli_error)?;
+        closed.map_err(to_cli_error)?;
+        Ok::<_, CliError>((report, mode))
     })?;
-    let problems: Vec<String> = verified.problems.iter().map(ToString::to_string).collect();
+    let problems: Vec<String> = report.problems.iter().map(ToString::to_string).collect();
     if args.json {
-        put_out(
+        print_line(
             serde_json::json!({
-                "sound": verified.is_sound(),
+                "sound": report.is_sound(),
                 "mode": mode,
-                "tables": verified.tables,
-                "values_files": verified.values_files,
-                "segments": verified.segments,
-                "records": verified.records,
-                "entries": verified.entries,
+                "tables": report.tables,
+                "values_files": report.values_files,
+                "segments": report.segments,
+                "records": report.records,
+                "entries": report.entries,
                 "problems": problems,
             })
             .to_string(),
         )?;
     } else {
-        let verdict = if verified.is_sound() {
+        let verdict = if report.is_sound() {
             "intact"
         } else {
             "corrupt"
         };
-        put_out(format!(
+        print_line(format!(
             "Checked {} in {}, {}, and {} in {}.\nThe store is in {mode} mode, and is {verdict}.",
-            count(verified.records, "record"),
-            count(verified.tables as u64, "SSTable"),
-            count(verified.values_files as u64, "value file"),
-            count(verified.entries, "log record"),
-            count(verified.segments as u64, "WAL segment")
+            count(report.records, "record"),
+            count(report.tables as u64, "SSTable"),
+            count(report.values_files as u64, "value file"),
+            count(report.entries, "log record"),
+            count(report.segments as u64, "WAL segment")
         ))?;
     }
-    if verified.is_sound() {
+    if report.is_sound() {
         return Ok(());
     }
-    Err(Problem::failed(
-        format!("{shown} is corrupt: {}", problems.join("; ")),
+    Err(CliError::failed(
+        format!("{path} is corrupt: {}", problems.join("; ")),
         format!(
-            "in a multi-node cluster, replace this node; on a single node, run trilith serve --data {shown} \
+            "in a multi-node cluster, replace this node; on a single node, run trilith serve --data {path} \
              --recover-from-archive=verify"
         ),
     ))

@@ -1,4 +1,4 @@
-//! What can be said on the command line.
+//! The command-line arguments of `trilith cluster`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub enum ClusterAction {
     /// Show members, replication, rebalancing progress and warnings.
     Status(StatusArgs),
     /// List the members with their full IDs.
-    Nodes(At),
+    Nodes(ConnectArgs),
     /// List the ranges with their leaders and replicas.
     Ranges(RangesArgs),
     /// Move all replicas off a node, so that it can be removed safely.
@@ -44,9 +44,9 @@ pub enum ClusterAction {
     /// Wait for rebalancing to finish, resuming it if it is paused.
     Rebalance(RebalanceArgs),
     /// Pause rebalancing; moves in progress still finish.
-    Pause(At),
+    Pause(ConnectArgs),
     /// Resume rebalancing.
-    Resume(At),
+    Resume(ConnectArgs),
     /// Temporarily transfer the leadership of a range to another replica.
     Transfer(TransferArgs),
     /// Change the replication factor, the quorums, or when dead members are replaced.
@@ -59,9 +59,9 @@ pub enum ClusterAction {
     Password(PasswordArgs),
 }
 
-/// Which node to ask, and how to answer.
+/// Arguments that select the node to query and the output format.
 #[derive(Clone, Debug, clap::Args)]
-pub struct At {
+pub struct ConnectArgs {
     /// Address of any node in the cluster.
     #[arg(
         long,
@@ -76,9 +76,9 @@ pub struct At {
     pub json: bool,
 }
 
-/// Whether to wait until the cluster has done what it was told.
+/// Arguments that control waiting for rebalancing to finish.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
-pub struct Wait {
+pub struct WaitArgs {
     /// Return once the change is accepted, without waiting for rebalancing.
     #[arg(long)]
     pub no_wait: bool,
@@ -88,15 +88,15 @@ pub struct Wait {
     pub timeout: Option<u32>,
 }
 
-impl Wait {
-    /// The longest to wait.
+impl WaitArgs {
+    /// Returns `--timeout` as a duration.
     pub fn limit(&self) -> Option<Duration> {
         self.timeout
             .map(|seconds| Duration::from_secs(seconds.into()))
     }
 }
 
-/// A cluster on this machine.
+/// The arguments of `trilith cluster start`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StartArgs {
     /// Number of nodes (1-64).
@@ -148,19 +148,19 @@ pub struct StartArgs {
     pub serve: Vec<String>,
 }
 
-/// How the cluster is.
+/// The arguments of `trilith cluster status`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StatusArgs {
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 
     /// Refresh every second until rebalancing is done, all members are ready and all replicas have caught up.
     #[arg(long)]
     pub watch: bool,
 }
 
-/// The ranges.
+/// The arguments of `trilith cluster ranges`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RangesArgs {
     /// Show each replica of this range (a number, or `meta`).
@@ -168,7 +168,7 @@ pub struct RangesArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 
     /// List only ranges with a replica on this node (ID, ID prefix or address).
     #[arg(long, value_name = "ID")]
@@ -183,7 +183,7 @@ pub struct RangesArgs {
     pub hot: bool,
 }
 
-/// A node that is to go.
+/// The arguments of `trilith cluster drain`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DrainArgs {
     /// Node to drain (ID, ID prefix or address).
@@ -196,14 +196,14 @@ pub struct DrainArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 
     /// Whether to wait.
     #[command(flatten)]
-    pub wait: Wait,
+    pub wait: WaitArgs,
 }
 
-/// A node that has gone.
+/// The arguments of `trilith cluster remove`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RemoveArgs {
     /// Node to remove (ID, ID prefix or address).
@@ -216,26 +216,26 @@ pub struct RemoveArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 
     /// Whether to wait.
     #[command(flatten)]
-    pub wait: Wait,
+    pub wait: WaitArgs,
 }
 
-/// What is moving.
+/// The arguments of `trilith cluster rebalance`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RebalanceArgs {
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 
     /// Whether to wait.
     #[command(flatten)]
-    pub wait: Wait,
+    pub wait: WaitArgs,
 }
 
-/// Another leader for a range.
+/// The arguments of `trilith cluster transfer`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct TransferArgs {
     /// Range number, or `meta`.
@@ -247,10 +247,10 @@ pub struct TransferArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 }
 
-/// Other settings of the cluster; what is not named stays as it is.
+/// The arguments of `trilith cluster set`. Omitted settings keep their values.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SetArgs {
     /// Replication factor: number of replicas of each range (1-9).
@@ -276,14 +276,14 @@ pub struct SetArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 
     /// Whether to wait.
     #[command(flatten)]
-    pub wait: Wait,
+    pub wait: WaitArgs,
 }
 
-/// Another speed; what is not named stays as it is.
+/// The arguments of `trilith cluster rate`. Omitted limits keep their values.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RateArgs {
     /// Maximum bytes per second that each node sends to new replicas, such as 64mb; also limits backups.
@@ -298,15 +298,15 @@ pub struct RateArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 }
 
-/// A range that has lost too many copies.
+/// The arguments of `trilith cluster recover`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RecoverArgs {
     /// Range number, `meta`, or `all` for every range without a leader.
-    #[arg(value_name = "RANGE", value_parser = parse_lost)]
-    pub range: Lost,
+    #[arg(value_name = "RANGE", value_parser = parse_recover_target)]
+    pub range: RecoverTarget,
 
     /// Node whose replica to keep (ID, ID prefix or address); by default, the most up-to-date replica.
     #[arg(long, value_name = "ID")]
@@ -318,10 +318,10 @@ pub struct RecoverArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: At,
+    pub at: ConnectArgs,
 }
 
-/// Another password, for a user who may write in a node's directory.
+/// The arguments of `trilith cluster password`, which needs write access to a node's data directory.
 #[derive(Clone, Debug, clap::Args)]
 pub struct PasswordArgs {
     /// Data directory of any node in the cluster, running or stopped.
@@ -338,21 +338,20 @@ pub struct PasswordArgs {
     pub stdin: bool,
 }
 
-/// What is to be recovered.
+/// The ranges that `trilith cluster recover` acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lost {
-    /// This range.
+pub enum RecoverTarget {
     One(RangeName),
     /// Every range without a leader.
     All,
 }
 
-fn parse_lost(word: &str) -> Result<Lost, String> {
-    match word {
-        "all" => Ok(Lost::All),
-        _ => word
+fn parse_recover_target(text: &str) -> Result<RecoverTarget, String> {
+    match text {
+        "all" => Ok(RecoverTarget::All),
+        _ => text
             .parse()
-            .map(Lost::One)
+            .map(RecoverTarget::One)
             .map_err(|_| "expected a range number, `meta` or `all`".to_owned()),
     }
 }
@@ -364,9 +363,9 @@ mod tests {
     use super::*;
     use crate::cli::{Action, Cli};
 
-    fn parse(words: &str) -> Result<ClusterAction, String> {
-        let words = ["trilith", "cluster"].into_iter().chain(words.split(' '));
-        let cli = Cli::try_parse_from(words).map_err(|error| error.to_string())?;
+    fn parse(line: &str) -> Result<ClusterAction, String> {
+        let argv = ["trilith", "cluster"].into_iter().chain(line.split(' '));
+        let cli = Cli::try_parse_from(argv).map_err(|error| error.to_string())?;
         match cli.action {
             Some(Action::Cluster(args)) => Ok(args.action),
             _ => Err("not `cluster`".into()),
@@ -374,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_to_ask_is_the_default_of_serve() {
+    fn at_defaults_to_the_default_address_of_serve() {
         let Ok(ClusterAction::Status(args)) = parse("status") else {
             panic!("not status");
         };
@@ -382,14 +381,14 @@ mod tests {
             (args.at.at.as_str(), args.at.json),
             ("127.0.0.1:6379", false)
         );
-        let Ok(ClusterAction::Nodes(at)) = parse("nodes --at 10.0.0.5:7001 --json") else {
+        let Ok(ClusterAction::Nodes(nodes)) = parse("nodes --at 10.0.0.5:7001 --json") else {
             panic!("not nodes");
         };
-        assert_eq!((at.at.as_str(), at.json), ("10.0.0.5:7001", true));
+        assert_eq!((nodes.at.as_str(), nodes.json), ("10.0.0.5:7001", true));
     }
 
     #[test]
-    fn a_local_cluster_takes_zones_and_options_of_serve() {
+    fn start_accepts_zones_and_serve_options() {
         let line = "start --nodes 5 --dir d --base-port 7100 --zones a,b,c --n 3 --w 3 --r 1 -- --memory 64mb";
         let Ok(ClusterAction::Start(args)) = parse(line) else {
             panic!("not start");
@@ -401,20 +400,23 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_recovered_is_one_range_or_all() {
-        let lost = |words| match parse(words) {
+    fn recover_accepts_one_range_or_all() {
+        let target = |line| match parse(line) {
             Ok(ClusterAction::Recover(args)) => Ok(args.range),
             other => Err(format!("{other:?}")),
         };
-        assert_eq!(lost("recover 17"), Ok(Lost::One(RangeName(17))));
-        assert_eq!(lost("recover meta"), Ok(Lost::One(RangeName::META)));
-        assert_eq!(lost("recover all --yes"), Ok(Lost::All));
-        assert!(lost("recover everything").is_err());
+        assert_eq!(target("recover 17"), Ok(RecoverTarget::One(RangeName(17))));
+        assert_eq!(
+            target("recover meta"),
+            Ok(RecoverTarget::One(RangeName::META))
+        );
+        assert_eq!(target("recover all --yes"), Ok(RecoverTarget::All));
+        assert!(target("recover everything").is_err());
     }
 
     #[test]
-    fn what_does_not_say_what_to_do_is_refused() {
-        for words in [
+    fn incomplete_or_invalid_arguments_are_rejected() {
+        for line in [
             "drain",
             "remove",
             "transfer",
@@ -432,9 +434,9 @@ mod tests {
             "ranges 99999999999",
             "dance",
         ] {
-            assert!(parse(words).is_err(), "{words}");
+            assert!(parse(line).is_err(), "{line}");
         }
-        for words in [
+        for line in [
             "set --w 3",
             "set --replace-after 10m",
             "set --n 5 --replace-after off",
@@ -445,7 +447,7 @@ mod tests {
             "rate --bytes-per-second 32mb",
             "drain 4f --timeout 5",
         ] {
-            parse(words).unwrap();
+            parse(line).unwrap();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A blocking client: one connection, one question at a time.
+//! A blocking RESP client with one connection and no pipelining.
 
 use std::io::{self, Read, Write};
 use std::time::Duration;
@@ -9,62 +9,62 @@ use trilith::command::Reply;
 use super::link::Link;
 use crate::resp::read_reply;
 
-/// The longest answer that is taken: more than the largest key and value together.
-const REPLY_BYTES_MAX: usize = 1040 << 20;
+/// Exceeds the combined size of the largest key and value.
+const MAX_REPLY_BYTES: usize = 1040 << 20;
 
-/// How long a node is waited for.
+/// The timeouts of a connection to a node.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// To accept a connection.
+pub struct Timeouts {
     pub connect: Duration,
-    /// To answer. A change of the map waits up to five seconds for meta's leader.
-    pub answer: Duration,
+    /// The timeout for a reply. A change to the cluster map waits up to five seconds for the meta range's leader.
+    pub reply: Duration,
 }
 
-impl Default for Patience {
+impl Default for Timeouts {
     fn default() -> Self {
         Self {
             connect: Duration::from_secs(2),
-            answer: Duration::from_secs(10),
+            reply: Duration::from_secs(10),
         }
     }
 }
 
-/// A connection.
+/// A blocking connection to a node's client port.
 pub struct Client {
     stream: Link,
     input: Vec<u8>,
 }
 
 impl Client {
-    /// Connects to `address`, a host and a port.
-    pub fn connect(address: &str, patience: Patience) -> io::Result<Self> {
+    /// Connects to `address`, given as `HOST:PORT`.
+    pub fn connect(address: &str, timeouts: Timeouts) -> io::Result<Self> {
         Ok(Self {
-            stream: Link::connect(address, patience.connect, patience.answer)?,
+            stream: Link::connect(address, timeouts.connect, timeouts.reply)?,
             input: Vec::new(),
         })
     }
 
     /// Sends a command and waits for its reply.
-    pub fn ask(&mut self, words: &[&str]) -> io::Result<Reply> {
-        let word = |word: &&str| Reply::Bulk(Bytes::copy_from_slice(word.as_bytes()));
+    pub fn request(&mut self, args: &[&str]) -> io::Result<Reply> {
+        let arg = |arg: &&str| Reply::Bulk(Bytes::copy_from_slice(arg.as_bytes()));
         let mut request = Vec::new();
-        Reply::Array(words.iter().map(word).collect()).encode(&mut request);
+        Reply::Array(args.iter().map(arg).collect()).encode(&mut request);
         self.stream.write_all(&request)?;
         loop {
-            let read = read_reply(&self.input);
-            let read = read.map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))?;
-            if let Some((reply, len)) = read {
+            let parsed = read_reply(&self.input);
+            let parsed =
+                parsed.map_err(|message| io::Error::new(io::ErrorKind::InvalidData, message))?;
+            if let Some((reply, len)) = parsed {
                 self.input.drain(..len);
                 return Ok(reply);
             }
-            if self.input.len() > REPLY_BYTES_MAX {
+            if self.input.len() > MAX_REPLY_BYTES {
                 return Err(io::Error::other("the reply is too large"));
             }
-            let mut piece = [0; 64 * 1024];
-            match self.stream.read(&mut piece) {
+            let mut buffer = [0; 64 * 1024];
+            match self.stream.read(&mut buffer) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(len) => self.input.extend_from_slice(&piece[..len]),
+                Ok(len) => self.input.extend_from_slice(&buffer[..len]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
@@ -72,8 +72,8 @@ impl Client {
     }
 }
 
-/// What an error of the connection means, in words.
-pub fn in_words(error: &io::Error) -> String {
+/// Describes a connection error for the user.
+pub fn describe_io_error(error: &io::Error) -> String {
     if let Some(cause) = tls_error(error) {
         return format!("TLS failed: {}", describe_tls(cause));
     }
@@ -83,7 +83,7 @@ pub fn in_words(error: &io::Error) -> String {
         io::ErrorKind::UnexpectedEof
         | io::ErrorKind::ConnectionReset
         | io::ErrorKind::BrokenPipe => "connection closed by peer".to_owned(),
-        // One from the operating system is about a file or a firewall.
+        // An error with an OS code comes from a file or a firewall, not from authentication.
         io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {
             format!("authentication failed, check TRILITH_PASSWORD: {error}")
         }
@@ -92,22 +92,22 @@ pub fn in_words(error: &io::Error) -> String {
     }
 }
 
-/// The cause of an error, if it lies in TLS.
+/// Returns the underlying TLS error, if any.
 pub fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
 fn describe_tls(error: &rustls::Error) -> String {
     use rustls::CertificateError::{NotValidForNameContext, Other, UnknownIssuer};
-    let why = match error {
-        rustls::Error::InvalidCertificate(why) => why,
+    let reason = match error {
+        rustls::Error::InvalidCertificate(reason) => reason,
         rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired) => {
             return "the server requires a client certificate".into();
         }
         _ => return error.to_string(),
     };
-    let why = match why {
-        _ if *why == super::pin::MISMATCH => "is not the pinned one",
+    let reason = match reason {
+        _ if *reason == super::pin::MISMATCH => "is not the pinned one",
         UnknownIssuer => "is not signed by a trusted CA",
         NotValidForNameContext { presented, .. } if presented.is_empty() => {
             "has no subject alternative name"
@@ -118,10 +118,10 @@ fn describe_tls(error: &rustls::Error) -> String {
         }
         _ => return error.to_string(),
     };
-    format!("the server's certificate {why}")
+    format!("the server's certificate {reason}")
 }
 
-/// What to do about an error of a connection to a node, if it points to a mistake in the address or the credentials.
+/// Returns advice for a connection error that suggests an incorrect address or incorrect credentials.
 pub fn advice(error: &io::Error) -> Option<&'static str> {
     Some(match error.kind() {
         _ if tls_error(error).is_some() => {
@@ -149,14 +149,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_advice_fits_the_error() {
-        for (kind, part) in [
+    fn advice_matches_the_error_kind() {
+        for (kind, expected) in [
             (io::ErrorKind::PermissionDenied, "TRILITH_PASSWORD"),
             (io::ErrorKind::InvalidInput, "HOST:PORT"),
             (io::ErrorKind::InvalidData, "HTTP port"),
             (io::ErrorKind::UnexpectedEof, "cluster bus port"),
         ] {
-            assert!(advice(&kind.into()).unwrap().contains(part), "{kind}");
+            assert!(advice(&kind.into()).unwrap().contains(expected), "{kind}");
         }
         assert_eq!(advice(&io::ErrorKind::ConnectionRefused.into()), None);
     }

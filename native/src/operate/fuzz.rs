@@ -1,8 +1,8 @@
-//! What the fuzz target needs of certificate pinning.
+//! Exposes the certificate parser of TLS pinning to the fuzz target.
 
 use super::pin::PublicKey;
 
 /// Whether a public key is found in this DER certificate.
 pub fn certificate(der: &[u8]) -> bool {
-    PublicKey::of(der).is_some()
+    PublicKey::parse(der).is_some()
 }

@@ -1,4 +1,4 @@
-//! How operators name nodes and ranges.
+//! Node IDs and range names, as operators type and read them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,21 +8,21 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use trilith::ring::META;
 use trilith::sorted::sort_cold;
 
-use super::problem::Problem;
-use super::status::Member;
+use super::error::CliError;
+use super::node_status::Member;
 
-/// Digits of an id.
+/// The number of hexadecimal digits in a node ID.
 const ID_DIGITS: usize = 16;
 
-/// Digits of an id as Redis Cluster writes it: the same number, with zeros before it.
+/// The length of a node ID in Redis Cluster's format, which pads the same number with leading zeros.
 const CLUSTER_ID_DIGITS: usize = 40;
 
-/// A node's id.
+/// A node ID, displayed in hexadecimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub u64);
 
 impl Id {
-    /// So many of its first digits.
+    /// Returns the first `digits` hexadecimal digits.
     pub fn prefix(self, digits: usize) -> String {
         let mut text = self.to_string();
         text.truncate(digits);
@@ -44,25 +44,25 @@ impl Serialize for Id {
 
 impl<'de> Deserialize<'de> for Id {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match Written::deserialize(deserializer)? {
-            Written::Number(number) => Ok(Self(number)),
-            Written::Text(text) => u64::from_str_radix(digits_of(&text), 16)
+        match NumberOrText::deserialize(deserializer)? {
+            NumberOrText::Number(number) => Ok(Self(number)),
+            NumberOrText::Text(text) => u64::from_str_radix(strip_padding(&text), 16)
                 .map(Self)
                 .map_err(|_| D::Error::custom(format!("invalid node ID {text:?}"))),
         }
     }
 }
 
-/// As a node may write an id or a range.
+/// The JSON representations of a node ID or a range name.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Written {
+enum NumberOrText {
     Number(u64),
     Text(String),
 }
 
-/// Without the zeros that Redis Cluster's ids begin with.
-fn digits_of(text: &str) -> &str {
+/// Strips the leading zeros from an ID in Redis Cluster's format.
+fn strip_padding(text: &str) -> &str {
     let zeros = CLUSTER_ID_DIGITS - ID_DIGITS;
     match text.split_at_checked(zeros) {
         Some((zeros, digits))
@@ -74,7 +74,7 @@ fn digits_of(text: &str) -> &str {
     }
 }
 
-/// A range: its number on the ring, or meta.
+/// A range's number on the ring, or `meta`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RangeName(pub u32);
 
@@ -95,9 +95,9 @@ impl fmt::Display for RangeName {
 impl FromStr for RangeName {
     type Err = String;
 
-    fn from_str(word: &str) -> Result<Self, String> {
-        match word.parse() {
-            _ if word == "meta" => Ok(Self::META),
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.parse() {
+            _ if text == "meta" => Ok(Self::META),
             Ok(number) => Ok(Self(number)),
             Err(_) => Err("expected a range number or `meta`".to_owned()),
         }
@@ -115,47 +115,49 @@ impl Serialize for RangeName {
 
 impl<'de> Deserialize<'de> for RangeName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match Written::deserialize(deserializer)? {
-            Written::Number(number) => u32::try_from(number).map(Self).map_err(D::Error::custom),
-            Written::Text(text) => text.parse().map_err(D::Error::custom),
+        match NumberOrText::deserialize(deserializer)? {
+            NumberOrText::Number(number) => {
+                u32::try_from(number).map(Self).map_err(D::Error::custom)
+            }
+            NumberOrText::Text(text) => text.parse().map_err(D::Error::custom),
         }
     }
 }
 
-/// The member that `word` means: its address, its id, or the beginning of its id, if that fits no other.
-pub fn resolve(word: &str, members: &[Member], at: &str) -> Result<Id, Problem> {
-    let there: Vec<&Member> = members
+/// Resolves `selector` to a member. The selector is an address, an ID or an unambiguous ID prefix.
+pub fn resolve(selector: &str, members: &[Member], node_address: &str) -> Result<Id, CliError> {
+    let at_address: Vec<&Member> = members
         .iter()
-        .filter(|member| member.address == word)
+        .filter(|member| member.address == selector)
         .collect();
-    match there[..] {
+    match at_address[..] {
         [] => {}
         [member] => return Ok(member.id),
-        _ => return Err(shared_address(word, &there)),
+        _ => return Err(ambiguous_address(selector, &at_address)),
     }
-    let list = format!("list the members: trilith cluster nodes --at {at}");
-    let lower = word.to_ascii_lowercase();
-    let prefix = digits_of(&lower);
+    let remedy = format!("list the members: trilith cluster nodes --at {node_address}");
+    let lower = selector.to_ascii_lowercase();
+    let prefix = strip_padding(&lower);
     if prefix.is_empty() || !prefix.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return Err(Problem::usage(
-            format!("{word:?} is not a member's address, ID or ID prefix"),
-            list,
+        return Err(CliError::usage(
+            format!("{selector:?} is not a member's address, ID or ID prefix"),
+            remedy,
         ));
     }
-    let begins: Vec<Id> = members
+    let matching: Vec<Id> = members
         .iter()
         .map(|member| member.id)
         .filter(|id| id.to_string().starts_with(prefix))
         .collect();
-    match begins[..] {
+    match matching[..] {
         [id] => Ok(id),
-        [] => Err(Problem::usage(
+        [] => Err(CliError::usage(
             format!("no member has an ID that starts with {prefix}"),
-            list,
+            remedy,
         )),
         _ => {
-            let ids: Vec<String> = begins.iter().map(ToString::to_string).collect();
-            Err(Problem::usage(
+            let ids: Vec<String> = matching.iter().map(ToString::to_string).collect();
+            Err(CliError::usage(
                 format!(
                     "ID prefix {prefix} is ambiguous: it matches {} members",
                     ids.len()
@@ -166,14 +168,14 @@ pub fn resolve(word: &str, members: &[Member], at: &str) -> Result<Id, Problem> 
     }
 }
 
-/// A node that replaces another may have its address, while both are members.
-fn shared_address(address: &str, members: &[&Member]) -> Problem {
+/// Returns the error for an address that several members share, as a node and its replacement may.
+fn ambiguous_address(address: &str, members: &[&Member]) -> CliError {
     let name = |member: &&Member| match member.silent {
         true => format!("{} (unreachable)", member.id),
         false => member.id.to_string(),
     };
     let names: Vec<String> = members.iter().map(name).collect();
-    Problem::usage(
+    CliError::usage(
         format!(
             "address {address} is ambiguous: it matches {} members",
             names.len()
@@ -182,17 +184,17 @@ fn shared_address(address: &str, members: &[&Member]) -> Problem {
     )
 }
 
-/// How many digits distinguish the members, and are enough to be recognised.
+/// Returns the length of the shortest ID prefix that distinguishes all members, but at least 6.
 pub fn digits_needed(ids: impl IntoIterator<Item = Id>) -> usize {
     let mut ids: Vec<String> = ids.into_iter().map(|id| id.to_string()).collect();
     sort_cold(&mut ids, Ord::cmp);
     ids.dedup();
-    let shared = |pair: &[String]| {
-        let same = pair[0].bytes().zip(pair[1].bytes());
-        same.take_while(|(a, b)| a == b).count()
+    let common_prefix_len = |pair: &[String]| {
+        let digit_pairs = pair[0].bytes().zip(pair[1].bytes());
+        digit_pairs.take_while(|(a, b)| a == b).count()
     };
-    let most = ids.windows(2).map(shared).max().unwrap_or(0);
-    (most + 1).clamp(6, ID_DIGITS)
+    let longest = ids.windows(2).map(common_prefix_len).max().unwrap_or(0);
+    (longest + 1).clamp(6, ID_DIGITS)
 }
 
 #[cfg(test)]
@@ -208,32 +210,35 @@ mod tests {
         ]
     }
 
-    fn resolved(word: &str) -> Result<String, String> {
-        resolve(word, &members(), "h:1")
+    fn resolve_id(selector: &str) -> Result<String, String> {
+        resolve(selector, &members(), "h:1")
             .map(|id| id.to_string())
-            .map_err(|problem| {
-                assert_eq!(problem.exit_code(), 2);
-                problem.failure.what
+            .map_err(|error| {
+                assert_eq!(error.exit_code(), 2);
+                error.failure.message
             })
     }
 
     #[test]
-    fn the_beginning_of_an_id_will_do_if_it_is_one_members_only() {
-        assert_eq!(resolved("4f2a"), Ok("4f2a9c01d3e58b76".into()));
-        assert_eq!(resolved("4F2A9C01D3E58B76"), Ok("4f2a9c01d3e58b76".into()));
-        assert_eq!(resolved("0"), Ok("00c0ffee00000002".into()));
-        assert_eq!(resolved("10.0.0.2:6379"), Ok("4f2b000000000001".into()));
+    fn an_id_prefix_resolves_only_if_unambiguous() {
+        assert_eq!(resolve_id("4f2a"), Ok("4f2a9c01d3e58b76".into()));
         assert_eq!(
-            resolved("4f2"),
+            resolve_id("4F2A9C01D3E58B76"),
+            Ok("4f2a9c01d3e58b76".into())
+        );
+        assert_eq!(resolve_id("0"), Ok("00c0ffee00000002".into()));
+        assert_eq!(resolve_id("10.0.0.2:6379"), Ok("4f2b000000000001".into()));
+        assert_eq!(
+            resolve_id("4f2"),
             Err("ID prefix 4f2 is ambiguous: it matches 2 members".into())
         );
         assert_eq!(
-            resolved("5"),
+            resolve_id("5"),
             Err("no member has an ID that starts with 5".into())
         );
-        assert!(resolved("").is_err());
-        assert!(resolved("node-1").is_err());
-        assert!(resolved("4f2a9c01d3e58b760").is_err());
+        assert!(resolve_id("").is_err());
+        assert!(resolve_id("node-1").is_err());
+        assert!(resolve_id("4f2a9c01d3e58b760").is_err());
     }
 
     #[test]
@@ -241,26 +246,26 @@ mod tests {
         let mut members = members();
         members[1].address = "10.0.0.1:6379".into();
         members[1].silent = true;
-        let problem = resolve("10.0.0.1:6379", &members, "h:1").unwrap_err();
-        assert_eq!(problem.exit_code(), 2);
+        let error = resolve("10.0.0.1:6379", &members, "h:1").unwrap_err();
+        assert_eq!(error.exit_code(), 2);
         assert_eq!(
-            problem.failure.remedy,
+            error.failure.remedy,
             "use one of their IDs: 4f2a9c01d3e58b76, 4f2b000000000001 (unreachable)"
         );
     }
 
     #[test]
-    fn an_id_as_redis_cluster_writes_it_is_the_same_id() {
-        let long = format!("{}4f2a9c01d3e58b76", "0".repeat(24));
-        assert_eq!(resolved(&long), Ok("4f2a9c01d3e58b76".into()));
+    fn ids_in_redis_cluster_format_are_accepted() {
+        let padded = format!("{}4f2a9c01d3e58b76", "0".repeat(24));
+        assert_eq!(resolve_id(&padded), Ok("4f2a9c01d3e58b76".into()));
         let read = |json: &str| serde_json::from_str::<Id>(json).unwrap();
-        assert_eq!(read(&format!("{long:?}")), Id(0x4f2a_9c01_d3e5_8b76));
+        assert_eq!(read(&format!("{padded:?}")), Id(0x4f2a_9c01_d3e5_8b76));
         assert_eq!(read("\"00c0ffee00000002\""), read("54324593195745282"));
         assert!(serde_json::from_str::<Id>("\"n1\"").is_err());
     }
 
     #[test]
-    fn ids_are_shortened_as_far_as_they_stay_apart() {
+    fn ids_are_shortened_to_a_unique_prefix() {
         let needed = |ids: &[u64]| digits_needed(ids.iter().copied().map(Id));
         assert_eq!(needed(&[]), 6);
         assert_eq!(needed(&[0x4f2a_9c01_d3e5_8b76, 0x4f2b << 48]), 6);
@@ -269,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn meta_has_a_name() {
+    fn the_meta_range_is_parsed_and_displayed_by_name() {
         assert_eq!("meta".parse(), Ok(RangeName::META));
         assert_eq!(RangeName::META.to_string(), "meta");
         assert_eq!(

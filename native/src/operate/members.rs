@@ -1,166 +1,178 @@
-//! Members that go: drained first, or dead.
+//! `trilith cluster drain` and `trilith cluster remove`.
 
 use serde_json::json;
 use trilith::ring::{Mode, Quorum};
 
-use super::Answer;
+use super::Output;
 use super::args::{DrainArgs, RemoveArgs};
+use super::error::CliError;
 use super::id::{Id, RangeName, resolve};
-use super::problem::Problem;
-use super::ranges::{Ranges, name_all};
-use super::redundancy::{self, Outlook};
-use super::show::count;
-use super::status::Member;
-use super::survey::{Cluster, Survey};
-use super::wait::until_settled;
-use super::warning;
+use super::node_status::Member;
+use super::notice;
+use super::query::{ClusterClient, ClusterReport};
+use super::ranges::{Ranges, format_ranges};
+use super::redundancy::{self, RedundancyForecast};
+use super::render::count;
+use super::wait::await_convergence;
 
-/// Moves everything away from a node. Says first what redundancy will be left, because a drain cannot be cancelled.
-pub fn drain(args: &DrainArgs) -> Result<Answer, Problem> {
-    drain_for(args, |outlook| {
-        // Programs find it in the answer.
+/// Moves all replicas off a node. Prints the remaining redundancy first, because a drain cannot be cancelled.
+pub fn drain(args: &DrainArgs) -> Result<Output, CliError> {
+    drain_with(args, |forecast| {
+        // With `--json`, the forecast is part of the output.
         if !args.at.json {
-            warning::say(&outlook.text);
+            notice::print(&forecast.text);
         }
-        if outlook.loses_voters && !args.yes {
-            warning::allow_cancelling(
-                "a drain cannot be undone, and this one leaves no redundancy",
-            );
+        if forecast.loses_voters && !args.yes {
+            notice::allow_cancelling("a drain cannot be undone, and this one leaves no redundancy");
         }
     })
 }
 
-/// As [`drain`]. `tell` is called before anything is changed.
-fn drain_for(args: &DrainArgs, tell: impl FnOnce(&Outlook)) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(&args.at);
-    let before = cluster.survey()?;
+/// Like [`drain`], but calls `notify` before changing anything.
+fn drain_with(
+    args: &DrainArgs,
+    notify: impl FnOnce(&RedundancyForecast),
+) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(&args.at);
+    let before = cluster.report()?;
     let status = &before.status;
-    let id = resolve(&args.node, &status.members, &cluster.at)?;
-    let outlook = Outlook::without(&before, id);
+    let id = resolve(&args.node, &status.members, &cluster.address)?;
+    let forecast = RedundancyForecast::without(&before, id);
     // The node rejects the drain of its last active member.
-    if outlook.members > 0 {
-        tell(&outlook);
+    if forecast.members > 0 {
+        notify(&forecast);
     }
-    let doing = format!("draining node {id}");
-    cluster.order(&cluster.at, &["RING", "DRAIN", &id.to_string()], &doing)?;
-    let survey = until_settled(&cluster, status.version, &doing, args.wait)?;
-    let mut text = match &survey {
+    let operation = format!("draining node {id}");
+    cluster.execute(
+        &cluster.address,
+        &["RING", "DRAIN", &id.to_string()],
+        &operation,
+    )?;
+    let report = await_convergence(&cluster, status.version, &operation, args.wait)?;
+    let mut text = match &report {
         Some(_) => format!(
             "Node {id} is drained. Stop it, then run: trilith cluster remove {id} --yes --at {}\n",
-            cluster.at
+            cluster.address
         ),
         None => format!(
             "Draining node {id}. To follow progress: trilith cluster status --watch --at {}\n",
-            cluster.at
+            cluster.address
         ),
     };
-    text.extend(survey.as_ref().and_then(shortage));
-    let json = json!({"drained": id, "done": survey.is_some(), "redundancy": outlook.json()});
-    Ok(Answer { text, json })
+    text.extend(report.as_ref().and_then(shortage_line));
+    let json = json!({"drained": id, "done": report.is_some(), "redundancy": forecast.json()});
+    Ok(Output { text, json })
 }
 
-/// Takes a node out of the map.
-pub fn remove(args: &RemoveArgs) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(&args.at);
-    let survey = cluster.survey()?;
-    let id = resolve(&args.node, &survey.status.members, &cluster.at)?;
-    if id == survey.status.me {
-        return Err(Problem::usage(
-            format!("cannot remove the node at {} through itself", cluster.at),
+/// Removes a node from the cluster map.
+pub fn remove(args: &RemoveArgs) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(&args.at);
+    let report = cluster.report()?;
+    let id = resolve(&args.node, &report.status.members, &cluster.address)?;
+    if id == report.status.me {
+        return Err(CliError::usage(
+            format!(
+                "cannot remove the node at {} through itself",
+                cluster.address
+            ),
             "connect to another member with --at HOST:PORT",
         ));
     }
-    let outlook = Outlook::without(&survey, id);
+    let forecast = RedundancyForecast::without(&report, id);
     if !args.yes {
-        let ranges = Ranges::ask(&cluster, &survey.status);
-        return Err(Problem::usage(
+        let ranges = Ranges::query(&cluster, &report.status);
+        return Err(CliError::usage(
             format!(
                 "{}\n{}",
-                Loss::of(&survey, &ranges, id).text(),
-                outlook.text
+                RemovalImpact::new(&report, &ranges, id).text(),
+                forecast.text
             ),
             format!(
                 "to confirm: trilith cluster remove {id} --yes --at {}",
-                cluster.at
+                cluster.address
             ),
         ));
     }
-    let doing = format!("removing node {id}");
-    cluster.order(&cluster.at, &["RING", "REMOVE", &id.to_string()], &doing)?;
-    let settled = until_settled(&cluster, survey.status.version, &doing, args.wait)?;
-    let mut text = match &settled {
+    let operation = format!("removing node {id}");
+    cluster.execute(
+        &cluster.address,
+        &["RING", "REMOVE", &id.to_string()],
+        &operation,
+    )?;
+    let converged = await_convergence(&cluster, report.status.version, &operation, args.wait)?;
+    let mut text = match &converged {
         Some(_) => {
             format!("Removed node {id}. Rebalancing is complete.\n")
         }
         None => format!(
             "Removed node {id}. To follow rebalancing: trilith cluster status --watch --at {}\n",
-            cluster.at
+            cluster.address
         ),
     };
-    match &settled {
-        Some(survey) => text.extend(shortage(survey)),
-        None if outlook.loses_voters => {
-            text.push_str(outlook.text.lines().next().unwrap_or_default())
+    match &converged {
+        Some(report) => text.extend(shortage_line(report)),
+        None if forecast.loses_voters => {
+            text.push_str(forecast.text.lines().next().unwrap_or_default())
         }
         None => {}
     }
-    let json = json!({"removed": id, "done": settled.is_some(), "redundancy": outlook.json()});
-    Ok(Answer { text, json })
+    let json = json!({"removed": id, "done": converged.is_some(), "redundancy": forecast.json()});
+    Ok(Output { text, json })
 }
 
-fn shortage(survey: &Survey) -> Option<String> {
-    redundancy::shortage(&survey.status).map(|text| format!("{text}\n"))
+fn shortage_line(report: &ClusterReport) -> Option<String> {
+    redundancy::shortage_warning(&report.status).map(|text| format!("{text}\n"))
 }
 
-/// What the removal of a node takes away.
-struct Loss<'a> {
+/// The consequences of removing a node.
+struct RemovalImpact<'a> {
     member: Option<&'a Member>,
     id: Id,
     is_alive: bool,
-    /// Whether other members get new replicas in place of its own. In standalone mode, all have every key already.
+    /// Whether the node's replicas are rebuilt on other members. In standalone mode, every member already has all keys.
     is_rebuilt: bool,
-    /// Ranges that it has a replica of.
-    held: usize,
-    /// Those of them of which too few other replicas are at hand to elect a leader.
-    stuck: Vec<RangeName>,
-    /// Those of them of which no other replica is at hand.
-    alone: Vec<RangeName>,
-    /// Ranges that no node which answers has.
-    unknown: &'a [RangeName],
+    /// The number of ranges with a replica on the node.
+    replica_count: usize,
+    /// Ranges that would have too few available voters to elect a leader.
+    without_quorum: Vec<RangeName>,
+    /// Ranges whose only available voter is the node.
+    without_voters: Vec<RangeName>,
+    /// Ranges with no replica on any reachable node.
+    missing: &'a [RangeName],
 }
 
-impl<'a> Loss<'a> {
-    fn of(survey: &'a Survey, ranges: &'a Ranges, id: Id) -> Self {
-        let mut loss = Self {
-            member: survey.status.members.iter().find(|member| member.id == id),
+impl<'a> RemovalImpact<'a> {
+    fn new(report: &'a ClusterReport, ranges: &'a Ranges, id: Id) -> Self {
+        let mut impact = Self {
+            member: report.status.members.iter().find(|member| member.id == id),
             id,
-            is_alive: survey.heard.get(&id).is_some_and(Result::is_ok),
-            is_rebuilt: survey.status.mode == Mode::Cluster
-                && redundancy::has_spare(&survey.status),
-            held: 0,
-            stuck: Vec::new(),
-            alone: Vec::new(),
-            unknown: &ranges.lost,
+            is_alive: report.replies.get(&id).is_some_and(Result::is_ok),
+            is_rebuilt: report.status.mode == Mode::Cluster
+                && redundancy::has_spare(&report.status),
+            replica_count: 0,
+            without_quorum: Vec::new(),
+            without_voters: Vec::new(),
+            missing: &ranges.lost,
         };
-        for range in ranges.iter().filter(|range| range.is_of(id)) {
-            let Some(told) = range.told() else {
+        for range in ranges.iter().filter(|range| range.is_on_node(id)) {
+            let Some(best) = range.best_replica() else {
                 continue;
             };
-            loss.held += 1;
-            let mut others = range.voters_at_hand();
+            impact.replica_count += 1;
+            let mut others = range.available_voters();
             others.remove(&id);
-            let quorum = Quorum::new(told.quorum.n, told.quorum.w, told.quorum.r);
-            let elect = quorum.map_or(1, Quorum::elect);
-            if !told.voters.contains(&id) || others.len() >= usize::from(elect) {
+            let quorum = Quorum::new(best.quorum.n, best.quorum.w, best.quorum.r);
+            let election_quorum = quorum.map_or(1, Quorum::elect);
+            if !best.voters.contains(&id) || others.len() >= usize::from(election_quorum) {
                 continue;
             }
             if others.is_empty() {
-                loss.alone.push(range.name);
+                impact.without_voters.push(range.name);
             } else {
-                loss.stuck.push(range.name);
+                impact.without_quorum.push(range.name);
             }
         }
-        loss
+        impact
     }
 
     fn text(&self) -> String {
@@ -171,37 +183,37 @@ impl<'a> Loss<'a> {
         );
         text.push_str("Removal is permanent: the node cannot rejoin under this ID, ");
         text.push_str("and data stored only on it is lost.\n");
-        let copies = count(self.held as u64, "range");
-        match self.held {
+        let ranges = count(self.replica_count as u64, "range");
+        match self.replica_count {
             0 => text.push_str("It holds no replicas."),
             _ if self.is_rebuilt => text.push_str(&format!(
-                "It holds replicas of {copies}; they will be rebuilt from the remaining replicas."
+                "It holds replicas of {ranges}; they will be rebuilt from the remaining replicas."
             )),
-            _ => text.push_str(&format!("It holds replicas of {copies}.")),
+            _ => text.push_str(&format!("It holds replicas of {ranges}.")),
         }
-        let is_drained = self.held == 0 && self.member.is_some_and(Member::is_draining);
+        let is_drained = self.replica_count == 0 && self.member.is_some_and(Member::is_draining);
         if self.is_alive && !is_drained {
             text.push_str(&format!(
                 "\nIt is still running. To avoid data loss, drain it first: trilith cluster drain {}",
                 self.id
             ));
         }
-        if !self.alone.is_empty() {
+        if !self.without_voters.is_empty() {
             text.push_str(&format!(
                 "\nDATA LOSS: it is the only available voter of {}.",
-                name_all(&self.alone)
+                format_ranges(&self.without_voters)
             ));
         }
-        if !self.stuck.is_empty() {
+        if !self.without_quorum.is_empty() {
             text.push_str(&format!(
                 "\nUNAVAILABLE: too few voters would remain to elect a leader for {}.",
-                name_all(&self.stuck)
+                format_ranges(&self.without_quorum)
             ));
         }
-        if !self.unknown.is_empty() {
+        if !self.missing.is_empty() {
             text.push_str(&format!(
                 "\nNo reachable node has a replica of {}.",
-                name_all(self.unknown)
+                format_ranges(self.missing)
             ));
         }
         text
@@ -211,69 +223,73 @@ impl<'a> Loss<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operate::args::Wait;
+    use crate::operate::args::WaitArgs;
     use crate::operate::testing::{FakeCluster, NODES};
 
-    fn removal(cluster: &FakeCluster, node: &str, yes: bool) -> Result<Answer, Problem> {
+    fn run_remove(cluster: &FakeCluster, node: &str, yes: bool) -> Result<Output, CliError> {
         remove(&RemoveArgs {
             node: node.into(),
             yes,
-            at: cluster.at(),
-            wait: Wait::default(),
+            at: cluster.connect_args(),
+            wait: WaitArgs::default(),
         })
     }
 
     #[test]
-    fn draining_waits_until_everything_is_in_place() {
+    fn drain_waits_for_rebalancing() {
         let cluster = FakeCluster::new(3);
-        cluster.unsettle(2);
-        let answer = drain(&DrainArgs {
+        cluster.delay_convergence(2);
+        let output = drain(&DrainArgs {
             node: "3c".into(),
             yes: true,
-            at: cluster.at(),
-            wait: Wait::default(),
+            at: cluster.connect_args(),
+            wait: WaitArgs::default(),
         })
         .unwrap();
-        assert_eq!(cluster.orders(), ["0: RING DRAIN 3c00000000000003"]);
-        assert_eq!(cluster.unsettled(), 0, "it has not waited");
+        assert_eq!(cluster.commands(), ["0: RING DRAIN 3c00000000000003"]);
+        assert_eq!(
+            cluster.pending_polls(),
+            0,
+            "drain returned before convergence"
+        );
         assert!(
-            answer.text.starts_with("Node 3c00000000000003 is drained."),
+            output.text.starts_with("Node 3c00000000000003 is drained."),
             "{}",
-            answer.text
+            output.text
         );
     }
 
     #[test]
-    fn a_request_that_does_not_wait_is_answered_at_once() {
+    fn drain_with_no_wait_returns_immediately() {
         let cluster = FakeCluster::new(3);
-        cluster.unsettle(1000);
-        let wait = Wait {
+        cluster.delay_convergence(1000);
+        let wait = WaitArgs {
             no_wait: true,
             timeout: None,
         };
         let node = "2b".into();
-        let at = cluster.at();
-        let answer = drain(&DrainArgs {
+        let at = cluster.connect_args();
+        let output = drain(&DrainArgs {
             node,
             yes: true,
             at,
             wait,
         })
         .unwrap();
-        assert_eq!(answer.json["done"], false);
+        assert_eq!(output.json["done"], false);
     }
 
     #[test]
-    fn a_request_that_waits_in_vain_fails() {
+    fn drain_fails_after_its_timeout() {
         let cluster = FakeCluster::new(3);
-        cluster.unsettle(1000);
-        let wait = Wait {
+        cluster.delay_convergence(1000);
+        let wait = WaitArgs {
             no_wait: false,
             timeout: Some(1),
         };
         let node = "2b".into();
-        let at = cluster.at();
-        let problem = drain(&DrainArgs {
+        let at = cluster.connect_args();
+        let error = drain(&DrainArgs {
             node,
             yes: true,
             at,
@@ -281,77 +297,82 @@ mod tests {
         })
         .map(drop)
         .unwrap_err();
-        assert_eq!(problem.exit_code(), 1);
+        assert_eq!(error.exit_code(), 1);
         assert!(
-            problem.failure.what.contains("did not finish within 1 s"),
-            "{problem}"
+            error.failure.message.contains("did not finish within 1 s"),
+            "{error}"
         );
     }
 
     #[test]
     fn nothing_is_removed_without_yes() {
         let cluster = FakeCluster::new(3);
-        let problem = removal(&cluster, "3c", false).map(drop).unwrap_err();
-        assert_eq!(problem.exit_code(), 2);
-        assert_eq!(cluster.orders(), [""; 0]);
-        let what = &problem.failure.what;
-        assert!(what.contains("It holds replicas of 3 ranges"), "{what}");
+        let error = run_remove(&cluster, "3c", false).map(drop).unwrap_err();
+        assert_eq!(error.exit_code(), 2);
+        assert_eq!(cluster.commands(), [""; 0]);
+        let message = &error.failure.message;
         assert!(
-            what.contains("drain it first: trilith cluster drain 3c00000000000003"),
-            "{what}"
+            message.contains("It holds replicas of 3 ranges"),
+            "{message}"
         );
-        assert!(!what.contains("DATA LOSS"), "{what}");
-        assert!(what.contains("one voter and no failover"), "{what}");
-        assert!(!what.contains("rebuilt"), "{what}");
-        assert!(problem.failure.remedy.contains("--yes"), "{problem}");
+        assert!(
+            message.contains("drain it first: trilith cluster drain 3c00000000000003"),
+            "{message}"
+        );
+        assert!(!message.contains("DATA LOSS"), "{message}");
+        assert!(message.contains("one voter and no failover"), "{message}");
+        assert!(!message.contains("rebuilt"), "{message}");
+        assert!(error.failure.remedy.contains("--yes"), "{error}");
     }
 
     #[test]
-    fn what_is_lost_with_a_node_is_said() {
+    fn remove_reports_the_ranges_that_would_lose_quorum() {
         let cluster = FakeCluster::new(3);
         cluster.stop(1);
-        let what = removal(&cluster, "3c", false)
+        let message = run_remove(&cluster, "3c", false)
             .map(drop)
             .unwrap_err()
             .failure
-            .what;
+            .message;
         assert!(
-            what.contains("would remain to elect a leader for ranges 0, 1, meta"),
-            "{what}"
+            message.contains("would remain to elect a leader for ranges 0, 1, meta"),
+            "{message}"
         );
     }
 
     #[test]
-    fn with_yes_it_is_removed() {
+    fn remove_with_yes_removes_the_node() {
         let cluster = FakeCluster::new(3);
         cluster.stop(2);
-        let answer = removal(&cluster, &NODES[2].to_string(), true).unwrap();
-        assert_eq!(cluster.orders(), ["0: RING REMOVE 3c00000000000003"]);
-        assert_eq!(answer.json["done"], true);
+        let output = run_remove(&cluster, &NODES[2].to_string(), true).unwrap();
+        assert_eq!(cluster.commands(), ["0: RING REMOVE 3c00000000000003"]);
+        assert_eq!(output.json["done"], true);
     }
 
     #[test]
     fn a_node_does_not_remove_itself() {
         let cluster = FakeCluster::new(3);
-        let problem = removal(&cluster, "1a", true).map(drop).unwrap_err();
-        assert_eq!(problem.exit_code(), 2);
-        assert_eq!(cluster.orders(), [""; 0]);
+        let error = run_remove(&cluster, "1a", true).map(drop).unwrap_err();
+        assert_eq!(error.exit_code(), 2);
+        assert_eq!(cluster.commands(), [""; 0]);
     }
 
     #[test]
-    fn a_drain_says_what_is_left_before_it_begins() {
+    fn drain_reports_the_remaining_redundancy_first() {
         let cluster = FakeCluster::new(3);
         let args = DrainArgs {
             node: "3c".into(),
             yes: false,
-            at: cluster.at(),
-            wait: Wait::default(),
+            at: cluster.connect_args(),
+            wait: WaitArgs::default(),
         };
-        let mut told = None;
-        let tell = |outlook: &Outlook| told = Some((outlook.loses_voters, cluster.orders()));
-        let answer = drain_for(&args, tell).unwrap();
-        assert_eq!(told, Some((true, Vec::new())));
-        let left = json!({"active_members": 2, "quorum": {"n": 1, "w": 1, "r": 1}});
-        assert_eq!(answer.json["redundancy"], left);
+        let mut notified = None;
+        let notify = |forecast: &RedundancyForecast| {
+            notified = Some((forecast.loses_voters, cluster.commands()))
+        };
+        let output = drain_with(&args, notify).unwrap();
+        assert_eq!(notified, Some((true, Vec::new())));
+        let remaining = json!({"active_members": 2, "quorum": {"n": 1, "w": 1, "r": 1}});
+        assert_eq!(output.json["redundancy"], remaining);
     }
 }

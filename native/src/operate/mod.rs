@@ -1,110 +1,110 @@
-//! `trilith cluster`: starts a cluster on this machine, and looks after one anywhere.
+//! `trilith cluster`: starts a local cluster, and administers local or remote ones.
 //!
-//! It speaks to nodes as any client does, with `RING` commands, and keeps nothing of its own: what it knows it has
-//! just asked. It must never do by itself what loses data; `remove` and `recover` want `--yes`.
+//! The tool is a stateless client that sends `RING` commands. It must never lose data without confirmation: `remove` and
+//! `recover` require `--yes`.
 
 mod args;
-mod children;
 mod client;
-mod clocks;
+mod clock_skew;
+mod error;
 #[doc(hidden)]
 pub mod fuzz;
+mod guarantees;
 mod health;
 mod id;
 mod link;
 mod members;
+mod node_status;
+mod notice;
 mod password;
 mod pin;
-mod plan;
-mod price;
-mod problem;
+mod process;
+mod query;
 mod ranges;
 mod recover;
 mod redundancy;
-mod remarks;
+mod render;
 mod replace_after;
 mod settings;
-mod show;
 mod start;
-mod status;
-mod survey;
+mod start_plan;
 pub(crate) mod table;
 #[cfg(test)]
 mod testing;
 mod transfer;
 mod wait;
-mod warning;
+mod warnings;
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-pub(crate) use args::At;
 pub use args::ClusterArgs;
-pub(crate) use client::{Client, Patience, advice, in_words, tls_error};
+pub(crate) use args::ConnectArgs;
+pub(crate) use client::{Client, Timeouts, advice, describe_io_error, tls_error};
+pub use error::CliError;
 pub(crate) use link::{Link, Peer, password, user};
-pub use problem::Problem;
-pub(crate) use ranges::name_ranges;
-pub(crate) use show::{count, speed};
-pub(crate) use status::{Moving, Status, Triple};
-pub(crate) use survey::Cluster;
+pub(crate) use node_status::{QuorumSizes, RebalanceSettings, Status};
+pub(crate) use query::ClusterClient;
+pub(crate) use ranges::format_range_ids;
+pub(crate) use render::{count, rate_limits};
 
 use args::{ClusterAction, RangesArgs, StatusArgs};
 use ranges::Ranges;
-use table::Paint;
+use table::Palette;
 
-/// How often `status --watch` looks.
-const WATCH_EVERY: Duration = Duration::from_secs(1);
+/// The refresh interval of `status --watch`.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a command came to, for people and for programs.
-struct Answer {
+/// The result of a subcommand, as text and as JSON.
+struct Output {
     text: String,
     json: serde_json::Value,
 }
 
-/// Does what the command line asks for, and prints what came of it.
+/// Runs a subcommand of `trilith cluster` and prints its result.
 ///
 /// # Errors
 ///
-/// What was being done, to what, and what to do next.
-pub fn run(args: &ClusterArgs) -> Result<(), Problem> {
+/// The subcommand fails or is used incorrectly. The error names the operation, its object and a remedy.
+pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
     match &args.action {
         ClusterAction::Start(args) => start::run(args),
         ClusterAction::Status(args) if args.watch => watch(args),
         ClusterAction::Status(args) => print(&args.at, status(&args.at)?),
-        ClusterAction::Nodes(at) => print(at, nodes(at)?),
+        ClusterAction::Nodes(args) => print(args, nodes(args)?),
         ClusterAction::Ranges(args) => print(&args.at, ranges(args)?),
         ClusterAction::Drain(args) => print(&args.at, members::drain(args)?),
         ClusterAction::Remove(args) => print(&args.at, members::remove(args)?),
         ClusterAction::Rebalance(args) => print(&args.at, settings::rebalance(args)?),
-        ClusterAction::Pause(at) => print(at, settings::pause(at)?),
-        ClusterAction::Resume(at) => print(at, settings::resume(at)?),
+        ClusterAction::Pause(args) => print(args, settings::pause(args)?),
+        ClusterAction::Resume(args) => print(args, settings::resume(args)?),
         ClusterAction::Set(args) => print(&args.at, settings::set(args)?),
         ClusterAction::Rate(args) => print(&args.at, settings::rate(args)?),
         ClusterAction::Transfer(args) => print(&args.at, transfer::transfer(args)?),
         ClusterAction::Recover(args) => print(&args.at, recover::recover(args)?),
-        ClusterAction::Password(args) => password::replace(args),
+        ClusterAction::Password(args) => password::reset(args),
     }
 }
 
-fn print(at: &At, answer: Answer) -> Result<(), Problem> {
-    let text = if at.json {
-        answer.json.to_string()
+fn print(args: &ConnectArgs, output: Output) -> Result<(), CliError> {
+    let text = if args.json {
+        output.json.to_string()
     } else {
-        answer.text
+        output.text
     };
-    put_out(text)
+    print_line(text)
 }
 
-/// Prints an answer, and a line's end behind it.
-pub(crate) fn put_out(mut text: String) -> Result<(), Problem> {
+/// Prints `text` to standard output, adding a final newline if it has none.
+pub(crate) fn print_line(mut text: String) -> Result<(), CliError> {
     if !text.ends_with('\n') {
         text.push('\n');
     }
     let mut out = std::io::stdout();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        // The reader of the output has closed it.
+        // The reader has closed the pipe.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-        Err(error) => Err(Problem::failed(
+        Err(error) => Err(CliError::failed(
             format!("cannot write to standard output: {error}"),
             "check the file or pipe that the output is redirected to",
         )),
@@ -112,80 +112,80 @@ pub(crate) fn put_out(mut text: String) -> Result<(), Problem> {
     }
 }
 
-fn status(at: &At) -> Result<Answer, Problem> {
-    let survey = Cluster::at(at).survey()?;
-    Ok(Answer {
-        text: show::status(&survey, Paint::for_stdout()),
-        json: show::status_json(&survey),
+fn status(args: &ConnectArgs) -> Result<Output, CliError> {
+    let report = ClusterClient::at(args).report()?;
+    Ok(Output {
+        text: render::status(&report, Palette::for_stdout()),
+        json: render::status_json(&report),
     })
 }
 
-/// The status again and again, in place, until every range is where it belongs, every member is ready, and no replica
-/// is behind: until the next node may be stopped.
-fn watch(args: &StatusArgs) -> Result<(), Problem> {
-    let cluster = Cluster::at(&args.at);
-    let in_place = std::io::stdout().is_terminal() && !args.at.json;
-    let mut shown = String::new();
+/// Redraws the status until every range is in place, every member is ready and no replica lags, that is, until it is safe
+/// to stop the next node.
+fn watch(args: &StatusArgs) -> Result<(), CliError> {
+    let cluster = ClusterClient::at(&args.at);
+    let redraws = std::io::stdout().is_terminal() && !args.at.json;
+    let mut previous_text = String::new();
     loop {
-        let survey = cluster.survey()?;
-        let text = show::status(&survey, Paint::for_stdout());
-        if in_place {
-            // The screen's upper left corner, and everything from there on away.
+        let report = cluster.report()?;
+        let text = render::status(&report, Palette::for_stdout());
+        if redraws {
+            // Move the cursor to the top left, and clear the screen.
             let _ = write!(std::io::stdout(), "\x1b[H\x1b[J");
         }
-        if in_place || args.at.json || text != shown {
-            let json = show::status_json(&survey);
+        if redraws || args.at.json || text != previous_text {
+            let json = render::status_json(&report);
             let text = text.clone();
-            print(&args.at, Answer { text, json })?;
+            print(&args.at, Output { text, json })?;
         }
-        shown = text;
-        if survey.is_complete() && Ranges::ask(&cluster, &survey.status).are_caught_up() {
+        previous_text = text;
+        if report.is_healthy() && Ranges::query(&cluster, &report.status).are_caught_up() {
             return Ok(());
         }
-        std::thread::sleep(WATCH_EVERY);
+        std::thread::sleep(WATCH_INTERVAL);
     }
 }
 
-fn nodes(at: &At) -> Result<Answer, Problem> {
-    let survey = Cluster::at(at).survey()?;
-    let json = show::status_json(&survey);
-    Ok(Answer {
-        text: show::nodes(&survey, Paint::for_stdout()),
+fn nodes(args: &ConnectArgs) -> Result<Output, CliError> {
+    let report = ClusterClient::at(args).report()?;
+    let json = render::status_json(&report);
+    Ok(Output {
+        text: render::nodes(&report, Palette::for_stdout()),
         json: json["members"].clone(),
     })
 }
 
-fn ranges(args: &RangesArgs) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(&args.at);
+fn ranges(args: &RangesArgs) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(&args.at);
     let status = cluster.status()?;
-    let mut ranges = Ranges::ask(&cluster, &status);
-    if let Some(word) = &args.node {
-        let node = id::resolve(word, &status.members, &args.at.at)?;
-        ranges.keep(|range| range.is_of(node));
+    let mut ranges = Ranges::query(&cluster, &status);
+    if let Some(selector) = &args.node {
+        let node = id::resolve(selector, &status.members, &args.at.at)?;
+        ranges.retain(|range| range.is_on_node(node));
     }
     if args.troubled {
-        ranges.keep(|range| range.trouble().is_some());
+        ranges.retain(|range| range.fault().is_some());
     }
     if args.hot {
-        ranges.hottest_first();
+        ranges.sort_by_requests();
     }
-    let paint = Paint::for_stdout();
+    let paint = Palette::for_stdout();
     let Some(name) = args.range else {
-        return Ok(Answer {
+        return Ok(Output {
             text: ranges.table(paint),
             json: ranges.json(),
         });
     };
     if status.mode == trilith::ring::Mode::Standalone && name.0 != 0 && name != id::RangeName::META
     {
-        return Err(Problem::failed(
+        return Err(CliError::failed(
             format!("there is no range {name} in standalone mode"),
             "use 0 for the keys, or meta for the cluster map",
         ));
     }
-    ranges.keep(|range| range.name == name);
-    let range = ranges.of_name(name).ok_or_else(|| {
-        Problem::failed(
+    ranges.retain(|range| range.name == name);
+    let range = ranges.get(name).ok_or_else(|| {
+        CliError::failed(
             format!("no reachable node has a replica of range {name}"),
             format!(
                 "check which nodes are reachable: trilith cluster nodes --at {}",
@@ -193,7 +193,7 @@ fn ranges(args: &RangesArgs) -> Result<Answer, Problem> {
             ),
         )
     })?;
-    Ok(Answer {
+    Ok(Output {
         text: range.detail(paint, &ranges),
         json: ranges.json(),
     })

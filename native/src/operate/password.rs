@@ -1,26 +1,27 @@
-//! `trilith cluster password`: the way back in for an operator who has lost the cluster's password.
+//! `trilith cluster password`: resets a lost cluster password.
 //!
-//! The only command that speaks to no node: it writes into a node's directory, which only users of its machine can.
+//! This is the only subcommand that does not connect to a node. It writes to a node's data directory, which requires local
+//! access.
 
 use std::io;
 
 use super::args::PasswordArgs;
-use super::{Problem, put_out};
-use crate::server::request_password;
+use super::{CliError, print_line};
+use crate::server::request_password_reset;
 
-/// Asks a node to replace the password of the user `default`, on all nodes.
-pub fn replace(args: &PasswordArgs) -> Result<(), Problem> {
-    let given = args.stdin.then(read_password).transpose()?;
-    let is_made = given.is_none();
+/// Writes a reset file, which makes the node replace the password of the user `default` on all nodes.
+pub fn reset(args: &PasswordArgs) -> Result<(), CliError> {
+    let supplied = args.stdin.then(read_password).transpose()?;
+    let is_generated = supplied.is_none();
     let data = args.data.display();
-    let request = request_password(&args.data, given).map_err(|error| {
-        Problem::failed(
+    let request = request_password_reset(&args.data, supplied).map_err(|error| {
+        CliError::failed(
             format!("cannot write the password reset file in {data}: {error}"),
             "pass a node's data directory with --data, and run as a user who can write to it",
         )
     })?;
     let mut text = String::new();
-    if is_made {
+    if is_generated {
         text = format!("New password for user default: {}\n", request.password);
     }
     text += &format!(
@@ -28,21 +29,21 @@ pub fn replace(args: &PasswordArgs) -> Result<(), Problem> {
          nodes. It then deletes {}.",
         request.path.display()
     );
-    put_out(text)
+    print_line(text)
 }
 
-fn read_password() -> Result<String, Problem> {
+fn read_password() -> Result<String, CliError> {
     let mut line = String::new();
     let read = io::stdin().read_line(&mut line);
     read.map_err(|error| {
-        Problem::failed(
+        CliError::failed(
             format!("cannot read the new password from standard input: {error}"),
             "provide the password as one line of UTF-8 text",
         )
     })?;
     let password = line.trim_end_matches(['\r', '\n']);
     if password.is_empty() {
-        return Err(Problem::usage(
+        return Err(CliError::usage(
             "the password on standard input is empty",
             "provide it as one line, or omit --stdin to generate one",
         ));

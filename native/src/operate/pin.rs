@@ -10,20 +10,20 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
 /// The tag of a certificate's version, which version 1 omits.
 const VERSION_TAG: u8 = 0xa0;
-/// The serial number, signature algorithm, issuer, validity and subject.
+/// The fields before the public key: serial number, signature algorithm, issuer, validity and subject.
 const FIELDS_BEFORE_KEY: usize = 5;
 
 /// The error for a certificate that is not pinned.
 pub const MISMATCH: CertificateError = CertificateError::ApplicationVerificationFailure;
 
-/// Accepts exactly these certificates, whatever their names, issuers and dates.
+/// A verifier that accepts exactly the pinned certificates, regardless of their names, issuers and validity periods.
 #[derive(Debug)]
-pub struct Pinned {
+pub struct PinnedVerifier {
     pub certificates: Vec<CertificateDer<'static>>,
     pub algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Pinned {
+impl ServerCertVerifier for PinnedVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -48,7 +48,7 @@ impl ServerCertVerifier for Pinned {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = PublicKey::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        let key = PublicKey::parse(certificate).ok_or(CertificateError::BadEncoding)?;
         // In TLS 1.2 a scheme does not name the curve, so it may stand for several algorithms.
         let is_valid = (self.algorithms.mapping.iter())
             .filter(|(scheme, _)| *scheme == signed.scheme)
@@ -71,7 +71,7 @@ impl ServerCertVerifier for Pinned {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = PublicKey::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        let key = PublicKey::parse(certificate).ok_or(CertificateError::BadEncoding)?;
         verify_tls13_signature_with_raw_key(message, &key.encoded.into(), signed, &self.algorithms)
     }
 
@@ -88,7 +88,7 @@ pub(super) struct PublicKey<'a> {
 }
 
 impl<'a> PublicKey<'a> {
-    pub(super) fn of(certificate: &'a [u8]) -> Option<Self> {
+    pub(super) fn parse(certificate: &'a [u8]) -> Option<Self> {
         let (mut fields, _) = split_element(split_element(certificate)?.0)?;
         let has_version = fields.first() == Some(&VERSION_TAG);
         for _ in 0..FIELDS_BEFORE_KEY + usize::from(has_version) {
@@ -105,7 +105,7 @@ impl<'a> PublicKey<'a> {
     }
 }
 
-/// The content of the first DER element, and the bytes after it.
+/// Splits DER input into the content of its first element and the remaining bytes.
 fn split_element(der: &[u8]) -> Option<(&[u8], &[u8])> {
     match der {
         [_, len @ ..=0x7f, rest @ ..] | [_, 0x81, len, rest @ ..] => {

@@ -1,4 +1,4 @@
-//! The ranges, assembled from what every node says of its replicas.
+//! The state of all ranges, assembled from each node's reply to `RING RANGES`.
 
 use std::fmt::Write;
 
@@ -8,120 +8,128 @@ use trilith::sorted::sort_cold_by_key;
 use trilith::sorted::{SortedMap, SortedSet};
 
 use super::id::{Id, RangeName, digits_needed};
-use super::status::{CopyStatus, Status};
-use super::survey::Cluster;
-use super::table::{Cell, Paint, Table, Tone, plain};
+use super::node_status::{ReplicaStatus, Status};
+use super::query::ClusterClient;
+use super::table::{Cell, Palette, Severity, Table, plain};
 
-/// The slots of the ring.
-const SLOTS: u64 = 16384;
+/// The number of hash slots.
+const SLOT_COUNT: u64 = 16384;
 
-/// Entries that a replica may be behind and still count as up to date: some are always on their way.
-const MAX_LAG: u64 = 1000;
+/// The number of entries by which a replica may lag and still count as caught up, because some are always in flight.
+const MAX_LAG_ENTRIES: u64 = 1000;
 
-/// How many ranges are named one by one.
-const NAMED_MOST: usize = 8;
+/// The maximum number of ranges that a message lists individually.
+const MAX_LISTED_RANGES: usize = 8;
 
-/// Ranges, and the nodes that did not answer.
+/// The state of the cluster's ranges, and the members that could not be queried.
 pub struct Ranges {
     all: Vec<RangeView>,
-    /// Ranges that no node which answers has anything of.
+    /// Ranges with no replica on any reachable node.
     pub lost: Vec<RangeName>,
-    /// Members that did not answer, and why.
-    silent: Vec<(Id, String)>,
+    /// Members that did not reply, each with the error.
+    unreachable: Vec<(Id, String)>,
     range_count: u64,
-    digits: usize,
+    id_digits: usize,
 }
 
-/// A range: all its replicas that could be asked.
+/// A range and its reachable replicas.
 pub struct RangeView {
-    /// Which.
     pub name: RangeName,
-    /// Its replicas, by node.
-    pub copies: SortedMap<Id, CopyStatus>,
+    /// The status of each replica, by node.
+    pub replicas: SortedMap<Id, ReplicaStatus>,
 }
 
 impl Ranges {
-    /// Asks all members.
-    pub fn ask(cluster: &Cluster, status: &Status) -> Self {
-        Self::of(status, cluster.copies(status))
+    /// Queries all members for their replicas.
+    pub fn query(cluster: &ClusterClient, status: &Status) -> Self {
+        Self::from_replies(status, cluster.replicas(status))
     }
 
-    /// Assembles the nodes' answers.
-    pub fn of(status: &Status, answers: SortedMap<Id, Result<Vec<CopyStatus>, String>>) -> Self {
-        let mut by_range: SortedMap<RangeName, SortedMap<Id, CopyStatus>> = SortedMap::new();
-        let mut silent = Vec::new();
-        for (node, answer) in answers {
-            match answer {
-                Ok(copies) => {
-                    for copy in copies.into_iter().filter(|copy| !copy.is_empty()) {
-                        by_range.entry(copy.range).or_default().insert(node, copy);
+    /// Groups the replicas in the nodes' replies by range.
+    pub fn from_replies(
+        status: &Status,
+        replies: SortedMap<Id, Result<Vec<ReplicaStatus>, String>>,
+    ) -> Self {
+        let mut by_range: SortedMap<RangeName, SortedMap<Id, ReplicaStatus>> = SortedMap::new();
+        let mut unreachable = Vec::new();
+        for (node, reply) in replies {
+            match reply {
+                Ok(replicas) => {
+                    for replica in replicas.into_iter().filter(|replica| !replica.is_empty()) {
+                        by_range
+                            .entry(replica.range)
+                            .or_default()
+                            .insert(node, replica);
                     }
                 }
-                Err(why) => silent.push((node, why)),
+                Err(reason) => unreachable.push((node, reason)),
             }
         }
         let leaders: u64 = status.members.iter().map(|member| member.leaders).sum();
         let last = by_range.keys().rfind(|name| **name != RangeName::META);
-        let seen = last.map_or(0, |name| u64::from(name.0) + 1);
-        // A range is a part of the slots, so their number is a power of two.
-        let range_count = leaders.max(seen).clamp(1, SLOTS).next_power_of_two();
+        let min_count = last.map_or(0, |name| u64::from(name.0) + 1);
+        // The ranges divide the slots evenly, so their number is a power of two.
+        let range_count = leaders
+            .max(min_count)
+            .clamp(1, SLOT_COUNT)
+            .next_power_of_two();
         let expected = (0..range_count as u32)
             .map(RangeName)
             .chain([RangeName::META]);
         let lost = expected
             .filter(|name| !by_range.contains_key(name))
             .collect();
-        let view = |(name, copies)| RangeView { name, copies };
+        let view = |(name, replicas)| RangeView { name, replicas };
         Self {
             all: by_range.into_iter().map(view).collect(),
             lost,
-            silent,
+            unreachable,
             range_count,
-            digits: digits_needed(status.members.iter().map(|member| member.id)),
+            id_digits: digits_needed(status.members.iter().map(|member| member.id)),
         }
     }
 
-    /// Whether every replica of every range is at hand and has about all that its leader has: any node may be stopped.
+    /// Whether every replica of every range is available and nearly up to date, so that any one node may be stopped.
     pub fn are_caught_up(&self) -> bool {
         let caught_up = |range: &RangeView| {
-            range.trouble().is_none() && range.behind() < MAX_LAG && range.learners_have_caught_up()
+            range.fault().is_none()
+                && range.lag() < MAX_LAG_ENTRIES
+                && range.learners_have_caught_up()
         };
         self.lost.is_empty() && self.all.iter().all(caught_up)
     }
 
-    /// Members that did not answer.
-    pub fn silent(&self) -> impl Iterator<Item = Id> + '_ {
-        self.silent.iter().map(|(id, _)| *id)
+    /// Returns the members that did not reply.
+    pub fn unreachable(&self) -> impl Iterator<Item = Id> + '_ {
+        self.unreachable.iter().map(|(id, _)| *id)
     }
 
-    /// Those that are known of.
+    /// Iterates over the ranges that have a reachable replica.
     pub fn iter(&self) -> impl Iterator<Item = &RangeView> {
         self.all.iter()
     }
 
-    /// The one of this name.
-    pub fn of_name(&self, name: RangeName) -> Option<&RangeView> {
+    pub fn get(&self, name: RangeName) -> Option<&RangeView> {
         self.all.iter().find(|range| range.name == name)
     }
 
-    /// Lets go of the others.
-    pub fn keep(&mut self, wanted: impl Fn(&RangeView) -> bool) {
-        self.all.retain(wanted);
+    pub fn retain(&mut self, predicate: impl Fn(&RangeView) -> bool) {
+        self.all.retain(predicate);
     }
 
-    /// Puts those first that are asked for most.
-    pub fn hottest_first(&mut self) {
+    /// Sorts the ranges by request count, highest first.
+    pub fn sort_by_requests(&mut self) {
         sort_cold_by_key(&mut self.all, |range| std::cmp::Reverse(range.requests()));
     }
 
-    /// The first and the last slot of a range.
+    /// Returns the first and the last slot of a range, or `None` for the meta range.
     pub fn slots(&self, name: RangeName) -> Option<(u64, u64)> {
-        let width = SLOTS / self.range_count;
+        let width = SLOT_COUNT / self.range_count;
         let first = u64::from(name.0) * width;
-        (first < SLOTS).then(|| (first, first + width - 1))
+        (first < SLOT_COUNT).then(|| (first, first + width - 1))
     }
 
-    /// `range 17 (slots 1088-1151)`.
+    /// Formats a range for messages, such as `range 17 (slots 1088-1151)`.
     pub fn title(&self, name: RangeName) -> String {
         match self.slots(name) {
             Some((first, last)) => format!("range {name} (slots {first}-{last})"),
@@ -129,91 +137,91 @@ impl Ranges {
         }
     }
 
-    /// As much of an id as is needed.
-    pub fn short(&self, id: Id) -> String {
-        id.prefix(self.digits)
+    /// Abbreviates a node ID to a unique prefix.
+    pub fn short_id(&self, id: Id) -> String {
+        id.prefix(self.id_digits)
     }
 
-    fn short_list(&self, ids: &[Id]) -> String {
-        let ids: Vec<String> = ids.iter().map(|&id| self.short(id)).collect();
+    fn short_ids(&self, ids: &[Id]) -> String {
+        let ids: Vec<String> = ids.iter().map(|&id| self.short_id(id)).collect();
         ids.join(",")
     }
 
-    /// One line a range.
-    pub fn table(&self, paint: Paint) -> String {
+    /// Renders a table with one row per range, followed by any warnings.
+    pub fn table(&self, palette: Palette) -> String {
         let mut table = Table::new(&[
             "range", "#slots", "leader", "#term", "voters", "learners", "quorum", "#commit",
             "#lag", "#writes", "#reads", "",
         ]);
         for range in &self.all {
-            let told = range.told();
+            let best = range.best_replica();
             let leader = match range.leader() {
-                Some((id, _)) => plain(self.short(id)),
-                None => Cell::new("none", Tone::Bad),
+                Some((id, _)) => plain(self.short_id(id)),
+                None => Cell::new("none", Severity::Bad),
             };
             let slots = self.slots(range.name);
-            let quorum = told.map(|told| told.quorum);
-            let trouble = range.trouble().unwrap_or_default();
-            table.row(vec![
+            let quorum = best.map(|best| best.quorum);
+            let fault = range.fault().unwrap_or_default();
+            table.add_row(vec![
                 plain(range.name),
                 plain(slots.map_or_else(String::new, |(first, last)| format!("{first}-{last}"))),
                 leader,
-                plain(told.map_or(0, |told| told.term)),
-                plain(self.short_list(range.voters())),
-                Cell::new(self.short_list(range.learners()), Tone::Warn),
+                plain(best.map_or(0, |best| best.term)),
+                plain(self.short_ids(range.voters())),
+                Cell::new(self.short_ids(range.learners()), Severity::Warn),
                 plain(quorum.map_or_else(String::new, |q| format!("{},{},{}", q.n, q.w, q.r))),
-                plain(told.map_or(0, |told| told.commit)),
-                plain(range.behind()),
-                plain(range.sum(|copy| copy.writes)),
-                plain(range.sum(|copy| copy.reads)),
-                Cell::new(trouble, Tone::Bad),
+                plain(best.map_or(0, |best| best.commit)),
+                plain(range.lag()),
+                plain(range.sum(|replica| replica.writes)),
+                plain(range.sum(|replica| replica.reads)),
+                Cell::new(fault, Severity::Bad),
             ]);
         }
-        let mut text = table.text(paint);
-        for remark in self.remarks() {
+        let mut text = table.render(palette);
+        for warning in self.warnings() {
             // Writing to a String cannot fail.
-            let _ = writeln!(text, "{}", paint.text(&remark, Tone::Warn));
+            let _ = writeln!(text, "{}", palette.text(&warning, Severity::Warn));
         }
         text
     }
 
-    fn remarks(&self) -> Vec<String> {
-        let mut remarks: Vec<String> = self
-            .silent
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings: Vec<String> = self
+            .unreachable
             .iter()
-            .map(|(id, why)| format!("cannot query node {}: {why}", self.short(*id)))
+            .map(|(id, reason)| format!("cannot query node {}: {reason}", self.short_id(*id)))
             .collect();
         if !self.lost.is_empty() {
-            remarks.push(format!(
+            warnings.push(format!(
                 "no reachable node has a replica of {}",
-                name_all(&self.lost)
+                format_ranges(&self.lost)
             ));
         }
-        remarks
+        warnings
     }
 
-    /// For programs.
+    /// Returns the ranges for `--json`.
     pub fn json(&self) -> Value {
         let ranges = self.all.iter().map(|range| {
-            let told = range.told();
+            let best = range.best_replica();
             json!({
                 "range": range.name,
                 "slots": self.slots(range.name),
                 "master": range.leader().map(|(id, _)| id),
                 "voters": range.voters(),
                 "learners": range.learners(),
-                "quorum": told.map(|told| told.quorum),
+                "quorum": best.map(|best| best.quorum),
                 // Programs compare this value, so it keeps its released wording.
-                "trouble": range.trouble().map(|text| text.replace("no leader", "no master").replace("available", "at hand")),
-                "copies": range.copies.iter().map(|(node, copy)| json!({
+                "trouble": range.fault().map(|text| text.replace("no leader", "no master").replace("available", "at hand")),
+                "copies": range.replicas.iter().map(|(node, replica)| json!({
                     "node": node,
-                    "role": copy.role,
-                    "term": copy.term,
-                    "last": copy.last,
-                    "commit": copy.commit,
-                    "applied": copy.applied,
-                    "writes": copy.writes,
-                    "reads": copy.reads,
+                    "role": replica.role,
+                    "term": replica.term,
+                    "last": replica.last,
+                    "commit": replica.commit,
+                    "applied": replica.applied,
+                    "writes": replica.writes,
+                    "reads": replica.reads,
                 })).collect::<Vec<_>>(),
             })
         });
@@ -222,185 +230,209 @@ impl Ranges {
 }
 
 impl RangeView {
-    /// The node that answers for it: of two that believe so, the one of the later term.
-    pub fn leader(&self) -> Option<(Id, &CopyStatus)> {
-        let leaders = self.copies.iter().filter(|(_, copy)| copy.is_leader());
-        let (id, copy) = leaders.max_by_key(|(_, copy)| copy.term)?;
-        Some((*id, copy))
+    /// Returns the leader. If two replicas claim leadership, the one with the higher term wins.
+    pub fn leader(&self) -> Option<(Id, &ReplicaStatus)> {
+        let leaders = self
+            .replicas
+            .iter()
+            .filter(|(_, replica)| replica.is_leader());
+        let (id, replica) = leaders.max_by_key(|(_, replica)| replica.term)?;
+        Some((*id, replica))
     }
 
-    /// The replica that knows best: the leader's, else the one that has most.
-    pub fn told(&self) -> Option<&CopyStatus> {
-        let best = || {
-            self.copies
+    /// Returns the most authoritative replica: the leader, or else the most up-to-date one.
+    pub fn best_replica(&self) -> Option<&ReplicaStatus> {
+        let most_up_to_date = || {
+            self.replicas
                 .values()
-                .max_by_key(|copy| (copy.commit, copy.last, copy.term))
+                .max_by_key(|replica| (replica.commit, replica.last, replica.term))
         };
-        self.leader().map(|(_, copy)| copy).or_else(best)
+        self.leader()
+            .map(|(_, replica)| replica)
+            .or_else(most_up_to_date)
     }
 
-    /// The voters, the preferred leader first.
+    /// Returns the voters, with the preferred leader first.
     pub fn voters(&self) -> &[Id] {
-        self.told().map_or(&[], |told| told.voters.as_slice())
+        self.best_replica()
+            .map_or(&[], |best| best.voters.as_slice())
     }
 
     fn learners(&self) -> &[Id] {
-        self.told().map_or(&[], |told| told.learners.as_slice())
+        self.best_replica()
+            .map_or(&[], |best| best.learners.as_slice())
     }
 
-    /// Whether this node has a replica, or should have.
-    pub fn is_of(&self, node: Id) -> bool {
-        self.copies.contains_key(&node)
+    /// Whether `node` has a replica of the range, or is configured to have one.
+    pub fn is_on_node(&self, node: Id) -> bool {
+        self.replicas.contains_key(&node)
             || self.voters().contains(&node)
             || self.learners().contains(&node)
     }
 
-    /// Voters that answer and have something to rely on.
-    pub fn voters_at_hand(&self) -> SortedSet<Id> {
-        let at_hand = |id: &&Id| self.copies.get(id).is_some_and(|copy| !copy.is_void());
-        self.voters().iter().filter(at_hand).copied().collect()
+    /// Returns the voters that replied and are not void.
+    pub fn available_voters(&self) -> SortedSet<Id> {
+        let is_available = |id: &&Id| {
+            self.replicas
+                .get(id)
+                .is_some_and(|replica| !replica.is_void())
+        };
+        self.voters().iter().filter(is_available).copied().collect()
     }
 
-    /// What is wrong with it, if anything.
-    pub fn trouble(&self) -> Option<String> {
+    /// Describes why the range is unhealthy, or returns `None` if it is healthy.
+    pub fn fault(&self) -> Option<String> {
         if self.leader().is_none() {
             return Some("no leader".to_owned());
         }
-        let at_hand = self.voters_at_hand().len();
+        let available = self.available_voters().len();
         let voters = self.voters().len();
-        (at_hand < voters).then(|| format!("{at_hand} of {voters} voters available"))
+        (available < voters).then(|| format!("{available} of {voters} voters available"))
     }
 
-    /// Entries that the slowest voter at hand has not applied.
-    pub fn behind(&self) -> u64 {
-        let last = self.told().map_or(0, |told| told.last);
-        let voters = self.voters_at_hand();
-        let applied = voters.iter().filter_map(|id| self.copies.get(id));
-        let least = applied.map(|copy| copy.applied).min().unwrap_or(last);
-        last.saturating_sub(least)
+    /// Returns the number of entries that the slowest available voter has not applied.
+    pub fn lag(&self) -> u64 {
+        let last = self.best_replica().map_or(0, |best| best.last);
+        let voters = self.available_voters();
+        let replicas = voters.iter().filter_map(|id| self.replicas.get(id));
+        let min_applied = replicas
+            .map(|replica| replica.applied)
+            .min()
+            .unwrap_or(last);
+        last.saturating_sub(min_applied)
     }
 
     /// With fewer than N nodes, learners are never promoted, so their placement does not show whether they have the data.
     fn learners_have_caught_up(&self) -> bool {
-        let last = self.told().map_or(0, |told| told.last);
-        let is_near = |copy: &CopyStatus| copy.applied > last.saturating_sub(MAX_LAG);
+        let last = self.best_replica().map_or(0, |best| best.last);
+        let is_caught_up =
+            |replica: &ReplicaStatus| replica.applied > last.saturating_sub(MAX_LAG_ENTRIES);
         self.learners()
             .iter()
-            .all(|id| self.copies.get(id).is_some_and(is_near))
+            .all(|id| self.replicas.get(id).is_some_and(is_caught_up))
     }
 
-    fn sum(&self, figure: impl Fn(&CopyStatus) -> u64) -> u64 {
-        self.copies.values().map(figure).sum()
+    fn sum(&self, metric: impl Fn(&ReplicaStatus) -> u64) -> u64 {
+        self.replicas.values().map(metric).sum()
     }
 
     fn requests(&self) -> u64 {
-        self.sum(|copy| copy.writes.saturating_add(copy.reads))
+        self.sum(|replica| replica.writes.saturating_add(replica.reads))
     }
 
-    /// One line a replica.
-    pub fn detail(&self, paint: Paint, ranges: &Ranges) -> String {
+    /// Renders a table with one row per replica.
+    pub fn detail(&self, palette: Palette, ranges: &Ranges) -> String {
         let mut text = ranges.title(self.name);
-        if let Some(told) = self.told() {
-            let _ = write!(text, ", {}", told.quorum);
+        if let Some(best) = self.best_replica() {
+            let _ = write!(text, ", {}", best.quorum);
         }
-        if let Some(trouble) = self.trouble() {
-            let _ = write!(text, ": {}", paint.text(&trouble, Tone::Bad));
+        if let Some(fault) = self.fault() {
+            let _ = write!(text, ": {}", palette.text(&fault, Severity::Bad));
         }
         text.push('\n');
         let mut table = Table::new(&[
             "node", "role", "#term", "#last", "#commit", "#applied", "leader", "#writes", "#reads",
         ]);
-        for (node, copy) in &self.copies {
-            let tone = if copy.is_void() {
-                Tone::Bad
+        for (node, replica) in &self.replicas {
+            let tone = if replica.is_void() {
+                Severity::Bad
             } else {
-                Tone::Plain
+                Severity::Plain
             };
-            let role = if copy.is_leader() {
+            let role = if replica.is_leader() {
                 "leader"
             } else {
-                copy.role.as_str()
+                replica.role.as_str()
             };
-            table.row(vec![
+            table.add_row(vec![
                 plain(node),
                 Cell::new(role, tone),
-                plain(copy.term),
-                plain(copy.last),
-                plain(copy.commit),
-                plain(copy.applied),
+                plain(replica.term),
+                plain(replica.last),
+                plain(replica.commit),
+                plain(replica.applied),
                 plain(
-                    copy.leader
-                        .map_or_else(|| "none".to_owned(), |id| ranges.short(id)),
+                    replica
+                        .leader
+                        .map_or_else(|| "none".to_owned(), |id| ranges.short_id(id)),
                 ),
-                plain(copy.writes),
-                plain(copy.reads),
+                plain(replica.writes),
+                plain(replica.reads),
             ]);
         }
         for node in self
             .voters()
             .iter()
-            .filter(|node| !self.copies.contains_key(node))
+            .filter(|node| !self.replicas.contains_key(node))
         {
-            let mut row = vec![plain(node), Cell::new("unavailable", Tone::Bad)];
+            let mut row = vec![plain(node), Cell::new("unavailable", Severity::Bad)];
             row.resize_with(9, || plain(""));
-            table.row(row);
+            table.add_row(row);
         }
-        text.push_str(&table.text(paint));
+        text.push_str(&table.render(palette));
         text
     }
 }
 
-/// The first few of them.
-fn name_some(names: &[RangeName]) -> String {
-    let some = names.iter().take(NAMED_MOST).map(ToString::to_string);
-    let mut text = some.collect::<Vec<_>>().join(", ");
-    if names.len() > NAMED_MOST {
-        let _ = write!(text, " and {} more", names.len() - NAMED_MOST);
+/// Lists up to `MAX_LISTED_RANGES` names, followed by the number of the remaining ones.
+fn list_names(names: &[RangeName]) -> String {
+    let listed = names
+        .iter()
+        .take(MAX_LISTED_RANGES)
+        .map(ToString::to_string);
+    let mut text = listed.collect::<Vec<_>>().join(", ");
+    if names.len() > MAX_LISTED_RANGES {
+        let _ = write!(text, " and {} more", names.len() - MAX_LISTED_RANGES);
     }
     text
 }
 
-/// `range 3`, `ranges 3, 17` or `102 ranges: 3, 5, ... and 94 more`.
-pub fn name_all(names: &[RangeName]) -> String {
+/// Formats ranges for a message: `range 3`, `ranges 3, 17` or `102 ranges: 3, 5, ... and 94 more`.
+pub fn format_ranges(names: &[RangeName]) -> String {
     match names.len() {
-        0 | 1 => format!("range {}", name_some(names)),
-        2..=NAMED_MOST => format!("ranges {}", name_some(names)),
-        count => format!("{count} ranges: {}", name_some(names)),
+        0 | 1 => format!("range {}", list_names(names)),
+        2..=MAX_LISTED_RANGES => format!("ranges {}", list_names(names)),
+        count => format!("{count} ranges: {}", list_names(names)),
     }
 }
 
-/// As [`name_all`], by number.
-pub fn name_ranges(ranges: &[u32]) -> String {
+/// Like [`format_ranges`], but takes range numbers.
+pub fn format_range_ids(ranges: &[u32]) -> String {
     let names: Vec<RangeName> = ranges.iter().copied().map(RangeName).collect();
-    name_all(&names)
+    format_ranges(&names)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operate::testing::{self, NODES, copy};
+    use crate::operate::testing::{self, NODES, replica};
 
-    /// Range 0 as three nodes see it, and meta on one.
-    fn ranges(change: impl FnOnce(&mut SortedMap<Id, Result<Vec<CopyStatus>, String>>)) -> Ranges {
-        let mut answers = SortedMap::from([
+    /// Builds range 0 with replicas on three nodes, and the meta range with a replica on one.
+    fn ranges(
+        modify: impl FnOnce(&mut SortedMap<Id, Result<Vec<ReplicaStatus>, String>>),
+    ) -> Ranges {
+        let mut replies = SortedMap::from([
             (
                 NODES[0],
-                Ok(vec![copy(0, "master", 12), copy(u32::MAX, "master", 4)]),
+                Ok(vec![
+                    replica(0, "master", 12),
+                    replica(u32::MAX, "master", 4),
+                ]),
             ),
-            (NODES[1], Ok(vec![copy(0, "voter", 12)])),
-            (NODES[2], Ok(vec![copy(0, "voter", 10)])),
+            (NODES[1], Ok(vec![replica(0, "voter", 12)])),
+            (NODES[2], Ok(vec![replica(0, "voter", 10)])),
         ]);
-        change(&mut answers);
-        let mut status = testing::survey().status;
+        modify(&mut replies);
+        let mut status = testing::healthy_report().status;
         for member in &mut status.members {
             member.leaders = 0;
         }
-        Ranges::of(&status, answers)
+        Ranges::from_replies(&status, replies)
     }
 
     #[test]
-    fn a_range_is_put_together_from_its_copies() {
-        let text = ranges(|_| {}).table(Paint::OFF);
+    fn a_range_is_assembled_from_its_replicas() {
+        let text = ranges(|_| {}).table(Palette::OFF);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines[..2],
@@ -414,28 +446,28 @@ mod tests {
     }
 
     #[test]
-    fn a_range_of_which_only_an_empty_copy_is_left_is_lost() {
-        let ranges = ranges(|answers| {
-            let mut begun = copy(0, "learner", 0);
-            begun.voters.clear();
-            answers.insert(NODES[0], Err("connection refused".into()));
-            answers.insert(NODES[1], Ok(vec![begun]));
-            answers.insert(NODES[2], Ok(Vec::new()));
+    fn a_range_with_only_an_empty_replica_is_lost() {
+        let ranges = ranges(|replies| {
+            let mut empty = replica(0, "learner", 0);
+            empty.voters.clear();
+            replies.insert(NODES[0], Err("connection refused".into()));
+            replies.insert(NODES[1], Ok(vec![empty]));
+            replies.insert(NODES[2], Ok(Vec::new()));
         });
         assert!(ranges.lost.contains(&RangeName(0)), "{:?}", ranges.lost);
     }
 
     #[test]
-    fn a_range_without_a_leader_is_in_trouble() {
-        let ranges = ranges(|answers| {
-            answers.insert(NODES[0], Err("connection refused".into()));
+    fn a_range_without_a_leader_is_unhealthy() {
+        let ranges = ranges(|replies| {
+            replies.insert(NODES[0], Err("connection refused".into()));
         });
-        let range = ranges.of_name(RangeName(0)).unwrap();
-        assert_eq!(range.trouble().as_deref(), Some("no leader"));
+        let range = ranges.get(RangeName(0)).unwrap();
+        assert_eq!(range.fault().as_deref(), Some("no leader"));
         assert_eq!(ranges.json()[0]["trouble"], "no master");
-        assert_eq!(range.voters_at_hand().len(), 2);
+        assert_eq!(range.available_voters().len(), 2);
         assert!(!ranges.are_caught_up());
-        let text = ranges.table(Paint::OFF);
+        let text = ranges.table(Palette::OFF);
         assert!(
             text.contains("\ncannot query node 1a0000: connection refused\n"),
             "{text}"
@@ -444,7 +476,7 @@ mod tests {
             text.ends_with("\nno reachable node has a replica of range meta\n"),
             "{text}"
         );
-        let detail = range.detail(Paint::OFF, &ranges);
+        let detail = range.detail(Palette::OFF, &ranges);
         assert!(
             detail.starts_with("range 0 (slots 0-16383), N=3, W=2, R=2: no leader\n"),
             "{detail}"
@@ -456,32 +488,33 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_far_behind_is_not_caught_up() {
-        let with_last = |last: u64| {
-            ranges(|answers| {
-                let mut leader = copy(0, "master", last);
+    fn a_lagging_replica_is_not_caught_up() {
+        let with_last_index = |last: u64| {
+            ranges(|replies| {
+                let mut leader = replica(0, "master", last);
                 leader.voters.truncate(2);
-                let mut meta = copy(u32::MAX, "master", 4);
+                let mut meta = replica(u32::MAX, "master", 4);
                 meta.voters.truncate(1);
-                answers.insert(NODES[0], Ok(vec![leader, meta]));
+                replies.insert(NODES[0], Ok(vec![leader, meta]));
             })
         };
-        assert!(with_last(20).are_caught_up());
-        assert!(!with_last(5000).are_caught_up());
+        assert!(with_last_index(20).are_caught_up());
+        assert!(!with_last_index(5000).are_caught_up());
     }
 
     #[test]
     fn a_learner_without_its_snapshot_is_not_caught_up() {
         for (applied, is_caught_up) in [(None, false), (Some(0), false), (Some(19), true)] {
-            let ranges = ranges(|answers| {
-                let (mut leader, mut meta) = (copy(0, "master", 20), copy(u32::MAX, "master", 4));
+            let ranges = ranges(|replies| {
+                let (mut leader, mut meta) =
+                    (replica(0, "master", 20), replica(u32::MAX, "master", 4));
                 leader.learners = leader.voters.split_off(1);
                 meta.voters.truncate(1);
-                answers.insert(NODES[0], Ok(vec![leader, meta]));
-                answers.insert(
+                replies.insert(NODES[0], Ok(vec![leader, meta]));
+                replies.insert(
                     NODES[1],
                     Ok(Vec::from_iter(
-                        applied.map(|applied| copy(0, "learner", applied)),
+                        applied.map(|applied| replica(0, "learner", applied)),
                     )),
                 );
             });
@@ -490,18 +523,18 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_claim_to_lead_the_later_one_is() {
+    fn the_leader_with_the_higher_term_wins() {
         let ranges = ranges(|answers| {
-            let mut later = copy(0, "master", 12);
-            later.term = 4;
-            answers.insert(NODES[1], Ok(vec![later]));
+            let mut newer_leader = replica(0, "master", 12);
+            newer_leader.term = 4;
+            answers.insert(NODES[1], Ok(vec![newer_leader]));
         });
-        let range = ranges.of_name(RangeName(0)).unwrap();
+        let range = ranges.get(RangeName(0)).unwrap();
         assert_eq!(range.leader().map(|(id, _)| id), Some(NODES[1]));
     }
 
     #[test]
-    fn programs_get_every_copy() {
+    fn json_output_lists_every_replica() {
         let json = ranges(|_| {}).json();
         assert_eq!(json[0]["range"], 0);
         assert_eq!(json[0]["slots"], json!([0, 16383]));

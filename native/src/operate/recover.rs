@@ -1,7 +1,7 @@
-//! Leaders again for ranges that have lost too many replicas.
+//! `trilith cluster recover`: forces a leader on ranges that have lost their quorum.
 //!
-//! Of the replicas at hand one becomes the whole range. A range of which none is left begins anew: without keys, or, if
-//! it is the list of members, as the newest map says that any node knows.
+//! One available replica becomes the range's only replica. A range with no replica left is recreated: a data range without
+//! keys, and the meta range from the newest cluster map on any reachable node.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -11,82 +11,83 @@ use trilith::ring::Quorum;
 use trilith::sorted::sort_cold_by_key;
 use trilith::sorted::{SortedMap, SortedSet};
 
-use super::Answer;
-use super::args::{Lost, RecoverArgs};
+use super::Output;
+use super::args::{RecoverArgs, RecoverTarget};
+use super::error::CliError;
 use super::id::{Id, RangeName, resolve};
-use super::problem::Problem;
-use super::ranges::{RangeView, Ranges, name_all};
-use super::show::count;
-use super::status::Status;
-use super::survey::Cluster;
-use super::transfer::{SOON, address_of, await_leader};
+use super::node_status::Status;
+use super::query::ClusterClient;
+use super::ranges::{RangeView, Ranges, format_ranges};
+use super::render::count;
+use super::transfer::{LEADER_CHANGE_TIMEOUT, address_of, await_leader};
 
-/// A leader that too few nodes follow has noticed it by then, and every range that can elect one has.
-const QUIET: Duration = Duration::from_millis(1500);
+/// The time in which a leader without a quorum detects that, and every range with a quorum elects a leader.
+const ELECTION_WAIT: Duration = Duration::from_millis(1500);
 
-/// Makes one replica the whole range.
-pub fn recover(args: &RecoverArgs) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(&args.at);
+/// Reconfigures each selected range to a single replica.
+pub fn recover(args: &RecoverArgs) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(&args.at);
     let mut recovered = Vec::new();
     loop {
         let status = cluster.status()?;
         let ranges = match args.range {
-            Lost::All => settled(&cluster, &status),
-            Lost::One(_) => Ranges::ask(&cluster, &status),
+            RecoverTarget::All => stable_ranges(&cluster, &status),
+            RecoverTarget::One(_) => Ranges::query(&cluster, &status),
         };
-        let word = args.keep.as_deref();
-        let keep = word.map(|word| resolve(word, &status.members, &cluster.at));
+        let selector = args.keep.as_deref();
+        let survivor =
+            selector.map(|selector| resolve(selector, &status.members, &cluster.address));
         let plans = Planner {
             cluster: &cluster,
             status: &status,
             ranges: &ranges,
-            keep: keep.transpose()?,
+            survivor: survivor.transpose()?,
         }
         .plans(args.range)?;
         if plans.is_empty() {
             return Ok(summary(&cluster, &status, &ranges, &recovered));
         }
         if !args.yes {
-            return Err(Problem::usage(
-                loss(&plans, &ranges, &status),
+            return Err(CliError::usage(
+                describe_loss(&plans, &ranges, &status),
                 "if the missing nodes are permanently lost, run the same command with --yes",
             ));
         }
         for plan in &plans {
             let number = plan.name.0.to_string();
-            let doing = format!("recovering {}", ranges.title(plan.name));
-            let address = address_of(&cluster, &status, plan.keep);
-            let words = ["RING", "RECOVER", &number, "ANEW"];
-            let words = if plan.range.is_some() {
-                &words[..3]
+            let operation = format!("recovering {}", ranges.title(plan.name));
+            let address = address_of(&cluster, &status, plan.survivor);
+            let command = ["RING", "RECOVER", &number, "ANEW"];
+            let command = if plan.range.is_some() {
+                &command[..3]
             } else {
-                &words[..]
+                &command[..]
             };
-            cluster.order(&address, words, &doing)?;
+            cluster.execute(&address, command, &operation)?;
         }
         for plan in &plans {
             await_leader(&cluster, &status, plan.name, |_| true)?;
         }
         recovered.extend(plans.iter().map(|plan| plan.name));
-        if let Lost::One(_) = args.range {
+        if let RecoverTarget::One(_) = args.range {
             return Ok(summary(&cluster, &status, &ranges, &recovered));
         }
     }
 }
 
-/// The ranges, once their leaders no longer change. Right after a node is lost, its absence may not be noticed yet, or
-/// another leader not be elected yet, without any loss.
-fn settled(cluster: &Cluster, status: &Status) -> Ranges {
+/// Returns the ranges once their leadership is stable. Just after a node fails, the failure may still be undetected, or an
+/// election that loses no data may still be in progress.
+fn stable_ranges(cluster: &ClusterClient, status: &Status) -> Ranges {
     let start = Instant::now();
-    let mut ranges = Ranges::ask(cluster, status);
-    while ranges.silent().next().is_some() && start.elapsed() < SOON {
-        sleep(QUIET);
-        let before = std::mem::replace(&mut ranges, Ranges::ask(cluster, status));
-        let is_same = leaderless(&before).eq(leaderless(&ranges));
+    let mut ranges = Ranges::query(cluster, status);
+    while ranges.unreachable().next().is_some() && start.elapsed() < LEADER_CHANGE_TIMEOUT {
+        sleep(ELECTION_WAIT);
+        let before = std::mem::replace(&mut ranges, Ranges::query(cluster, status));
+        let is_unchanged = leaderless(&before).eq(leaderless(&ranges));
         let mut electable = leaderless(&ranges)
-            .filter_map(|name| ranges.of_name(name))
+            .filter_map(|name| ranges.get(name))
             .filter(|range| could_elect(range));
-        if is_same && electable.next().is_none() {
+        if is_unchanged && electable.next().is_none() {
             break;
         }
     }
@@ -94,78 +95,83 @@ fn settled(cluster: &Cluster, status: &Status) -> Ranges {
 }
 
 fn leaderless(ranges: &Ranges) -> impl Iterator<Item = RangeName> + '_ {
-    let without = ranges.iter().filter(|range| range.leader().is_none());
-    without.map(|range| range.name)
+    let without_leader = ranges.iter().filter(|range| range.leader().is_none());
+    without_leader.map(|range| range.name)
 }
 
-/// What was recovered, and what is to be done next.
-fn summary(cluster: &Cluster, status: &Status, ranges: &Ranges, recovered: &[RangeName]) -> Answer {
+/// Summarises the recovered ranges and the operator's next actions.
+fn summary(
+    cluster: &ClusterClient,
+    status: &Status,
+    ranges: &Ranges,
+    recovered: &[RangeName],
+) -> Output {
     let json = json!({"recovered": recovered});
     if recovered.is_empty() {
         let text = "Nothing to recover: every range has a leader.".to_owned();
-        return Answer { text, json };
+        return Output { text, json };
     }
     let mut text = format!(
         "Recovered {}, with one replica each.\n",
-        name_all(recovered)
+        format_ranges(recovered)
     );
-    let gone: SortedSet<Id> = ranges.silent().collect();
-    let gone = status
+    let unreachable: SortedSet<Id> = ranges.unreachable().collect();
+    let unreachable = status
         .members
         .iter()
-        .filter(|member| gone.contains(&member.id));
-    let mut is_any = false;
-    for member in gone {
-        if !std::mem::replace(&mut is_any, true) {
+        .filter(|member| unreachable.contains(&member.id));
+    let mut has_header = false;
+    for member in unreachable {
+        if !std::mem::replace(&mut has_header, true) {
             text.push_str("Next, remove the nodes that are permanently lost:\n");
         }
         text.push_str(&format!(
             "  trilith cluster remove {} --yes --no-wait --at {}\n",
-            member.id, cluster.at
+            member.id, cluster.address
         ));
     }
     text.push_str("Start replacement nodes with --join; the cluster rebuilds the missing replicas automatically.");
-    Answer { text, json }
+    Output { text, json }
 }
 
-/// A range that is to be recovered, and the node whose replica it is to be.
-struct Plan<'a> {
+/// A range to recover, and the node that will hold its only replica.
+struct RecoveryPlan<'a> {
     name: RangeName,
-    /// Its replicas; `None` if there are none, and it begins anew.
+    /// The range's replicas, or `None` if none is left and the range is recreated.
     range: Option<&'a RangeView>,
-    keep: Id,
+    survivor: Id,
 }
 
-/// Chooses replicas.
+/// Chooses the surviving replica of each range to recover.
 struct Planner<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a ClusterClient,
     status: &'a Status,
     ranges: &'a Ranges,
-    /// Whose replicas are to be kept, if the operator says so.
-    keep: Option<Id>,
+    /// The node that the operator chose with `--keep`, if any.
+    survivor: Option<Id>,
 }
 
 impl<'a> Planner<'a> {
-    fn plans(&self, what: Lost) -> Result<Vec<Plan<'a>>, Problem> {
-        match what {
-            Lost::All => {
+    fn plans(&self, target: RecoverTarget) -> Result<Vec<RecoveryPlan<'a>>, CliError> {
+        match target {
+            RecoverTarget::All => {
                 let mut plans = Vec::new();
                 for range in self.ranges.iter().filter(|range| range.leader().is_none()) {
-                    plans.push(self.plan_from_copies(range)?);
+                    plans.push(self.plan_from_replicas(range)?);
                 }
                 for &name in &self.ranges.lost {
-                    plans.push(self.anew(name)?);
+                    plans.push(self.plan_recreation(name)?);
                 }
-                // Meta first: without it no node can be removed, and none can join.
+                // The meta range comes first: without it, no node can be removed or join.
                 sort_cold_by_key(&mut plans, |plan| (plan.name != RangeName::META, plan.name));
                 Ok(plans)
             }
-            Lost::One(name) => {
-                let Some(range) = self.ranges.of_name(name) else {
-                    return Ok(vec![self.anew(name)?]);
+            RecoverTarget::One(name) => {
+                let Some(range) = self.ranges.get(name) else {
+                    return Ok(vec![self.plan_recreation(name)?]);
                 };
                 if let Some((leader, _)) = range.leader() {
-                    return Err(Problem::failed(
+                    return Err(CliError::failed(
                         format!(
                             "nothing to recover: {} has a leader, node {leader}",
                             self.ranges.title(name)
@@ -173,20 +179,20 @@ impl<'a> Planner<'a> {
                         "no action is needed",
                     ));
                 }
-                Ok(vec![self.plan_from_copies(range)?])
+                Ok(vec![self.plan_from_replicas(range)?])
             }
         }
     }
 
-    /// For a range of which no node that answers has a replica.
-    fn anew(&self, name: RangeName) -> Result<Plan<'a>, Problem> {
+    /// Plans to recreate a range that has no replica on any reachable node.
+    fn plan_recreation(&self, name: RangeName) -> Result<RecoveryPlan<'a>, CliError> {
         let title = self.ranges.title(name);
         if !self.ranges.lost.contains(&name) {
-            return Err(Problem::usage(
+            return Err(CliError::usage(
                 format!("{title} does not exist"),
                 format!(
                     "list the ranges: trilith cluster ranges --at {}",
-                    self.cluster.at
+                    self.cluster.address
                 ),
             ));
         }
@@ -194,8 +200,8 @@ impl<'a> Planner<'a> {
             let mut members = self.status.members.iter();
             members.any(|member| member.id == id && member.silent)
         };
-        if let Some(other) = self.ranges.silent().find(|&id| !is_silent(id)) {
-            return Err(Problem::failed(
+        if let Some(other) = self.ranges.unreachable().find(|&id| !is_silent(id)) {
+            return Err(CliError::failed(
                 format!(
                     "cannot recover {title}: no reachable node has a replica, but node {other} is still in \
                      contact with the cluster and may have one"
@@ -204,112 +210,114 @@ impl<'a> Planner<'a> {
                  node as unreachable",
             ));
         }
-        let survey = self.cluster.survey()?;
-        let mut heard: Vec<(u64, Id)> = survey
-            .heard
+        let report = self.cluster.report()?;
+        let mut versions: Vec<(u64, Id)> = report
+            .replies
             .iter()
-            .filter_map(|(id, heard)| Some((heard.as_ref().ok()?.version, *id)))
+            .filter_map(|(id, reply)| Some((reply.as_ref().ok()?.version, *id)))
             .collect();
-        // The node with the newest map knows the members best. Keys, of which there are none, go by turns.
-        sort_cold_by_key(&mut heard, |&(version, id)| {
+        // Recreate the meta range on the node with the newest cluster map, and the empty data ranges round-robin.
+        sort_cold_by_key(&mut versions, |&(version, id)| {
             (std::cmp::Reverse(version), id)
         });
-        let turn = match name {
+        let index = match name {
             RangeName::META => 0,
-            RangeName(number) => number as usize % heard.len().max(1),
+            RangeName(number) => number as usize % versions.len().max(1),
         };
-        let keep = self.keep.or(heard.get(turn).map(|&(_, id)| id));
-        Ok(Plan {
+        let survivor = self.survivor.or(versions.get(index).map(|&(_, id)| id));
+        Ok(RecoveryPlan {
             name,
             range: None,
-            keep: keep.unwrap_or(self.status.me),
+            survivor: survivor.unwrap_or(self.status.me),
         })
     }
 
-    fn plan_from_copies(&self, range: &'a RangeView) -> Result<Plan<'a>, Problem> {
+    fn plan_from_replicas(&self, range: &'a RangeView) -> Result<RecoveryPlan<'a>, CliError> {
         let title = self.ranges.title(range.name);
-        let plan = |keep| Plan {
+        let plan = |survivor| RecoveryPlan {
             name: range.name,
             range: Some(range),
-            keep,
+            survivor,
         };
-        let see = format!(
+        let remedy = format!(
             "inspect the replicas: trilith cluster ranges {} --at {}",
-            range.name, self.cluster.at
+            range.name, self.cluster.address
         );
-        let whole: SortedMap<Id, (u64, u64)> = range
-            .copies
+        let usable: SortedMap<Id, (u64, u64)> = range
+            .replicas
             .iter()
-            .filter(|(_, copy)| !copy.is_void())
-            .map(|(id, copy)| (*id, (copy.commit, copy.last)))
+            .filter(|(_, replica)| !replica.is_void())
+            .map(|(id, replica)| (*id, (replica.commit, replica.last)))
             .collect();
-        if let Some(keep) = self.keep {
-            return match whole.contains_key(&keep) {
-                true => Ok(plan(keep)),
-                false => Err(Problem::failed(
-                    format!("cannot recover {title} from node {keep}: it has no usable replica"),
-                    see,
+        if let Some(survivor) = self.survivor {
+            return match usable.contains_key(&survivor) {
+                true => Ok(plan(survivor)),
+                false => Err(CliError::failed(
+                    format!(
+                        "cannot recover {title} from node {survivor}: it has no usable replica"
+                    ),
+                    remedy,
                 )),
             };
         }
-        // One replica may know of more that is committed and another have the longer log. Which of them has what was
-        // acknowledged cannot be told from here.
-        let most = |figure: fn(&(u64, u64)) -> u64| whole.values().map(figure).max().unwrap_or(0);
-        let best = (most(|copy| copy.0), most(|copy| copy.1));
-        let best = whole.iter().find(|(_, copy)| **copy == best);
+        // One replica may have the higher commit index and another the longer log. The tool cannot determine which of them
+        // has the acknowledged writes.
+        let max_of = |field: fn(&(u64, u64)) -> u64| usable.values().map(field).max().unwrap_or(0);
+        let best = (max_of(|replica| replica.0), max_of(|replica| replica.1));
+        let best = usable.iter().find(|(_, replica)| **replica == best);
         match best {
-            Some((&keep, _)) => Ok(plan(keep)),
-            None if whole.is_empty() => Err(Problem::failed(
+            Some((&survivor, _)) => Ok(plan(survivor)),
+            None if usable.is_empty() => Err(CliError::failed(
                 format!(
                     "cannot recover {title}: every reachable replica is void (waiting to be replaced by a \
                      snapshot)"
                 ),
                 "start a node that has an intact replica, or restore the keys from a backup",
             )),
-            None => Err(Problem::usage(
+            None => Err(CliError::usage(
                 format!(
                     "cannot choose a replica of {title}: none has both the longest log and the highest commit \
                      index"
                 ),
-                format!("choose one with --keep ID; {see}"),
+                format!("choose one with --keep ID; {remedy}"),
             )),
         }
     }
 }
 
-/// What would be lost, for a call without `--yes`.
-fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
+/// Describes the data that would be lost, for an invocation without `--yes`.
+fn describe_loss(plans: &[RecoveryPlan<'_>], ranges: &Ranges, status: &Status) -> String {
     let mut text = String::from("recovery requires --yes; nothing was changed\n");
     match plans {
         [
-            Plan {
+            RecoveryPlan {
                 range: Some(range), ..
             },
         ] => {
-            let told = range.told();
-            let voters = told.map_or(0, |told| told.voters.len() as u64);
+            let best = range.best_replica();
+            let voters = best.map_or(0, |best| best.voters.len() as u64);
             text.push_str(&format!(
                 "No leader for {}; {} of {} available.",
                 ranges.title(range.name),
-                range.voters_at_hand().len(),
+                range.available_voters().len(),
                 count(voters, "voter")
             ));
         }
         _ => {
             let names: Vec<RangeName> = plans.iter().map(|plan| plan.name).collect();
-            text.push_str(&format!("No leader for {}.", name_all(&names)));
+            text.push_str(&format!("No leader for {}.", format_ranges(&names)));
         }
     }
-    let mut kept: SortedMap<Id, u64> = SortedMap::new();
+    let mut ranges_per_node: SortedMap<Id, u64> = SortedMap::new();
     for plan in plans.iter().filter(|plan| plan.range.is_some()) {
-        *kept.entry(plan.keep).or_default() += 1;
+        *ranges_per_node.entry(plan.survivor).or_default() += 1;
     }
-    for (node, number) in kept {
+    for (node, range_count) in ranges_per_node {
         let member = status.members.iter().find(|member| member.id == node);
         text.push_str(&format!(
             "\nNode {node} ({}) would hold the only replica of {}.",
             member.map_or("", |member| &member.address),
-            count(number, "range")
+            count(range_count, "range")
         ));
     }
     text.push_str(
@@ -325,15 +333,15 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
         text.push_str(&format!(
             "\nDATA LOSS: no replica is available for {}. ALL KEYS there will be lost, as recovery creates empty \
              ranges. A backup, or the archives of the lost nodes (trilith restore), may still have them.",
-            name_all(&empty)
+            format_ranges(&empty)
         ));
     }
     if !meta.is_empty() {
         text.push_str("\nNo replica of the meta range is available. ");
         text.push_str("It will be recreated from the newest cluster map on a reachable node.");
     }
-    let copies = plans.iter().filter_map(|plan| plan.range);
-    let electable = copies.filter(|range| could_elect(range)).count();
+    let with_replicas = plans.iter().filter_map(|plan| plan.range);
+    let electable = with_replicas.filter(|range| could_elect(range)).count();
     if electable > 0 {
         text.push_str(&format!(
             "\nEnough voters are available in {} to elect a leader without data loss. Wait a few seconds and \
@@ -345,9 +353,9 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
 }
 
 fn could_elect(range: &RangeView) -> bool {
-    range.told().is_some_and(|told| {
-        let quorum = Quorum::new(told.quorum.n, told.quorum.w, told.quorum.r);
-        quorum.is_ok_and(|quorum| range.voters_at_hand().len() >= usize::from(quorum.elect()))
+    range.best_replica().is_some_and(|best| {
+        let quorum = Quorum::new(best.quorum.n, best.quorum.w, best.quorum.r);
+        quorum.is_ok_and(|quorum| range.available_voters().len() >= usize::from(quorum.elect()))
     })
 }
 
@@ -356,67 +364,71 @@ mod tests {
     use super::*;
     use crate::operate::testing::{FakeCluster, NODES};
 
-    fn recovered(cluster: &FakeCluster, range: Lost, yes: bool) -> Result<Answer, Problem> {
+    fn run_recover(
+        cluster: &FakeCluster,
+        range: RecoverTarget,
+        yes: bool,
+    ) -> Result<Output, CliError> {
         recover(&RecoverArgs {
             range,
             keep: None,
             yes,
-            at: cluster.at(),
+            at: cluster.connect_args(),
         })
     }
 
     #[test]
     fn a_range_with_a_leader_is_not_recovered() {
         let cluster = FakeCluster::new(3);
-        let one = Lost::One(RangeName(1));
-        let problem = recovered(&cluster, one, true).map(drop).unwrap_err();
+        let target = RecoverTarget::One(RangeName(1));
+        let error = run_recover(&cluster, target, true).map(drop).unwrap_err();
         assert!(
-            problem.failure.what.contains("nothing to recover"),
-            "{problem}"
+            error.failure.message.contains("nothing to recover"),
+            "{error}"
         );
-        assert!(recovered(&cluster, Lost::All, true).is_ok());
-        assert_eq!(cluster.orders(), [""; 0]);
+        assert!(run_recover(&cluster, RecoverTarget::All, true).is_ok());
+        assert_eq!(cluster.commands(), [""; 0]);
     }
 
     #[test]
-    fn nothing_is_recovered_without_yes_and_the_loss_is_named() {
+    fn recover_without_yes_only_reports_the_data_loss() {
         let cluster = FakeCluster::new(3);
         cluster.stop(1);
-        let one = Lost::One(RangeName(1));
-        let problem = recovered(&cluster, one, false).map(drop).unwrap_err();
-        assert_eq!(problem.exit_code(), 2);
-        let what = problem.failure.what;
+        let target = RecoverTarget::One(RangeName(1));
+        let error = run_recover(&cluster, target, false).map(drop).unwrap_err();
+        assert_eq!(error.exit_code(), 2);
+        let message = error.failure.message;
         assert!(
-            what.contains("No leader for range 1 (slots 8192-16383); 2 of 3 voters available."),
-            "{what}"
+            message.contains("No leader for range 1 (slots 8192-16383); 2 of 3 voters available."),
+            "{message}"
         );
-        assert!(what.contains("will be lost permanently"), "{what}");
+        assert!(message.contains("will be lost permanently"), "{message}");
         assert!(
-            what.contains("Enough voters are available in 1 range"),
-            "{what}"
+            message.contains("Enough voters are available in 1 range"),
+            "{message}"
         );
-        assert_eq!(cluster.orders(), [""; 0]);
+        assert_eq!(cluster.commands(), [""; 0]);
     }
 
     #[test]
-    fn the_copy_that_has_most_is_made_the_range() {
+    fn the_most_up_to_date_replica_survives() {
         let cluster = FakeCluster::new(3);
         cluster.stop(1);
-        cluster.set_last(2, 99);
-        let answer = recovered(&cluster, Lost::One(RangeName(1)), true).unwrap();
-        assert_eq!(cluster.orders(), ["2: RING RECOVER 1"]);
-        assert_eq!(answer.json["recovered"], json!([1]));
+        cluster.set_last_index(2, 99);
+        let output = run_recover(&cluster, RecoverTarget::One(RangeName(1)), true).unwrap();
+        assert_eq!(cluster.commands(), ["2: RING RECOVER 1"]);
+        assert_eq!(output.json["recovered"], json!([1]));
     }
 
     #[test]
-    fn all_that_are_lost_are_recovered_meta_first() {
+    fn recover_all_starts_with_the_meta_range() {
         let cluster = FakeCluster::new(3);
-        cluster.depose();
+        cluster.clear_leaders();
         cluster.stop(1);
         cluster.stop(2);
-        let answer = recovered(&cluster, Lost::All, true).unwrap();
+        let output = run_recover(&cluster, RecoverTarget::All, true).unwrap();
         assert_eq!(
-            cluster.orders(),
+            cluster.commands(),
             [
                 "0: RING RECOVER 4294967295",
                 "0: RING RECOVER 0",
@@ -424,29 +436,29 @@ mod tests {
             ]
         );
         assert!(
-            answer.text.contains("ranges meta, 0, 1, with"),
+            output.text.contains("ranges meta, 0, 1, with"),
             "{}",
-            answer.text
+            output.text
         );
     }
 
     #[test]
-    fn where_no_copy_is_the_best_somebody_has_to_choose() {
+    fn keep_is_required_if_no_replica_is_the_most_up_to_date() {
         let cluster = FakeCluster::new(3);
         cluster.stop(1);
-        cluster.set_last(2, 99);
-        cluster.set_commit(0, 50);
-        let one = Lost::One(RangeName(1));
-        let problem = recovered(&cluster, one, true).map(drop).unwrap_err();
-        assert_eq!(problem.exit_code(), 2);
-        assert!(problem.failure.remedy.contains("--keep ID"), "{problem}");
+        cluster.set_last_index(2, 99);
+        cluster.set_commit_index(0, 50);
+        let target = RecoverTarget::One(RangeName(1));
+        let error = run_recover(&cluster, target, true).map(drop).unwrap_err();
+        assert_eq!(error.exit_code(), 2);
+        assert!(error.failure.remedy.contains("--keep ID"), "{error}");
         let args = RecoverArgs {
-            range: one,
+            range: target,
             keep: Some(NODES[0].to_string()),
             yes: true,
-            at: cluster.at(),
+            at: cluster.connect_args(),
         };
         recover(&args).unwrap();
-        assert_eq!(cluster.orders(), ["0: RING RECOVER 1"]);
+        assert_eq!(cluster.commands(), ["0: RING RECOVER 1"]);
     }
 }

@@ -6,13 +6,13 @@ use std::str::FromStr;
 use serde_json::json;
 use trilith_frontend::units::parse_seconds;
 
-use super::Answer;
-use super::problem::Problem;
-use super::redundancy::{active, has_spare};
-use super::status::Status;
-use super::survey::Cluster;
+use super::Output;
+use super::error::CliError;
+use super::node_status::Status;
+use super::query::ClusterClient;
+use super::redundancy::{active_members, has_spare};
 
-/// The value of the setting, in seconds; 0 is off.
+/// The value of `replace-after` in seconds; 0 means off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay(pub u64);
 
@@ -20,8 +20,8 @@ impl FromStr for Delay {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let is = |word: &&str| text.trim().eq_ignore_ascii_case(word);
-        if ["off", "no", "never"].iter().any(is) {
+        let matches_text = |word: &&str| text.trim().eq_ignore_ascii_case(word);
+        if ["off", "no", "never"].iter().any(matches_text) {
             return Ok(Self(0));
         }
         match parse_seconds::<u32>(text) {
@@ -42,34 +42,34 @@ impl fmt::Display for Delay {
     }
 }
 
-/// Changes the setting in the cluster that `status` describes.
-pub fn set(cluster: &Cluster, status: &Status, delay: Delay) -> Result<Answer, Problem> {
+/// Sets `replace-after` in the cluster that `status` describes.
+pub fn set(cluster: &ClusterClient, status: &Status, delay: Delay) -> Result<Output, CliError> {
     if status.replace_after_s.is_none() {
-        return Err(Problem::failed(
+        return Err(CliError::failed(
             format!(
                 "cannot set replace-after: the node at {} runs an older version",
-                cluster.at
+                cluster.address
             ),
             "upgrade every member first; nothing was changed",
         ));
     }
-    let words = ["RING", "REPLACE-AFTER", &delay.0.to_string()];
-    cluster.order(&cluster.at, &words, "setting replace-after")?;
-    let text = match (delay, lack_of_spare(status)) {
+    let args = ["RING", "REPLACE-AFTER", &delay.0.to_string()];
+    cluster.execute(&cluster.address, &args, "setting replace-after")?;
+    let text = match (delay, no_spare_warning(status)) {
         (Delay(0), _) => "Unreachable members are not removed automatically.\n".to_owned(),
         (_, None) => format!(
             "A member that is unreachable for {delay} is removed permanently, and the other members take over its \
              replicas.\n"
         ),
-        (_, Some(lack)) => format!("replace-after is set to {delay}.\n{lack}\n"),
+        (_, Some(warning)) => format!("replace-after is set to {delay}.\n{warning}\n"),
     };
     let json = json!({"replace_after_s": delay.0, "has_spare": has_spare(status)});
-    Ok(Answer { text, json })
+    Ok(Output { text, json })
 }
 
-/// Why the setting does nothing in this cluster, if that is so.
-pub fn lack_of_spare(status: &Status) -> Option<String> {
-    let (n, active) = (u16::from(status.quorum.n), active(status));
+/// Returns a warning if the setting has no effect because the cluster has no spare member.
+pub fn no_spare_warning(status: &Status) -> Option<String> {
+    let (n, active) = (u16::from(status.quorum.n), active_members(status));
     (!has_spare(status)).then(|| {
         format!(
             "replace-after has no effect without a spare member: with N={n} it needs {} active members, and the \
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn ordinary_durations_are_accepted_and_shown_in_their_largest_unit() {
-        for (text, seconds, shown) in [
+        for (text, seconds, displayed) in [
             ("10m", 600, "10m"),
             ("10 Minutes", 600, "10m"),
             ("600", 600, "10m"),
@@ -96,12 +96,12 @@ mod tests {
             ("0", 0, "off"),
         ] {
             assert_eq!(text.parse(), Ok(Delay(seconds)), "{text}");
-            assert_eq!(Delay(seconds).to_string(), shown);
+            assert_eq!(Delay(seconds).to_string(), displayed);
         }
     }
 
     #[test]
-    fn other_durations_are_rejected_with_the_cause() {
+    fn invalid_durations_are_rejected_with_the_cause() {
         for (text, cause) in [
             ("500ms", "whole number of seconds"),
             ("99999d", "too large"),

@@ -1,360 +1,389 @@
-//! N, W and R, replace-after, and how replicas are moved.
+//! `trilith cluster set`, `rate`, `pause`, `resume` and `rebalance`.
 
 use serde_json::json;
 use trilith::ring::Quorum;
 
-use super::Answer;
-use super::args::{At, RateArgs, RebalanceArgs, SetArgs};
-use super::problem::Problem;
-use super::status::{Moving, Status, Triple};
-use super::survey::Cluster;
-use super::wait::until_settled;
-use super::{price, redundancy, replace_after, show, warning};
+use super::Output;
+use super::args::{ConnectArgs, RateArgs, RebalanceArgs, SetArgs};
+use super::error::CliError;
+use super::node_status::{QuorumSizes, RebalanceSettings, Status};
+use super::query::ClusterClient;
+use super::wait::await_convergence;
+use super::{guarantees, notice, redundancy, render, replace_after};
 
-/// Changes N, W, R and replace-after; what is not named stays. Says what new quorums cost before they are set.
-pub fn set(args: &SetArgs) -> Result<Answer, Problem> {
-    set_for(args, |told, loses_more| {
-        // Programs find it in the answer.
+/// Changes N, W, R and replace-after; omitted settings keep their values. Prints the guarantees of new quorums before
+/// setting them.
+pub fn set(args: &SetArgs) -> Result<Output, CliError> {
+    set_with(args, |summary, is_less_durable| {
+        // With `--json`, the guarantees are part of the output.
         if !args.at.json {
-            warning::say(told);
+            notice::print(summary);
         }
-        if loses_more && !args.yes {
-            warning::allow_cancelling(
+        if is_less_durable && !args.yes {
+            notice::allow_cancelling(
                 "with these quorums, the failure of one node can lose acknowledged writes",
             );
         }
     })
 }
 
-/// As [`set`]. `tell` hears what the choice costs, and whether more may be lost than before, and then it is made.
-fn set_for(args: &SetArgs, tell: impl FnOnce(&str, bool)) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(&args.at);
+/// Like [`set`], but first calls `notify` with the guarantees of the new quorums, and whether they weaken durability.
+fn set_with(args: &SetArgs, notify: impl FnOnce(&str, bool)) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(&args.at);
     let status = cluster.status()?;
     if let (Some(delay), [None, None, None]) = (args.replace_after, [args.n, args.w, args.r]) {
         return replace_after::set(&cluster, &status, delay);
     }
-    let now = status.quorum;
-    let wanted = Triple {
-        n: args.n.unwrap_or(now.n),
-        w: args.w.unwrap_or(now.w),
-        r: args.r.unwrap_or(now.r),
+    let current = status.quorum;
+    let requested = QuorumSizes {
+        n: args.n.unwrap_or(current.n),
+        w: args.w.unwrap_or(current.w),
+        r: args.r.unwrap_or(current.r),
     };
-    let quorum = Quorum::new(wanted.n, wanted.w, wanted.r).map_err(|_| {
-        Problem::usage(
+    let quorum = Quorum::new(requested.n, requested.w, requested.r).map_err(|_| {
+        CliError::usage(
             format!(
-                "invalid quorums {wanted}: N must be between 1 and 9, and W and R between 1 and N"
+                "invalid quorums {requested}: N must be between 1 and 9, and W and R between 1 and N"
             ),
             format!(
-                "omitted values keep their current setting ({now}); pass --n, --w and --r together"
+                "omitted values keep their current setting ({current}); pass --n, --w and --r together"
             ),
         )
     })?;
-    let (promise, price) = (price::promise(quorum), price::price(quorum));
-    let told = format!("{wanted}\nConsistency: {promise}\nFault tolerance: {price}");
-    let before = Quorum::new(now.n, now.w, now.r).ok();
-    tell(&told, price::loses_more(before, quorum));
-    // First, because older versions reject it.
+    let (consistency, tolerance) = (
+        guarantees::consistency(quorum),
+        guarantees::fault_tolerance(quorum),
+    );
+    let summary = format!("{requested}\nConsistency: {consistency}\nFault tolerance: {tolerance}");
+    let before = Quorum::new(current.n, current.w, current.r).ok();
+    notify(&summary, guarantees::weakens_durability(before, quorum));
+    // Set replace-after first, because older versions reject it.
     let planned = Status {
-        quorum: wanted,
+        quorum: requested,
         ..status.clone()
     };
     let set_delay = |delay| replace_after::set(&cluster, &planned, delay);
-    let delay = args.replace_after.map(set_delay).transpose()?;
-    let [n, w, r] = [wanted.n, wanted.w, wanted.r].map(|number| number.to_string());
-    let doing = format!("setting {wanted}");
-    cluster.order(&cluster.at, &["RING", "QUORUM", &n, &w, &r], &doing)?;
-    let survey = until_settled(&cluster, status.version, &doing, args.wait)?;
-    let mut text = match survey.map(|survey| redundancy::shortage(&survey.status)) {
-        Some(None) => format!("{wanted} is now in effect for every range.\n"),
-        Some(Some(shortage)) => format!("{wanted} is configured, but not in effect.\n{shortage}\n"),
-        None => format!("{wanted} is configured; the ranges switch to it in the background.\n"),
+    let delay_output = args.replace_after.map(set_delay).transpose()?;
+    let [n, w, r] = [requested.n, requested.w, requested.r].map(|number| number.to_string());
+    let operation = format!("setting {requested}");
+    cluster.execute(
+        &cluster.address,
+        &["RING", "QUORUM", &n, &w, &r],
+        &operation,
+    )?;
+    let report = await_convergence(&cluster, status.version, &operation, args.wait)?;
+    let mut text = match report.map(|report| redundancy::shortage_warning(&report.status)) {
+        Some(None) => format!("{requested} is now in effect for every range.\n"),
+        Some(Some(shortage)) => {
+            format!("{requested} is configured, but not in effect.\n{shortage}\n")
+        }
+        None => format!("{requested} is configured; the ranges switch to it in the background.\n"),
     };
-    text.extend(delay.as_ref().map(|answer| answer.text.as_str()));
-    let mut json = delay.map_or_else(|| json!({}), |answer| answer.json);
-    json["quorum"] = json!(wanted);
+    text.extend(delay_output.as_ref().map(|output| output.text.as_str()));
+    let mut json = delay_output.map_or_else(|| json!({}), |output| output.json);
+    json["quorum"] = json!(requested);
     json["done"] = json!(!args.wait.no_wait);
-    json["promise"] = json!(promise);
-    json["price"] = json!(price);
-    Ok(Answer { text, json })
+    json["promise"] = json!(consistency);
+    json["price"] = json!(tolerance);
+    Ok(Output { text, json })
 }
 
-/// Changes how fast replicas are moved; what is not named stays.
-pub fn rate(args: &RateArgs) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(&args.at);
+/// Changes the rate limits of rebalancing; omitted limits keep their values.
+pub fn rate(args: &RateArgs) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(&args.at);
     if args.bytes_per_second == Some(0) {
-        return Err(Problem::usage(
+        return Err(CliError::usage(
             "--bytes-per-second must be greater than 0",
             format!(
                 "to stop rebalancing: trilith cluster pause --at {}",
-                cluster.at
+                cluster.address
             ),
         ));
     }
-    let now = cluster.status()?.moving;
-    let moving = Moving {
-        paused: now.paused,
-        bytes_per_second: args.bytes_per_second.unwrap_or(now.bytes_per_second),
-        at_once: args.at_once.unwrap_or(now.at_once),
+    let current = cluster.status()?.moving;
+    let settings = RebalanceSettings {
+        paused: current.paused,
+        bytes_per_second: args.bytes_per_second.unwrap_or(current.bytes_per_second),
+        concurrency: args.at_once.unwrap_or(current.concurrency),
     };
-    let bytes = moving.bytes_per_second.to_string();
-    let at_once = moving.at_once.to_string();
-    let words = ["RING", "MOVING", "RATE", &bytes, &at_once];
-    cluster.order(&cluster.at, &words, "changing the rebalancing limits")?;
-    Ok(Answer {
-        text: format!("Rebalancing is limited to {}.", show::speed(&moving)),
-        json: json!({"moving": moving}),
+    let bytes = settings.bytes_per_second.to_string();
+    let concurrency = settings.concurrency.to_string();
+    let command = ["RING", "MOVING", "RATE", &bytes, &concurrency];
+    cluster.execute(
+        &cluster.address,
+        &command,
+        "changing the rebalancing limits",
+    )?;
+    Ok(Output {
+        text: format!(
+            "Rebalancing is limited to {}.",
+            render::rate_limits(&settings)
+        ),
+        json: json!({"moving": settings}),
     })
 }
 
-/// Begins no more moves.
-pub fn pause(at: &At) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(at);
-    cluster.order(
-        &cluster.at,
+/// Pauses rebalancing; moves in progress still finish.
+pub fn pause(at: &ConnectArgs) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(at);
+    cluster.execute(
+        &cluster.address,
         &["RING", "MOVING", "PAUSE"],
         "pausing rebalancing",
     )?;
-    Ok(Answer {
+    Ok(Output {
         text: format!(
             "Rebalancing is paused; moves in progress will finish. To resume: trilith cluster resume --at {}",
-            cluster.at
+            cluster.address
         ),
         json: json!({"paused": true}),
     })
 }
 
-/// Goes on.
-pub fn resume(at: &At) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(at);
-    cluster.order(
-        &cluster.at,
+/// Resumes rebalancing.
+pub fn resume(at: &ConnectArgs) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(at);
+    cluster.execute(
+        &cluster.address,
         &["RING", "MOVING", "RESUME"],
         "resuming rebalancing",
     )?;
-    Ok(Answer {
+    Ok(Output {
         text: format!(
             "Rebalancing resumed. To follow progress: trilith cluster status --watch --at {}",
-            cluster.at
+            cluster.address
         ),
         json: json!({"paused": false}),
     })
 }
 
-/// Waits for what the cluster does by itself, after a pause too.
-pub fn rebalance(args: &RebalanceArgs) -> Result<Answer, Problem> {
-    let cluster = Cluster::at(&args.at);
-    let survey = cluster.survey()?;
-    let newest = survey.version();
-    // A map without changes need not become newer.
-    let mut before = newest.saturating_sub(1);
-    // A node that has not heard the latest news may not know of a pause.
-    if survey.status.moving.paused || survey.status.version < newest {
-        cluster.order(
-            &cluster.at,
+/// Waits for rebalancing to finish, resuming it if it is paused.
+pub fn rebalance(args: &RebalanceArgs) -> Result<Output, CliError> {
+    let cluster = ClusterClient::at(&args.at);
+    let report = cluster.report()?;
+    let newest = report.version();
+    // Unless rebalancing has to be resumed, no new version of the cluster map is expected.
+    let mut base_version = newest.saturating_sub(1);
+    // A node with a stale cluster map may have missed a pause.
+    if report.status.moving.paused || report.status.version < newest {
+        cluster.execute(
+            &cluster.address,
             &["RING", "MOVING", "RESUME"],
             "resuming rebalancing",
         )?;
-        before = newest;
+        base_version = newest;
     }
-    let survey = until_settled(&cluster, before, "rebalancing", args.wait)?;
-    let text = match &survey {
-        Some(survey) => format!("{}\n", show::verdict(survey).0),
+    let report = await_convergence(&cluster, base_version, "rebalancing", args.wait)?;
+    let text = match &report {
+        Some(report) => format!("{}\n", render::headline(report).0),
         None => format!(
             "Rebalancing runs in the background. To follow progress: trilith cluster status --watch --at {}\n",
-            cluster.at
+            cluster.address
         ),
     };
-    let json = json!({"done": survey.is_some()});
-    Ok(Answer { text, json })
+    let json = json!({"done": report.is_some()});
+    Ok(Output { text, json })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operate::args::Wait;
+    use crate::operate::args::WaitArgs;
     use crate::operate::testing::FakeCluster;
 
-    /// What was said before it was done, whether more may be lost than before, and the answer.
-    fn set_by(cluster: &FakeCluster, [w, r]: [u8; 2]) -> Result<(String, bool, Answer), Problem> {
+    /// Runs `set`. Returns the printed guarantees, whether durability is weakened, and the output.
+    fn set_and_capture(
+        cluster: &FakeCluster,
+        [w, r]: [u8; 2],
+    ) -> Result<(String, bool, Output), CliError> {
         let args = SetArgs {
             n: None,
             w: Some(w),
             r: Some(r),
             replace_after: None,
             yes: false,
-            at: cluster.at(),
-            wait: Wait::default(),
+            at: cluster.connect_args(),
+            wait: WaitArgs::default(),
         };
-        let mut told = (String::new(), false);
-        let before = cluster.orders();
-        let answer = set_for(&args, |text, loses_more| {
-            assert_eq!(cluster.orders(), before, "it is told before it is done");
-            told = (text.to_owned(), loses_more);
+        let mut captured = (String::new(), false);
+        let before = cluster.commands();
+        let output = set_with(&args, |text, is_less_durable| {
+            assert_eq!(
+                cluster.commands(),
+                before,
+                "the notification must precede the change"
+            );
+            captured = (text.to_owned(), is_less_durable);
         })?;
-        Ok((told.0, told.1, answer))
+        Ok((captured.0, captured.1, output))
     }
 
-    fn setting(cluster: &FakeCluster, w: u8, r: u8) -> Result<Answer, Problem> {
-        set_by(cluster, [w, r]).map(|(.., answer)| answer)
+    fn set_quorums(cluster: &FakeCluster, w: u8, r: u8) -> Result<Output, CliError> {
+        set_and_capture(cluster, [w, r]).map(|(.., output)| output)
     }
 
     #[test]
-    fn what_a_choice_costs_is_said_before_it_is_made() {
+    fn guarantees_are_printed_before_the_quorums_change() {
         let cluster = FakeCluster::new(3);
-        let (told, loses_more, _) = set_by(&cluster, [1, 3]).unwrap();
-        assert!(loses_more);
-        for part in [
+        let (summary, is_less_durable, _) = set_and_capture(&cluster, [1, 3]).unwrap();
+        assert!(is_less_durable);
+        for expected in [
             "failover needs every node",
             "losing 1 disk can lose acknowledged writes",
         ] {
-            assert!(told.contains(part), "{told}");
+            assert!(summary.contains(expected), "{summary}");
         }
-        assert_eq!(cluster.orders(), ["0: RING QUORUM 3 1 3"]);
+        assert_eq!(cluster.commands(), ["0: RING QUORUM 3 1 3"]);
     }
 
     #[test]
-    fn what_is_not_named_stays() {
+    fn omitted_settings_keep_their_values() {
         let cluster = FakeCluster::new(3);
-        let answer = setting(&cluster, 1, 1).unwrap();
-        assert_eq!(cluster.orders(), ["0: RING QUORUM 3 1 1"]);
-        let price = answer.json["price"].as_str().unwrap();
+        let output = set_quorums(&cluster, 1, 1).unwrap();
+        assert_eq!(cluster.commands(), ["0: RING QUORUM 3 1 1"]);
+        let tolerance = output.json["price"].as_str().unwrap();
         assert!(
-            price.contains("a failover can lose acknowledged writes"),
-            "{price}"
+            tolerance.contains("a failover can lose acknowledged writes"),
+            "{tolerance}"
         );
-        let speed = RateArgs {
+        let rate_args = RateArgs {
             bytes_per_second: None,
             at_once: Some(9),
-            at: cluster.at(),
+            at: cluster.connect_args(),
         };
-        rate(&speed).unwrap();
-        assert_eq!(cluster.orders()[1..], ["0: RING MOVING RATE 67108864 9"]);
+        rate(&rate_args).unwrap();
+        assert_eq!(cluster.commands()[1..], ["0: RING MOVING RATE 67108864 9"]);
     }
 
     #[test]
-    fn quorums_that_cannot_be_are_not_sent() {
+    fn invalid_quorums_are_not_sent() {
         let cluster = FakeCluster::new(3);
-        let problem = setting(&cluster, 4, 1).map(drop).unwrap_err();
-        assert_eq!(problem.exit_code(), 2);
+        let error = set_quorums(&cluster, 4, 1).map(drop).unwrap_err();
+        assert_eq!(error.exit_code(), 2);
         assert_eq!(
-            problem.failure.what,
+            error.failure.message,
             "invalid quorums N=3, W=4, R=1: N must be between 1 and 9, and W and R between 1 and N"
         );
-        assert_eq!(cluster.orders(), [""; 0]);
+        assert_eq!(cluster.commands(), [""; 0]);
     }
 
     #[test]
-    fn to_wait_for_a_paused_cluster_fails_at_once() {
+    fn waiting_fails_immediately_if_rebalancing_is_paused() {
         let cluster = FakeCluster::new(3);
-        pause(&cluster.at()).unwrap();
-        cluster.unsettle(1000);
-        let problem = setting(&cluster, 2, 2).map(drop).unwrap_err();
+        pause(&cluster.connect_args()).unwrap();
+        cluster.delay_convergence(1000);
+        let error = set_quorums(&cluster, 2, 2).map(drop).unwrap_err();
         assert!(
-            problem.failure.what.starts_with("rebalancing is paused"),
-            "{problem}"
+            error.failure.message.starts_with("rebalancing is paused"),
+            "{error}"
         );
         assert!(
-            problem.failure.remedy.contains("cluster rebalance"),
-            "{problem}"
+            error.failure.remedy.contains("cluster rebalance"),
+            "{error}"
         );
     }
 
     #[test]
     fn rebalancing_resumes_and_waits() {
         let cluster = FakeCluster::new(3);
-        pause(&cluster.at()).unwrap();
-        cluster.unsettle(2);
+        pause(&cluster.connect_args()).unwrap();
+        cluster.delay_convergence(2);
         let args = RebalanceArgs {
-            at: cluster.at(),
-            wait: Wait::default(),
+            at: cluster.connect_args(),
+            wait: WaitArgs::default(),
         };
-        let answer = rebalance(&args).unwrap();
-        assert_eq!(answer.text, "all 3 ranges are in place\n");
+        let output = rebalance(&args).unwrap();
+        assert_eq!(output.text, "all 3 ranges are in place\n");
         assert_eq!(
-            cluster.orders(),
+            cluster.commands(),
             ["0: RING MOVING PAUSE", "0: RING MOVING RESUME"]
         );
     }
 
     #[test]
-    fn a_refusal_is_told_with_what_was_tried() {
+    fn a_rejection_is_reported_with_the_operation() {
         let cluster = FakeCluster::new(3);
-        cluster.refuse("ERR not now");
-        let problem = pause(&cluster.at()).map(drop).unwrap_err();
+        cluster.reject_with("ERR not now");
+        let error = pause(&cluster.connect_args()).map(drop).unwrap_err();
         assert_eq!(
-            problem.failure.what,
+            error.failure.message,
             format!(
                 "pausing rebalancing failed: {} replied: ERR not now",
                 cluster.address(0)
             )
         );
-        cluster.refuse("ERR unknown command 'RING'");
-        let problem = pause(&cluster.at()).map(drop).unwrap_err();
+        cluster.reject_with("ERR unknown command 'RING'");
+        let error = pause(&cluster.connect_args()).map(drop).unwrap_err();
         assert!(
-            problem
+            error
                 .failure
-                .what
+                .message
                 .contains("is not a Trilith cluster node"),
-            "{problem}"
+            "{error}"
         );
     }
 
     #[test]
     fn an_unknown_outcome_is_not_reported_as_a_failure() {
         let cluster = FakeCluster::new(3);
-        cluster.refuse("UNKNOWN timed out");
-        let problem = pause(&cluster.at()).map(drop).unwrap_err();
-        let what = problem.failure.what;
-        assert!(what.ends_with("is unknown: UNKNOWN timed out"), "{what}");
+        cluster.reject_with("UNKNOWN timed out");
+        let error = pause(&cluster.connect_args()).map(drop).unwrap_err();
+        let message = error.failure.message;
+        assert!(
+            message.ends_with("is unknown: UNKNOWN timed out"),
+            "{message}"
+        );
     }
 
     #[test]
     fn quorums_that_need_more_members_are_not_reported_as_in_effect() {
         let cluster = FakeCluster::new(2);
-        let text = setting(&cluster, 2, 2).unwrap().text;
+        let text = set_quorums(&cluster, 2, 2).unwrap().text;
         assert!(text.contains("configured, but not in effect"), "{text}");
     }
 
-    fn set_delay(cluster: &FakeCluster, n: Option<u8>, delay: &str) -> Result<Answer, Problem> {
+    fn set_delay(cluster: &FakeCluster, n: Option<u8>, delay: &str) -> Result<Output, CliError> {
         let args = SetArgs {
             n,
             w: None,
             r: None,
             replace_after: Some(delay.parse().unwrap()),
             yes: false,
-            at: cluster.at(),
-            wait: Wait::default(),
+            at: cluster.connect_args(),
+            wait: WaitArgs::default(),
         };
-        set_for(&args, |_, _| assert!(n.is_some(), "no quorum was named"))
+        set_with(&args, |_, _| {
+            assert!(n.is_some(), "no quorum change was requested")
+        })
     }
 
     #[test]
     fn replace_after_leaves_the_quorums_alone_and_reports_a_missing_spare() {
         let cluster = FakeCluster::new(3);
-        let answer = set_delay(&cluster, None, "10m").unwrap();
-        let lack = "no effect without a spare member: with N=3 it needs 4 active members";
-        assert!(answer.text.contains(lack), "{}", answer.text);
+        let output = set_delay(&cluster, None, "10m").unwrap();
+        let warning = "no effect without a spare member: with N=3 it needs 4 active members";
+        assert!(output.text.contains(warning), "{}", output.text);
         assert_eq!(
-            answer.json,
+            output.json,
             json!({"replace_after_s": 600, "has_spare": false})
         );
         let text = set_delay(&cluster, None, "off").unwrap().text;
         assert!(!text.contains("spare"), "{text}");
-        let orders = ["0: RING REPLACE-AFTER 600", "0: RING REPLACE-AFTER 0"];
-        assert_eq!(cluster.orders(), orders);
+        let expected = ["0: RING REPLACE-AFTER 600", "0: RING REPLACE-AFTER 0"];
+        assert_eq!(cluster.commands(), expected);
     }
 
     #[test]
-    fn the_spare_is_counted_with_the_replication_factor_that_is_set_too() {
+    fn the_spare_check_uses_the_new_replication_factor() {
         let cluster = FakeCluster::new(3);
-        let Answer { text, json } = set_delay(&cluster, Some(2), "1h").unwrap();
+        let Output { text, json } = set_delay(&cluster, Some(2), "1h").unwrap();
         assert!(text.contains("unreachable for 1h is removed"), "{text}");
         assert!(
             json["has_spare"] == true && json["quorum"]["n"] == 2,
             "{json}"
         );
-        let orders = ["0: RING REPLACE-AFTER 3600", "0: RING QUORUM 2 2 2"];
-        assert_eq!(cluster.orders(), orders);
+        let expected = ["0: RING REPLACE-AFTER 3600", "0: RING QUORUM 2 2 2"];
+        assert_eq!(cluster.commands(), expected);
     }
 
     #[test]
@@ -362,8 +391,8 @@ mod tests {
         let cluster = FakeCluster::new(3);
         assert!(set_delay(&cluster, Some(1), "1h").is_err());
         cluster.downgrade();
-        let problem = set_delay(&cluster, Some(2), "1h").map(drop).unwrap_err();
-        assert!(problem.failure.what.contains("older version"), "{problem}");
-        assert_eq!(cluster.orders(), [""; 0]);
+        let error = set_delay(&cluster, Some(2), "1h").map(drop).unwrap_err();
+        assert!(error.failure.message.contains("older version"), "{error}");
+        assert_eq!(cluster.commands(), [""; 0]);
     }
 }

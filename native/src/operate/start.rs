@@ -1,4 +1,4 @@
-//! A whole cluster on this machine: one process a node, as long as this one runs.
+//! `trilith cluster start`: runs a local cluster, with one child process per node, until this process exits.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,68 +10,68 @@ use trilith::command::Reply;
 use trilith::ring::Mode;
 
 use super::args::StartArgs;
-use super::children::{Process, Stopped};
-use super::client::{Client, Patience};
-use super::plan::{Plan, plan, present};
-use super::problem::Problem;
+use super::client::{Client, Timeouts};
+use super::error::CliError;
+use super::process::{Process, StopOutcome};
+use super::start_plan::{NodePlan, existing_nodes, plan};
 use crate::last_map;
 use crate::output::try_println;
 use crate::server::mode::summary;
 use crate::server::signalled;
 
 /// How long a node may take to stop before it is killed.
-const STOP_WITHIN: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How often nodes that start and nodes that run are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often starting and running nodes are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// After how long a node that does not answer yet is mentioned.
-const SLOW: Duration = Duration::from_secs(5);
+/// The startup time after which a "still waiting" message is printed for a node.
+const SLOW_START_THRESHOLD: Duration = Duration::from_secs(5);
 
-/// The variable that stands for `--threads`, which counts before it.
-const THREADS: &str = "TRILITH_THREADS";
+/// The environment variable for `--threads`. The flag takes precedence.
+const THREADS_VAR: &str = "TRILITH_THREADS";
 
-/// Starts the nodes and stays until it is told to stop.
-pub fn run(args: &StartArgs) -> Result<(), Problem> {
-    let present = present(&args.dir);
-    let plans = plan(args, &present)?;
+/// Starts the nodes, and runs until a signal arrives or all nodes have exited.
+pub fn run(args: &StartArgs) -> Result<(), CliError> {
+    let existing = existing_nodes(&args.dir);
+    let plans = plan(args, &existing)?;
     fs::create_dir_all(&args.dir).map_err(|error| {
-        Problem::failed(
+        CliError::failed(
             format!("cannot create directory {}: {error}", args.dir.display()),
             "choose another directory with --dir",
         )
     })?;
-    if !present.is_empty() {
+    if !existing.is_empty() {
         let _ = try_println!(
             "restarting the cluster in {}; --n, --w and --r are ignored (change them with `trilith cluster set`)",
             args.dir.display()
         );
     }
-    // Of one thread, the main one: the nodes end with the thread that has started them.
+    // Run on the main thread only, because the child processes exit with the thread that spawned them.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| {
-            Problem::failed(
+            CliError::failed(
                 format!("cannot set up signal handling: {error}"),
                 "raise the limit on open files with ulimit -n",
             )
         })?;
     runtime.block_on(async {
-        let mut nodes = Nodes::default();
+        let mut nodes = LocalCluster::default();
         let mut stop = pin!(signalled());
-        let ended = tokio::select! {
+        let result = tokio::select! {
             () = &mut stop => Ok(()),
-            problem = nodes.start_and_watch(&plans) => Err(problem),
+            error = nodes.start_and_monitor(&plans) => Err(error),
         };
         nodes.stop().await;
-        ended
+        result
     })
 }
 
-/// The nodes that were started.
+/// The node processes of the local cluster.
 #[derive(Default)]
-struct Nodes {
+struct LocalCluster {
     started: Vec<Node>,
 }
 
@@ -79,52 +79,52 @@ struct Node {
     number: u16,
     log: PathBuf,
     process: Process,
-    is_missed: bool,
+    has_exited: bool,
 }
 
-impl Nodes {
-    /// Ends only with what is wrong.
-    async fn start_and_watch(&mut self, plans: &[Plan]) -> Problem {
-        // Those that have a store need each other, and a cluster needs its first node.
-        let present = plans.iter().take_while(|plan| plan.is_present).count();
-        let (first, others) = plans.split_at(present.max(1));
-        for batch in [first, others] {
-            for plan in batch {
+impl LocalCluster {
+    /// Starts and monitors the nodes. Returns only on failure.
+    async fn start_and_monitor(&mut self, plans: &[NodePlan]) -> CliError {
+        // Existing nodes must start together to form a quorum. In a new cluster, the first node starts before the others.
+        let existing = plans.iter().take_while(|plan| plan.has_store).count();
+        let (first, others) = plans.split_at(existing.max(1));
+        for group in [first, others] {
+            for plan in group {
                 match start(plan) {
                     Ok(node) => self.started.push(node),
-                    Err(problem) => return problem,
+                    Err(error) => return error,
                 }
             }
-            for plan in batch {
-                if let Err(problem) = self.await_pong(plan).await {
-                    return problem;
+            for plan in group {
+                if let Err(error) = self.await_pong(plan).await {
+                    return error;
                 }
             }
         }
-        let first = plans[0].port;
+        let first_port = plans[0].port;
         let mode = last_map::read(&plans[0].data)
             .map(|map| map.mode)
             .unwrap_or_default();
-        let redirects = if mode == Mode::Cluster { " -c" } else { "" };
+        let cluster_flag = if mode == Mode::Cluster { " -c" } else { "" };
         let _ = try_println!("mode  {}", summary(mode));
-        let _ = try_println!("try   redis-cli{redirects} -p {first} set greeting hello");
-        let _ = try_println!("see   trilith cluster status --at 127.0.0.1:{first}");
+        let _ = try_println!("try   redis-cli{cluster_flag} -p {first_port} set greeting hello");
+        let _ = try_println!("see   trilith cluster status --at 127.0.0.1:{first_port}");
         let _ = try_println!("stop  Ctrl-C");
-        self.watch().await
+        self.monitor().await
     }
 
-    async fn await_pong(&mut self, plan: &Plan) -> Result<(), Problem> {
+    async fn await_pong(&mut self, plan: &NodePlan) -> Result<(), CliError> {
         let start = Instant::now();
-        let mut is_mentioned = false;
+        let mut is_delay_reported = false;
         loop {
-            // Every node is looked at: one that has died is no reason to wait for another.
+            // Check all nodes, because waiting for this one is pointless once another has exited.
             for node in &mut self.started {
-                if let Some(status) = node.process.ended() {
-                    return Err(Problem::failed(
+                if let Some(status) = node.process.exit_status() {
+                    return Err(CliError::failed(
                         format!(
                             "node {} exited during startup ({status}); its log ends with:\n{}",
                             node.number,
-                            node.process.last_words()
+                            node.process.log_tail()
                         ),
                         format!("see {} for the full log", node.log.display()),
                     ));
@@ -136,62 +136,62 @@ impl Nodes {
                 let _ = try_println!("node {} {} pid {pid}", plan.number, plan.address());
                 return Ok(());
             }
-            if start.elapsed() > SLOW && !is_mentioned {
-                is_mentioned = true;
+            if start.elapsed() > SLOW_START_THRESHOLD && !is_delay_reported {
+                is_delay_reported = true;
                 let _ = try_println!(
                     "still waiting for node {}; see {}",
                     plan.number,
                     plan.log.display()
                 );
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Says when one ends by itself, and ends when all have.
-    async fn watch(&mut self) -> Problem {
+    /// Reports each node that exits unexpectedly, and returns when all have exited.
+    async fn monitor(&mut self) -> CliError {
         loop {
-            for node in self.started.iter_mut().filter(|node| !node.is_missed) {
-                if let Some(status) = node.process.ended() {
-                    node.is_missed = true;
+            for node in self.started.iter_mut().filter(|node| !node.has_exited) {
+                if let Some(status) = node.process.exit_status() {
+                    node.has_exited = true;
                     let _ = try_println!(
                         "node {} exited unexpectedly ({status}); its log ends with:\n{}",
                         node.number,
-                        node.process.last_words()
+                        node.process.log_tail()
                     );
                 }
             }
-            if self.started.iter().all(|node| node.is_missed) {
-                return Problem::failed(
+            if self.started.iter().all(|node| node.has_exited) {
+                return CliError::failed(
                     "all nodes have exited",
                     "check their logs, then run the same command again; their data directories are kept",
                 );
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Stops one after the other, the last one first. A second signal kills those that are left.
+    /// Stops the nodes one at a time, in reverse start order. A second signal kills the remaining ones.
     async fn stop(&mut self) {
-        let mut again = pin!(signalled());
-        let mut is_patient = true;
+        let mut second_signal = pin!(signalled());
+        let mut is_graceful = true;
         while let Some(mut node) = self.started.pop() {
-            let stopped = tokio::select! {
-                () = &mut again, if is_patient => None,
-                stopped = node.process.stop(STOP_WITHIN), if is_patient => Some(stopped),
+            let outcome = tokio::select! {
+                () = &mut second_signal, if is_graceful => None,
+                outcome = node.process.stop(STOP_TIMEOUT), if is_graceful => Some(outcome),
                 else => None,
             };
-            match stopped {
-                Some(Stopped::Gently(time)) => {
+            match outcome {
+                Some(StopOutcome::Graceful(time)) => {
                     let _ = try_println!(
                         "node {} stopped after {:.1} s",
                         node.number,
                         time.as_secs_f64()
                     );
                 }
-                Some(Stopped::Already) => {}
-                Some(Stopped::Killed) | None => {
-                    is_patient = stopped.is_some();
+                Some(StopOutcome::AlreadyExited) => {}
+                Some(StopOutcome::Killed) | None => {
+                    is_graceful = outcome.is_some();
                     node.process.kill();
                     let _ = try_println!(
                         "node {} was killed; it will recover acknowledged writes from its WAL at the next start",
@@ -203,17 +203,17 @@ impl Nodes {
     }
 }
 
-fn start(plan: &Plan) -> Result<Node, Problem> {
+fn start(plan: &NodePlan) -> Result<Node, CliError> {
     let started = std::env::current_exe().and_then(|program| {
         let mut command = Command::new(program);
         command.args(&plan.arguments);
-        if std::env::var_os(THREADS).is_none() {
-            command.env(THREADS, plan.threads.to_string());
+        if std::env::var_os(THREADS_VAR).is_none() {
+            command.env(THREADS_VAR, plan.threads.to_string());
         }
         Process::start(command, &plan.log)
     });
     let process = started.map_err(|error| {
-        Problem::failed(
+        CliError::failed(
             format!("cannot start node {}: {error}", plan.number),
             "check that this user can run the trilith executable and write to --dir",
         )
@@ -222,19 +222,19 @@ fn start(plan: &Plan) -> Result<Node, Problem> {
         number: plan.number,
         log: plan.log.clone(),
         process,
-        is_missed: false,
+        has_exited: false,
     })
 }
 
 fn is_ready(address: &str) -> bool {
-    // The port is taken before the store is open: an answer may be long in coming.
-    let patience = Patience {
+    // A node binds its port before it opens the store, so a reply may take long.
+    let timeouts = Timeouts {
         connect: Duration::from_millis(200),
-        answer: Duration::from_millis(200),
+        reply: Duration::from_millis(200),
     };
-    let pong = Client::connect(address, patience).and_then(|mut client| client.ask(&["PING"]));
-    // A node that wants a password first answers as well.
-    match pong {
+    let reply = Client::connect(address, timeouts).and_then(|mut client| client.request(&["PING"]));
+    // A node that requires authentication is also ready.
+    match reply {
         Ok(Reply::Simple(text)) => text == "PONG",
         Ok(Reply::Error(text)) => text.starts_with("NOAUTH"),
         _ => false,

@@ -1,4 +1,4 @@
-//! Tables in columns, in colour where the output is a terminal.
+//! Aligned text tables, coloured if standard output is a terminal.
 
 use std::io::IsTerminal;
 
@@ -6,118 +6,124 @@ use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Color, Padding, Style};
 
-/// Whether to colour.
+/// Maps severities to terminal colours, if colour is enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Paint {
-    is_on: bool,
+pub struct Palette {
+    is_enabled: bool,
 }
 
-impl Paint {
-    /// No colours.
+impl Palette {
+    /// Disables colour.
     #[cfg(test)]
-    pub const OFF: Self = Self { is_on: false };
+    pub const OFF: Self = Self { is_enabled: false };
 
-    /// Colours where the output is a terminal, and the environment does not forbid them.
+    /// Enables colour if standard output is a terminal and `NO_COLOR` is unset or empty.
     pub fn for_stdout() -> Self {
-        let unwanted = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+        let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         Self {
-            is_on: std::io::stdout().is_terminal() && !unwanted,
+            is_enabled: std::io::stdout().is_terminal() && !no_color,
         }
     }
 
-    /// The text in its tone.
-    pub fn text(self, text: &str, tone: Tone) -> String {
-        self.color(tone)
+    /// Returns `text` in the colour for `severity`.
+    pub fn text(self, text: &str, severity: Severity) -> String {
+        self.color(severity)
             .map_or_else(|| text.to_owned(), |color| color.colorize(text))
     }
 
-    fn color(self, tone: Tone) -> Option<Color> {
-        let code = match tone {
-            Tone::Plain => return None,
-            Tone::Good => 32,
-            Tone::Warn => 33,
-            Tone::Bad => 31,
-            Tone::Faint => 2,
+    fn color(self, severity: Severity) -> Option<Color> {
+        let code = match severity {
+            Severity::Plain => return None,
+            Severity::Good => 32,
+            Severity::Warn => 33,
+            Severity::Bad => 31,
+            Severity::Faint => 2,
         };
-        self.is_on
+        self.is_enabled
             .then(|| Color::new(format!("\x1b[{code}m"), "\x1b[0m"))
     }
 }
 
-/// What a text is about.
+/// The severity of a piece of output, which selects its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
-    /// Nothing in particular.
+pub enum Severity {
+    /// Neutral text, without colour.
     Plain,
-    /// All is well.
+    /// A healthy state, in green.
     Good,
-    /// Something is under way, or to be done.
+    /// Work in progress or a pending action, in yellow.
     Warn,
-    /// Something is wrong.
+    /// A failure, in red.
     Bad,
-    /// Not what one looks for.
+    /// Secondary text such as headers, dimmed.
     Faint,
 }
 
-/// A text in a table.
+/// A table cell.
 #[derive(Clone, Debug)]
 pub struct Cell {
     text: String,
-    tone: Tone,
+    severity: Severity,
 }
 
 impl Cell {
-    /// A text in a tone.
-    pub fn new(text: impl ToString, tone: Tone) -> Self {
+    pub fn new(text: impl ToString, severity: Severity) -> Self {
         Self {
             text: text.to_string(),
-            tone,
+            severity,
         }
     }
 }
 
-/// Text without a tone.
+/// Returns an uncoloured cell.
 pub fn plain(text: impl ToString) -> Cell {
-    Cell::new(text, Tone::Plain)
+    Cell::new(text, Severity::Plain)
 }
 
-/// Columns, and rows of as many cells.
+/// A text table. Every row has one cell per column.
 pub struct Table {
-    is_number: Vec<bool>,
-    /// The first is the header.
+    is_numeric: Vec<bool>,
+    /// The first row is the header.
     rows: Vec<Vec<Cell>>,
 }
 
 impl Table {
-    /// A table of these columns. A `#` before a name marks a column of numbers, which is aligned right.
+    /// Creates a table with these headers. A leading `#` marks a numeric column, which is right-aligned.
     pub fn new(columns: &[&'static str]) -> Self {
-        let head = |name: &&str| Cell::new(name.trim_start_matches('#'), Tone::Faint);
+        let header = |name: &&str| Cell::new(name.trim_start_matches('#'), Severity::Faint);
         Self {
-            is_number: columns.iter().map(|name| name.starts_with('#')).collect(),
-            rows: vec![columns.iter().map(head).collect()],
+            is_numeric: columns.iter().map(|name| name.starts_with('#')).collect(),
+            rows: vec![columns.iter().map(header).collect()],
         }
     }
 
-    /// Adds a row.
-    pub fn row(&mut self, cells: Vec<Cell>) {
-        debug_assert_eq!(cells.len(), self.is_number.len());
+    pub fn add_row(&mut self, cells: Vec<Cell>) {
+        debug_assert_eq!(cells.len(), self.is_numeric.len());
         self.rows.push(cells);
     }
 
-    /// The table, line by line.
-    pub fn text(&self, paint: Paint) -> String {
+    /// Renders the table, without trailing whitespace.
+    pub fn render(&self, palette: Palette) -> String {
         let texts = self
             .rows
             .iter()
             .map(|row| row.iter().map(|cell| &cell.text));
         let mut table = texts.collect::<Builder>().build();
         table.with(Style::empty()).with(Padding::new(0, 2, 0, 0));
-        for (column, _) in self.is_number.iter().enumerate().filter(|(_, is)| **is) {
+        for (column, _) in self
+            .is_numeric
+            .iter()
+            .enumerate()
+            .filter(|(_, is_numeric)| **is_numeric)
+        {
             table.modify(Columns::one(column), Alignment::right());
         }
         for (row, cells) in self.rows.iter().enumerate() {
             for (column, cell) in cells.iter().enumerate() {
-                if let Some(color) = paint.color(cell.tone).filter(|_| !cell.text.is_empty()) {
+                if let Some(color) = palette
+                    .color(cell.severity)
+                    .filter(|_| !cell.text.is_empty())
+                {
                     table.modify((row, column), color);
                 }
             }
@@ -134,12 +140,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_and_lines_end_without_blanks() {
+    fn columns_are_aligned_without_trailing_whitespace() {
         let mut table = Table::new(&["node", "#copies", "state"]);
-        table.row(vec![plain("ü"), plain(7), plain("active")]);
-        table.row(vec![plain("longer"), plain(1234), plain("")]);
+        table.add_row(vec![plain("ü"), plain(7), plain("active")]);
+        table.add_row(vec![plain("longer"), plain(1234), plain("")]);
         assert_eq!(
-            table.text(Paint::OFF),
+            table.render(Palette::OFF),
             "node    copies  state\n\
              ü            7  active\n\
              longer    1234\n"
@@ -149,8 +155,8 @@ mod tests {
     #[test]
     fn colours_do_not_count_as_width() {
         let mut table = Table::new(&["a", "b"]);
-        table.row(vec![Cell::new("x", Tone::Bad), plain("y")]);
-        let text = table.text(Paint { is_on: true });
+        table.add_row(vec![Cell::new("x", Severity::Bad), plain("y")]);
+        let text = table.render(Palette { is_enabled: true });
         assert!(text.ends_with("\x1b[31mx\x1b[0m  y\n"), "{text:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! A fake cluster: statuses as values, and nodes on loopback ports that answer from a script.
+//! Test fixtures: status values, and a fake cluster whose nodes send scripted replies on loopback ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -8,10 +8,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use trilith::command::Reply;
 
-use super::args::At;
+use super::args::ConnectArgs;
 use super::id::{Id, RangeName};
-use super::status::{CopyStatus, Member, Moving, Progress, Status, Triple};
-use super::survey::Survey;
+use super::node_status::{Member, Progress, QuorumSizes, RebalanceSettings, ReplicaStatus, Status};
+use super::query::ClusterReport;
 use crate::resp::read_reply;
 
 /// The members' ids.
@@ -21,15 +21,15 @@ pub const NODES: [Id; 3] = [
     Id(0x3c00_0000_0000_0003),
 ];
 
-const QUORUM: Triple = Triple { n: 3, w: 2, r: 2 };
+const QUORUM: QuorumSizes = QuorumSizes { n: 3, w: 2, r: 2 };
 
-const MOVING: Moving = Moving {
+const REBALANCE_SETTINGS: RebalanceSettings = RebalanceSettings {
     paused: false,
     bytes_per_second: 64 << 20,
-    at_once: 4,
+    concurrency: 4,
 };
 
-/// A member in order that holds nothing.
+/// Returns a healthy member without replicas.
 pub fn member(id: u64, address: &str) -> Member {
     Member {
         id: Id(id),
@@ -41,81 +41,88 @@ pub fn member(id: u64, address: &str) -> Member {
         condition: None,
         on_probation: false,
         leaders: 0,
-        copies: 0,
+        replicas: 0,
     }
 }
 
-/// Three members that hold 256 ranges, and all is well.
-pub fn survey() -> Survey {
+/// Returns the report of a healthy cluster with three members and 256 ranges.
+pub fn healthy_report() -> ClusterReport {
     let members: Vec<Member> = (0..3)
-        .map(|at| Member {
-            zone: ["a", "b", "c"][at].into(),
-            leaders: [86, 85, 85][at],
-            copies: 256,
-            ..member(NODES[at].0, &format!("127.0.0.1:{}", 7001 + at))
+        .map(|index| Member {
+            zone: ["a", "b", "c"][index].into(),
+            leaders: [86, 85, 85][index],
+            replicas: 256,
+            ..member(NODES[index].0, &format!("127.0.0.1:{}", 7001 + index))
         })
         .collect();
-    let status = |at: usize| {
-        let led = [87, 85, 85][at];
+    let status = |index: usize| {
+        let with_leader = [87, 85, 85][index];
         Status {
-            me: NODES[at],
+            me: NODES[index],
             version: 7,
             mode: Default::default(),
             quorum: QUORUM,
-            moving: MOVING,
+            moving: REBALANCE_SETTINGS,
             members: members.clone(),
             progress: Progress {
-                led,
-                in_place: led,
+                with_leader,
+                in_place: with_leader,
                 moving: 0,
                 sent_bytes: 1024,
             },
             replace_after_s: Some(0),
             condition: Some("ready".into()),
             not_ready: None,
-            trouble: None,
+            storage_fault: None,
             warning: None,
             corruption: None,
             clock_ms: None,
-            ahead_ms: None,
+            clock_offset_ms: None,
         }
     };
-    Survey {
+    ClusterReport {
         status: status(0),
-        heard: (0..3).map(|at| (NODES[at], Ok(status(at)))).collect(),
+        replies: (0..3)
+            .map(|index| (NODES[index], Ok(status(index))))
+            .collect(),
     }
 }
 
-/// What a member has said, to be changed.
-pub fn told(survey: &mut Survey, at: usize) -> &mut Status {
-    survey.heard.get_mut(&NODES[at]).unwrap().as_mut().unwrap()
+/// Returns a member's status reply for modification.
+pub fn reply_mut(report: &mut ClusterReport, index: usize) -> &mut Status {
+    report
+        .replies
+        .get_mut(&NODES[index])
+        .unwrap()
+        .as_mut()
+        .unwrap()
 }
 
 /// Makes a member unreachable.
-pub fn kill(survey: &mut Survey, at: usize) {
-    let member = &mut survey.status.members[at];
+pub fn kill(report: &mut ClusterReport, index: usize) {
+    let member = &mut report.status.members[index];
     member.silent = true;
-    survey.heard.insert(member.id, Err("timed out".into()));
+    report.replies.insert(member.id, Err("timed out".into()));
 }
 
-/// Adds members that lead nothing, up to `count`.
-pub fn grow(survey: &mut Survey, count: usize) {
-    for at in survey.status.members.len()..count {
-        let id = (0x1a + 0x11 * at as u64) << 56;
-        let member = member(id, &format!("127.0.0.1:{}", 7001 + at));
+/// Adds members that lead no range, until there are `count`.
+pub fn grow(report: &mut ClusterReport, count: usize) {
+    for index in report.status.members.len()..count {
+        let id = (0x1a + 0x11 * index as u64) << 56;
+        let member = member(id, &format!("127.0.0.1:{}", 7001 + index));
         let status = Status {
             me: member.id,
             progress: Progress::default(),
-            ..survey.status.clone()
+            ..report.status.clone()
         };
-        survey.heard.insert(member.id, Ok(status));
-        survey.status.members.push(member);
+        report.replies.insert(member.id, Ok(status));
+        report.status.members.push(member);
     }
 }
 
-/// A replica of a range whose voters are all three, the first of them its leader.
-pub fn copy(range: u32, role: &str, applied: u64) -> CopyStatus {
-    CopyStatus {
+/// Returns a replica of a range whose voters are `NODES`, and whose leader is the first of them.
+pub fn replica(range: u32, role: &str, applied: u64) -> ReplicaStatus {
+    ReplicaStatus {
         range: RangeName(range),
         role: role.into(),
         leader: Some(NODES[0]),
@@ -131,7 +138,7 @@ pub fn copy(range: u32, role: &str, applied: u64) -> CopyStatus {
     }
 }
 
-/// Nodes that share one state: two ranges and meta, of which all have replicas.
+/// Fake nodes with shared state. Every node has replicas of two data ranges and of the meta range.
 pub struct FakeCluster {
     state: Arc<Mutex<State>>,
 }
@@ -140,16 +147,16 @@ struct State {
     addresses: Vec<String>,
     stopped: BTreeSet<usize>,
     version: u64,
-    moving: Moving,
+    rebalancing: RebalanceSettings,
     /// The leader of each range.
     leaders: BTreeMap<u32, Option<usize>>,
-    /// How often the first node will still say that something moves.
-    unsettled: u32,
-    last: [u64; 3],
-    commit: [u64; 3],
-    orders: Vec<String>,
-    refusal: Option<String>,
-    is_old: bool,
+    /// Counts down the status replies in which the first node reports a move in progress.
+    pending_polls: u32,
+    last_index: [u64; 3],
+    commit_index: [u64; 3],
+    commands: Vec<String>,
+    rejection: Option<String>,
+    is_old_version: bool,
 }
 
 impl FakeCluster {
@@ -163,14 +170,14 @@ impl FakeCluster {
             addresses: listeners.iter().map(address).collect(),
             stopped: BTreeSet::new(),
             version: 7,
-            moving: MOVING,
+            rebalancing: REBALANCE_SETTINGS,
             leaders: BTreeMap::from([(0, Some(0)), (1, Some(1)), (u32::MAX, Some(0))]),
-            unsettled: 0,
-            last: [12; 3],
-            commit: [12; 3],
-            orders: Vec::new(),
-            refusal: None,
-            is_old: false,
+            pending_polls: 0,
+            last_index: [12; 3],
+            commit_index: [12; 3],
+            commands: Vec::new(),
+            rejection: None,
+            is_old_version: false,
         }));
         for (node, listener) in listeners.into_iter().enumerate() {
             let state = Arc::clone(&state);
@@ -179,9 +186,9 @@ impl FakeCluster {
         Self { state }
     }
 
-    /// The first node, to be asked for a table.
-    pub fn at(&self) -> At {
-        At {
+    /// Returns arguments that select the first node and text output.
+    pub fn connect_args(&self) -> ConnectArgs {
+        ConnectArgs {
             at: self.address(0),
             json: false,
         }
@@ -191,38 +198,38 @@ impl FakeCluster {
         self.state.lock().addresses[node].clone()
     }
 
-    /// What was ordered: of which node, and in which words.
-    pub fn orders(&self) -> Vec<String> {
-        self.state.lock().orders.clone()
+    /// Returns the administrative commands received so far, each prefixed with its node's index.
+    pub fn commands(&self) -> Vec<String> {
+        self.state.lock().commands.clone()
     }
 
-    pub fn unsettle(&self, times: u32) {
-        self.state.lock().unsettled = times;
+    pub fn delay_convergence(&self, polls: u32) {
+        self.state.lock().pending_polls = polls;
     }
 
-    pub fn unsettled(&self) -> u32 {
-        self.state.lock().unsettled
+    pub fn pending_polls(&self) -> u32 {
+        self.state.lock().pending_polls
     }
 
-    pub fn refuse(&self, text: &str) {
-        self.state.lock().refusal = Some(text.into());
+    pub fn reject_with(&self, text: &str) {
+        self.state.lock().rejection = Some(text.into());
     }
 
-    /// The nodes reply as those of 0.2.0 do.
+    /// Makes the nodes reply like version 0.2.0.
     pub fn downgrade(&self) {
-        self.state.lock().is_old = true;
+        self.state.lock().is_old_version = true;
     }
 
-    pub fn set_last(&self, node: usize, last: u64) {
-        self.state.lock().last[node] = last;
+    pub fn set_last_index(&self, node: usize, last: u64) {
+        self.state.lock().last_index[node] = last;
     }
 
-    pub fn set_commit(&self, node: usize, commit: u64) {
-        self.state.lock().commit[node] = commit;
+    pub fn set_commit_index(&self, node: usize, commit: u64) {
+        self.state.lock().commit_index[node] = commit;
     }
 
-    /// No range has a leader any more.
-    pub fn depose(&self) {
+    /// Removes the leader of every range.
+    pub fn clear_leaders(&self) {
         for leader in self.state.lock().leaders.values_mut() {
             *leader = None;
         }
@@ -231,7 +238,7 @@ impl FakeCluster {
     pub fn stop(&self, node: usize) {
         let address = self.address(node);
         self.state.lock().stopped.insert(node);
-        // Wakes it, so that it sees.
+        // Wake the listener, so that it notices the stop.
         let _woken = TcpStream::connect(address);
         while TcpStream::connect(self.address(node)).is_ok() {
             std::thread::yield_now();
@@ -257,16 +264,16 @@ fn listen(node: usize, listener: &TcpListener, state: &Arc<Mutex<State>>) {
 }
 
 fn serve(node: usize, mut stream: TcpStream, state: &Mutex<State>) {
-    let (mut input, mut piece) = (Vec::new(), [0; 4096]);
-    while let Ok(len @ 1..) = stream.read(&mut piece) {
-        input.extend_from_slice(&piece[..len]);
-        // A request looks like a reply that is a list.
+    let (mut input, mut buffer) = (Vec::new(), [0; 4096]);
+    while let Ok(len @ 1..) = stream.read(&mut buffer) {
+        input.extend_from_slice(&buffer[..len]);
+        // A request is encoded like an array reply.
         while let Some((request, len)) = read_reply(&input).unwrap() {
             input.drain(..len);
             let mut bytes = Vec::new();
             state
                 .lock()
-                .answer(node, &words(request))
+                .handle(node, &parse_args(request))
                 .encode(&mut bytes);
             if stream.write_all(&bytes).is_err() {
                 return;
@@ -275,40 +282,40 @@ fn serve(node: usize, mut stream: TcpStream, state: &Mutex<State>) {
     }
 }
 
-fn words(request: Reply) -> Vec<String> {
-    let Reply::Array(words) = request else {
-        panic!("no request: {request:?}");
+fn parse_args(request: Reply) -> Vec<String> {
+    let Reply::Array(args) = request else {
+        panic!("not a request: {request:?}");
     };
-    let word = |word| match word {
+    let arg = |arg| match arg {
         Reply::Bulk(bytes) => String::from_utf8(bytes.to_vec()).unwrap(),
-        other => panic!("no word: {other:?}"),
+        other => panic!("not a bulk string: {other:?}"),
     };
-    words.into_iter().map(word).collect()
+    args.into_iter().map(arg).collect()
 }
 
 impl State {
-    fn answer(&mut self, node: usize, words: &[String]) -> Reply {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        match words[..] {
+    fn handle(&mut self, node: usize, args: &[String]) -> Reply {
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        match args[..] {
             ["RING", "STATUS"] => {
                 if node == 0 {
-                    self.unsettled = self.unsettled.saturating_sub(1);
+                    self.pending_polls = self.pending_polls.saturating_sub(1);
                 }
                 return Reply::text(serde_json::to_string(&self.status(node)).unwrap());
             }
             ["RING", "RANGES"] => {
-                return Reply::text(serde_json::to_string(&self.copies(node)).unwrap());
+                return Reply::text(serde_json::to_string(&self.replicas(node)).unwrap());
             }
             _ => {}
         }
-        if let Some(text) = &self.refusal {
+        if let Some(text) = &self.rejection {
             return Reply::Error(text.clone().into());
         }
-        self.orders.push(format!("{node}: {}", words.join(" ")));
+        self.commands.push(format!("{node}: {}", args.join(" ")));
         self.version += 1;
-        match words[..] {
-            ["RING", "MOVING", "PAUSE"] => self.moving.paused = true,
-            ["RING", "MOVING", "RESUME"] => self.moving.paused = false,
+        match args[..] {
+            ["RING", "MOVING", "PAUSE"] => self.rebalancing.paused = true,
+            ["RING", "MOVING", "RESUME"] => self.rebalancing.paused = false,
             ["RING", "TRANSFER", range, to] => {
                 let to = NODES.iter().position(|id| id.to_string() == to);
                 self.leaders.insert(range.parse().unwrap(), to);
@@ -322,48 +329,48 @@ impl State {
     }
 
     fn status(&self, node: usize) -> Status {
-        let led = self
+        let led_ranges = self
             .leaders
             .values()
             .filter(|leader| **leader == Some(node));
-        let led = led.count() as u64;
-        let moving = u64::from(node == 0 && self.unsettled > 0);
+        let led_ranges = led_ranges.count() as u64;
+        let moving = u64::from(node == 0 && self.pending_polls > 0);
         let members = self
             .addresses
             .iter()
             .enumerate()
-            .map(|(at, address)| Member {
-                // Clients always have a node to ask.
-                leaders: [1, 1, 0][at],
-                copies: 2,
-                ..member(NODES[at].0, address)
+            .map(|(index, address)| Member {
+                // Every data range is assigned to a member, even while it has no leader.
+                leaders: [1, 1, 0][index],
+                replicas: 2,
+                ..member(NODES[index].0, address)
             });
         Status {
             me: NODES[node],
             version: self.version,
             mode: Default::default(),
             quorum: QUORUM,
-            moving: self.moving,
+            moving: self.rebalancing,
             members: members.collect(),
             progress: Progress {
-                led,
-                in_place: led - moving,
+                with_leader: led_ranges,
+                in_place: led_ranges - moving,
                 moving,
                 sent_bytes: 0,
             },
-            replace_after_s: (!self.is_old).then_some(0),
-            condition: (!self.is_old).then(|| "ready".into()),
+            replace_after_s: (!self.is_old_version).then_some(0),
+            condition: (!self.is_old_version).then(|| "ready".into()),
             not_ready: None,
-            trouble: None,
+            storage_fault: None,
             warning: None,
             corruption: None,
             clock_ms: None,
-            ahead_ms: None,
+            clock_offset_ms: None,
         }
     }
 
-    fn copies(&self, node: usize) -> Vec<CopyStatus> {
-        let copies = self.leaders.iter().map(|(&range, &leader)| CopyStatus {
+    fn replicas(&self, node: usize) -> Vec<ReplicaStatus> {
+        let replicas = self.leaders.iter().map(|(&range, &leader)| ReplicaStatus {
             role: if leader == Some(node) {
                 "master"
             } else {
@@ -371,10 +378,10 @@ impl State {
             }
             .into(),
             leader: leader.map(|leader| NODES[leader]),
-            last: self.last[node],
-            commit: self.commit[node],
-            ..copy(range, "", 12)
+            last: self.last_index[node],
+            commit: self.commit_index[node],
+            ..replica(range, "", 12)
         });
-        copies.collect()
+        replicas.collect()
     }
 }

@@ -1,112 +1,114 @@
-//! Waiting until the cluster has done what it was told.
+//! Waits for the cluster to converge after a change.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::args::Wait;
-use super::problem::Problem;
-use super::show;
-use super::survey::{Cluster, Survey};
+use super::args::WaitArgs;
+use super::error::CliError;
+use super::query::{ClusterClient, ClusterReport};
+use super::render;
 use crate::server::format_size;
 
-/// How often the nodes are asked.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a new map may take to be seen; longer if there is none, as nothing had to change.
-const HEED: Duration = Duration::from_secs(3);
+/// How long to wait for a new version of the cluster map. None appears if the command changed nothing.
+const MAP_UPDATE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the node that is asked may be away.
-const AWAY: Duration = Duration::from_secs(15);
+/// How long the queried node may be unreachable before waiting fails.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How often in a row all has to be in place: a leader that has just changed says so a moment later.
-const LOOKS: u32 = 2;
+/// The number of consecutive polls that must show convergence, because a change of leader is reported with a delay.
+const REQUIRED_STABLE_POLLS: u32 = 2;
 
-/// Waits until every range is where the map that follows version `before` wants it. `None` if no wait is wanted.
-pub fn until_settled(
-    cluster: &Cluster,
-    before: u64,
-    doing: &str,
-    wait: Wait,
-) -> Result<Option<Survey>, Problem> {
+/// Waits until every range is placed as specified by a cluster map newer than `base_version`. Returns `None` with
+/// `--no-wait`.
+pub fn await_convergence(
+    cluster: &ClusterClient,
+    base_version: u64,
+    operation: &str,
+    wait: WaitArgs,
+) -> Result<Option<ClusterReport>, CliError> {
     if wait.no_wait {
         return Ok(None);
     }
-    let bar = Bar::new(doing);
+    let bar = RebalanceBar::new(operation);
     let start = Instant::now();
-    let mut heard = start;
-    let mut looks = 0;
+    let mut last_reply = start;
+    let mut stable_polls = 0;
     loop {
-        match cluster.survey() {
-            Err(problem) if heard.elapsed() > AWAY => return Err(problem),
-            Err(_) => looks = 0,
-            Ok(survey) => {
-                heard = Instant::now();
-                bar.show(&survey);
-                let heeded = survey.version() > before || start.elapsed() > HEED;
-                let done = heeded && survey.is_settled();
-                looks = if done { looks + 1 } else { 0 };
-                if looks == LOOKS {
-                    return Ok(Some(survey));
+        match cluster.report() {
+            Err(error) if last_reply.elapsed() > UNREACHABLE_TIMEOUT => return Err(error),
+            Err(_) => stable_polls = 0,
+            Ok(report) => {
+                last_reply = Instant::now();
+                bar.update(&report);
+                let is_map_updated =
+                    report.version() > base_version || start.elapsed() > MAP_UPDATE_TIMEOUT;
+                let done = is_map_updated && report.has_converged();
+                stable_polls = if done { stable_polls + 1 } else { 0 };
+                if stable_polls == REQUIRED_STABLE_POLLS {
+                    return Ok(Some(report));
                 }
-                // The node that is asked may be the last to hear that moving goes on.
-                let has_heard = survey.status.version > before || start.elapsed() > HEED;
-                if has_heard && !done && survey.status.moving.paused {
-                    return Err(paused(cluster, &survey));
+                // The queried node may be the last to receive the map that resumes rebalancing.
+                let is_node_updated =
+                    report.status.version > base_version || start.elapsed() > MAP_UPDATE_TIMEOUT;
+                if is_node_updated && !done && report.status.moving.paused {
+                    return Err(paused_error(cluster, &report));
                 }
             }
         }
-        if let Some(limit) = wait.limit()
-            && start.elapsed() >= limit
+        if let Some(timeout) = wait.limit()
+            && start.elapsed() >= timeout
         {
-            return Err(Problem::failed(
+            return Err(CliError::failed(
                 format!(
-                    "{doing} did not finish within {} s; it continues in the background",
-                    limit.as_secs()
+                    "{operation} did not finish within {} s; it continues in the background",
+                    timeout.as_secs()
                 ),
                 format!(
                     "follow its progress: trilith cluster status --watch --at {}",
-                    cluster.at
+                    cluster.address
                 ),
             ));
         }
-        sleep(LOOK_EVERY);
+        sleep(POLL_INTERVAL);
     }
 }
 
-fn paused(cluster: &Cluster, survey: &Survey) -> Problem {
-    Problem::failed(
-        format!("rebalancing is paused: {}", show::verdict(survey).0),
+fn paused_error(cluster: &ClusterClient, report: &ClusterReport) -> CliError {
+    CliError::failed(
+        format!("rebalancing is paused: {}", render::headline(report).0),
         format!(
             "resume it and wait: trilith cluster rebalance --at {}",
-            cluster.at
+            cluster.address
         ),
     )
 }
 
-/// Shows progress on a terminal.
-struct Bar {
+/// A progress bar for rebalancing, shown on a terminal.
+struct RebalanceBar {
     bar: ProgressBar,
     start: Instant,
 }
 
-impl Bar {
-    fn new(doing: &str) -> Self {
+impl RebalanceBar {
+    fn new(operation: &str) -> Self {
         let bar = ProgressBar::new(0);
         bar.set_draw_target(ProgressDrawTarget::stderr());
         let template = "{msg} {wide_bar} {pos} of {len} ranges in place{prefix}";
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
-        bar.set_message(doing.to_owned());
+        bar.set_message(operation.to_owned());
         let start = Instant::now();
         Self { bar, start }
     }
 
-    fn show(&self, survey: &Survey) {
-        let progress = survey.progress();
-        self.bar.set_length(survey.ranges());
+    fn update(&self, report: &ClusterReport) {
+        let progress = report.progress();
+        self.bar.set_length(report.range_count());
         self.bar.set_position(progress.in_place);
         let seconds = self.start.elapsed().as_secs();
         let sent = format_size(progress.sent_bytes);
@@ -116,7 +118,7 @@ impl Bar {
     }
 }
 
-impl Drop for Bar {
+impl Drop for RebalanceBar {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
     }

@@ -4,8 +4,8 @@
 //! compaction never delays a flush. Long-running, low-priority work yields the CPU to threads that serve clients,
 //! unless a client is waiting for it.
 
-mod lane;
 mod pacing;
+mod pool;
 mod timer;
 
 use std::future::Future;
@@ -18,7 +18,7 @@ use trilith::runtime::Urgent;
 use trilith::{Runtime, Work};
 
 use crate::sys;
-use lane::Lane;
+use pool::Pool;
 use timer::{Sleep, Timer};
 
 /// A [`Runtime`] that uses the system clock and operating system threads.
@@ -49,16 +49,16 @@ impl Default for Threads {
 }
 
 struct Shared {
-    started: Instant,
+    start_time: Instant,
     timer: Arc<Timer>,
-    flush: Lane,
-    compaction: Lane,
-    upkeep: Lane,
-    copies: Lane,
-    ring: Lane,
-    archive: Lane,
-    dump: Lane,
-    warm: Lane,
+    flush: Pool,
+    compaction: Pool,
+    upkeep: Pool,
+    copies: Pool,
+    ring: Pool,
+    archive: Pool,
+    dump: Pool,
+    warm: Pool,
 }
 
 impl NativeRuntime {
@@ -70,16 +70,16 @@ impl NativeRuntime {
     /// Creates a runtime with the given thread counts. A count of 0 is treated as 1.
     pub fn with_threads(threads: Threads) -> Self {
         Self(Arc::new(Shared {
-            started: Instant::now(),
+            start_time: Instant::now(),
             timer: Arc::default(),
-            flush: Lane::resting("trilith-flush", threads.flush),
-            compaction: Lane::patient("trilith-compact", threads.compaction),
-            upkeep: Lane::new("trilith-upkeep", 1),
-            copies: Lane::patient("trilith-copies", 1),
-            ring: Lane::unblocked("trilith-ring"),
-            archive: Lane::new("trilith-archive", 1),
-            dump: Lane::patient("trilith-dump", 1),
-            warm: Lane::patient("trilith-warm", 1),
+            flush: Pool::paced("trilith-flush", threads.flush),
+            compaction: Pool::background("trilith-compact", threads.compaction),
+            upkeep: Pool::new("trilith-upkeep", 1),
+            copies: Pool::background("trilith-copies", 1),
+            ring: Pool::non_blocking("trilith-ring"),
+            archive: Pool::new("trilith-archive", 1),
+            dump: Pool::background("trilith-dump", 1),
+            warm: Pool::background("trilith-warm", 1),
         }))
     }
 
@@ -98,12 +98,12 @@ impl NativeRuntime {
             flush,
             ..
         } = &*self.0;
-        for lane in [ring, archive, dump, warm, upkeep, copies, compaction, flush] {
-            lane.close();
+        for pool in [ring, archive, dump, warm, upkeep, copies, compaction, flush] {
+            pool.close();
         }
     }
 
-    fn lane(&self, work: Work) -> &Lane {
+    fn pool(&self, work: Work) -> &Pool {
         match work {
             Work::Flush => &self.0.flush,
             Work::Compaction => &self.0.compaction,
@@ -125,22 +125,22 @@ impl Default for NativeRuntime {
 
 impl Runtime for NativeRuntime {
     fn monotonic(&self) -> Duration {
-        self.0.started.elapsed()
+        self.0.start_time.elapsed()
     }
 
     fn wall_ms(&self) -> u64 {
-        // Not the coarse clock: a key that was given ten seconds would have some milliseconds more left.
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        since.map_or(0, |time| time.as_millis() as u64)
+        // The coarse clock lags, which would make a key's remaining TTL a few milliseconds longer than it was set to.
+        let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+        since_epoch.map_or(0, |time| time.as_millis() as u64)
     }
 
     fn seed(&self) -> u64 {
-        // Keyed from the system's entropy, and differently each time.
+        // Each `RandomState` has different keys, derived from system entropy.
         RandomState::new().build_hasher().finish()
     }
 
-    fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send {
-        Sleep::new(self.0.timer.clone(), time)
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        Sleep::new(self.0.timer.clone(), duration)
     }
 
     async fn breathe(&self) {
@@ -150,10 +150,10 @@ impl Runtime for NativeRuntime {
     }
 
     fn let_others_go(&self) -> impl Future<Output = ()> + Send {
-        // A task that is woken while this one runs comes behind those that are ready.
-        let mut has_let = false;
+        // A task that wakes itself is queued behind the tasks that are already runnable.
+        let mut has_yielded = false;
         std::future::poll_fn(move |context| {
-            if std::mem::replace(&mut has_let, true) {
+            if std::mem::replace(&mut has_yielded, true) {
                 return Poll::Ready(());
             }
             context.waker().wake_by_ref();
@@ -162,11 +162,11 @@ impl Runtime for NativeRuntime {
     }
 
     fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: Work, task: F) {
-        self.lane(work).spawn(Box::pin(task));
+        self.pool(work).spawn(Box::pin(task));
     }
 
     fn expedite(&self, work: Work) -> Urgent {
-        self.lane(work).expedite()
+        self.pool(work).expedite()
     }
 
     fn advise_huge(&self, start: *const u8, bytes: usize) {
@@ -178,7 +178,7 @@ impl Runtime for NativeRuntime {
     }
 
     unsafe fn release(&self, start: *const u8, bytes: usize) {
-        // SAFETY: the caller promises the same.
+        // SAFETY: the caller upholds the same contract.
         unsafe { sys::release(start, bytes) };
     }
 }
@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn each_kind_of_work_has_its_own_thread_which_may_block() {
         let runtime = NativeRuntime::new();
-        let (send, receive) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         for work in [
             Work::Flush,
             Work::Compaction,
@@ -208,13 +208,13 @@ mod tests {
             Work::Dump,
             Work::Warm,
         ] {
-            let send = send.clone();
+            let sender = sender.clone();
             runtime.spawn(work, async move {
                 let name = thread::current().name().unwrap().to_owned();
-                send.send((name, blocking::is_allowed())).unwrap();
+                sender.send((name, blocking::is_allowed())).unwrap();
             });
         }
-        let ran: HashSet<_> = receive.iter().take(7).collect();
+        let observed: HashSet<_> = receiver.iter().take(7).collect();
         let names = [
             "trilith-flush",
             "trilith-compact",
@@ -224,82 +224,82 @@ mod tests {
             "trilith-dump",
             "trilith-warm",
         ];
-        assert_eq!(ran, names.map(|name| (name.to_owned(), true)).into());
+        assert_eq!(observed, names.map(|name| (name.to_owned(), true)).into());
     }
 
     #[test]
-    fn the_rings_thread_never_blocks() {
+    fn blocking_is_forbidden_on_the_ring_thread() {
         let runtime = NativeRuntime::new();
-        let (send, receive) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         runtime.spawn(Work::Ring, async move {
-            send.send(blocking::is_allowed()).unwrap();
+            sender.send(blocking::is_allowed()).unwrap();
         });
-        assert!(!receive.recv().unwrap());
+        assert!(!receiver.recv().unwrap());
     }
 
     #[test]
-    fn many_tasks_sleep_on_one_thread_at_once() {
+    fn tasks_on_one_thread_sleep_concurrently() {
         let runtime = NativeRuntime::new();
-        let (send, receive) = mpsc::channel();
-        let before = Instant::now();
+        let (sender, receiver) = mpsc::channel();
+        let start = Instant::now();
         for n in (0..50).rev() {
-            let (send, sleeper) = (send.clone(), runtime.clone());
+            let (sender, sleeper) = (sender.clone(), runtime.clone());
             runtime.spawn(Work::Upkeep, async move {
                 sleeper.sleep(Duration::from_millis(50 + n)).await;
-                send.send(n).unwrap();
+                sender.send(n).unwrap();
             });
         }
-        assert_eq!(receive.iter().take(50).count(), 50);
-        let took = before.elapsed();
-        assert!(took >= Duration::from_millis(99), "{took:?}");
+        assert_eq!(receiver.iter().take(50).count(), 50);
+        let elapsed = start.elapsed();
+        assert!(elapsed >= Duration::from_millis(99), "{elapsed:?}");
         assert!(
-            took < Duration::from_millis(1500),
-            "one after another: {took:?}"
+            elapsed < Duration::from_millis(1500),
+            "the sleeps ran sequentially: {elapsed:?}"
         );
         runtime.shutdown();
     }
 
     #[test]
-    fn a_task_that_yields_is_woken_at_once_and_goes_on() {
-        struct Woken(AtomicBool);
-        impl Wake for Woken {
+    fn a_yielding_task_wakes_itself_and_then_completes() {
+        struct WakeFlag(AtomicBool);
+        impl Wake for WakeFlag {
             fn wake(self: Arc<Self>) {
                 self.0.store(true, Relaxed);
             }
         }
-        let woken = Arc::new(Woken(AtomicBool::new(false)));
+        let woken = Arc::new(WakeFlag(AtomicBool::new(false)));
         let waker = Waker::from(Arc::clone(&woken));
         let mut context = Context::from_waker(&waker);
         let runtime = NativeRuntime::new();
-        let mut others = pin!(runtime.let_others_go());
-        assert!(others.as_mut().poll(&mut context).is_pending());
+        let mut yield_future = pin!(runtime.let_others_go());
+        assert!(yield_future.as_mut().poll(&mut context).is_pending());
         assert!(woken.0.load(Relaxed));
-        assert!(others.as_mut().poll(&mut context).is_ready());
+        assert!(yield_future.as_mut().poll(&mut context).is_ready());
     }
 
     #[test]
     fn sleep_works_without_the_runtimes_threads() {
         let runtime = NativeRuntime::new();
         runtime.shutdown();
-        let before = Instant::now();
+        let start = Instant::now();
         block_on(runtime.sleep(Duration::from_millis(10)));
-        assert!(before.elapsed() >= Duration::from_millis(9));
+        assert!(start.elapsed() >= Duration::from_millis(9));
     }
 
     #[test]
-    fn shutdown_drops_the_tasks_that_wait() {
+    fn shutdown_drops_pending_tasks() {
         let runtime = NativeRuntime::new();
-        let (send, receive) = mpsc::channel::<()>();
-        let (started, has_started) = mpsc::channel();
-        let held = runtime.clone();
+        let (sender, receiver) = mpsc::channel::<()>();
+        let (started_tx, started_rx) = mpsc::channel();
+        let handle = runtime.clone();
         runtime.spawn(Work::Upkeep, async move {
-            let _send = send;
-            started.send(()).unwrap();
-            held.sleep(Duration::from_secs(3600)).await;
+            let _sender = sender;
+            started_tx.send(()).unwrap();
+            handle.sleep(Duration::from_secs(3600)).await;
         });
-        has_started.recv().unwrap();
+        started_rx.recv().unwrap();
         runtime.shutdown();
-        assert_eq!(receive.try_recv(), Err(mpsc::TryRecvError::Disconnected));
+        assert_eq!(receiver.try_recv(), Err(mpsc::TryRecvError::Disconnected));
         runtime.spawn(Work::Flush, async {
             unreachable!("spawned after shutdown")
         });
@@ -308,30 +308,30 @@ mod tests {
     #[test]
     fn a_task_may_shut_its_own_runtime_down() {
         let runtime = NativeRuntime::new();
-        let (send, receive) = mpsc::channel();
-        let inside = runtime.clone();
+        let (sender, receiver) = mpsc::channel();
+        let handle = runtime.clone();
         runtime.spawn(Work::Upkeep, async move {
-            inside.shutdown();
-            drop(inside);
-            send.send(()).unwrap();
+            handle.shutdown();
+            drop(handle);
+            sender.send(()).unwrap();
         });
         drop(runtime);
-        receive.recv_timeout(Duration::from_secs(10)).unwrap();
+        receiver.recv_timeout(Duration::from_secs(10)).unwrap();
     }
 
     #[test]
-    fn a_panicking_task_leaves_its_thread_to_the_others() {
+    fn a_panicking_task_does_not_kill_its_thread() {
         let runtime = NativeRuntime::new();
         runtime.spawn(Work::Flush, async { panic!("on purpose") });
-        let (send, receive) = mpsc::channel();
-        runtime.spawn(Work::Flush, async move { send.send(()).unwrap() });
-        receive.recv_timeout(Duration::from_secs(10)).unwrap();
+        let (sender, receiver) = mpsc::channel();
+        runtime.spawn(Work::Flush, async move { sender.send(()).unwrap() });
+        receiver.recv_timeout(Duration::from_secs(10)).unwrap();
     }
 
     #[test]
-    fn the_clock_and_the_dice_are_plausible() {
+    fn the_wall_clock_is_current_and_seeds_are_distinct() {
         let runtime = NativeRuntime::new();
-        // Never behind what others have read: more would be left of a key's life than it was given.
+        // `wall_ms` must never lag the system clock, or a key's remaining TTL could exceed the TTL that was set.
         for _ in 0..10_000 {
             let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
             let now_ms = now.unwrap().as_millis() as u64;
@@ -343,25 +343,28 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn whole_pages_that_are_released_are_zeroes_and_no_others_change() {
+    fn release_zeroes_only_whole_pages_within_the_region() {
         use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
         let region: Vec<AtomicU8> = (0..5 << 20).map(|_| AtomicU8::new(7)).collect();
         let released = &region[1..4 << 20];
-        // SAFETY: the region is this test's, which expects zeroes.
+        // SAFETY: this test owns the region, and expects it to be zeroed.
         unsafe { NativeRuntime::new().release(released.as_ptr().cast(), released.len()) };
-        let is = |wanted: u8| move |byte: &&AtomicU8| byte.load(Relaxed) == wanted;
-        let zeroes = region.iter().filter(is(0)).count();
+        let equals = |value: u8| move |byte: &&AtomicU8| byte.load(Relaxed) == value;
+        let zeroes = region.iter().filter(equals(0)).count();
         assert!(
             ((4 << 20) - (128 << 10)..4 << 20).contains(&zeroes),
             "{zeroes}"
         );
-        assert_eq!(released.iter().filter(is(0)).count(), zeroes);
-        assert_eq!(region.iter().filter(is(7)).count(), region.len() - zeroes);
+        assert_eq!(released.iter().filter(equals(0)).count(), zeroes);
+        assert_eq!(
+            region.iter().filter(equals(7)).count(),
+            region.len() - zeroes
+        );
     }
 
     #[test]
-    fn advice_does_not_change_what_a_region_holds() {
+    fn memory_advice_preserves_the_contents() {
         let region = vec![7_u8; 5 << 20];
         let runtime = NativeRuntime::new();
         runtime.advise_huge(region[1..].as_ptr(), region.len() - 1);

@@ -1,6 +1,6 @@
-//! Waking futures after a time, on any thread and under any executor.
+//! A timer that wakes sleeping futures, on any thread and under any executor.
 //!
-//! One thread wakes them all. It runs while a task sleeps or may soon, and no longer.
+//! One thread serves all sleepers. It starts on demand, and exits when idle.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,13 +13,13 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::threads;
 
-/// The thread ends after so long without sleepers; the next one starts it again.
-const IDLE_MAX: Duration = Duration::from_secs(2);
+/// The timer thread exits after this long without sleepers, and the next sleeper restarts it.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Timer {
     state: Mutex<State>,
-    earlier: Condvar,
+    deadline_changed: Condvar,
 }
 
 #[derive(Default)]
@@ -38,22 +38,22 @@ impl Timer {
         if !state.is_running {
             state.is_running = self.start();
         } else if state.sleepers.first_key_value().map(|(key, _)| key.1) == Some(id) {
-            self.earlier.notify_one();
+            self.deadline_changed.notify_one();
         }
         id
     }
 
     fn start(self: &Arc<Self>) -> bool {
         let timer = self.clone();
-        let started = threads::start("trilith-timer", move || timer.serve());
+        let started = threads::start("trilith-timer", move || timer.run());
         if let Err(error) = &started {
-            // The next sleeper tries again.
+            // The next sleeper retries.
             tracing::error!(%error, "cannot start the timer thread");
         }
         started.is_ok()
     }
 
-    fn serve(&self) {
+    fn run(&self) {
         let mut state = self.state.lock();
         loop {
             let now = Instant::now();
@@ -65,9 +65,12 @@ impl Timer {
                 continue;
             }
             let next = state.sleepers.first_key_value().map(|(key, _)| key.0);
-            let until = next.unwrap_or(now + IDLE_MAX);
-            let is_over = self.earlier.wait_until(&mut state, until).timed_out();
-            if is_over && state.sleepers.is_empty() {
+            let deadline = next.unwrap_or(now + IDLE_TIMEOUT);
+            let timed_out = self
+                .deadline_changed
+                .wait_until(&mut state, deadline)
+                .timed_out();
+            if timed_out && state.sleepers.is_empty() {
                 state.is_running = false;
                 return;
             }
@@ -84,19 +87,19 @@ impl State {
     }
 }
 
-/// Ready at its deadline.
+/// A future that completes at its deadline.
 pub(super) struct Sleep {
     timer: Arc<Timer>,
-    /// `None` lies beyond what the clock can tell.
+    /// `None` if the deadline overflows `Instant`, in which case the future never completes.
     deadline: Option<Instant>,
     id: Option<u64>,
 }
 
 impl Sleep {
-    pub(super) fn new(timer: Arc<Timer>, time: Duration) -> Self {
+    pub(super) fn new(timer: Arc<Timer>, duration: Duration) -> Self {
         Self {
             timer,
-            deadline: Instant::now().checked_add(time),
+            deadline: Instant::now().checked_add(duration),
             id: None,
         }
     }
@@ -127,7 +130,7 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         if let (Some(deadline), Some(id)) = (self.deadline, self.id) {
-            // Dropped outside the lock: a waker may own a task that sleeps itself.
+            // Drop the waker outside the lock, because it may own a task that contains another `Sleep`.
             let waker = self.timer.state.lock().sleepers.remove(&(deadline, id));
             drop(waker);
         }

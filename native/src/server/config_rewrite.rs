@@ -1,7 +1,6 @@
-//! CONFIG REWRITE: what was changed goes to the file that the node was started with. Everything else in it stays.
+//! CONFIG REWRITE: saves changed settings to the configuration file, and preserves the rest of the file.
 //!
-//! Where the node may only read that file, a file in its own directory takes what was changed, and counts before the
-//! other.
+//! If that file is read-only, the changes go to a file in the data directory, which overrides it.
 
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -10,34 +9,34 @@ use std::path::Path;
 use trilith::command::Reply;
 use trilith::sorted::{sort_cold, sort_cold_by_key};
 
-use super::live::{initial, option_of};
+use super::live_config::{initial, option_of};
 use crate::files::DataDir;
 use crate::server::PasswordDigest;
 use crate::server::config::Password;
-use crate::server::config_file::{Text, read, rewritten_in};
+use crate::server::config_file::{TextFile, override_path, parse};
 use crate::server::shared::Shared;
 use trilith_frontend::live_settings::{OUTPUT_LIMITS, PASSWORD, SAVE, is_quoted};
 
-/// Writes settings that differ from how the node was started. `is_alone` if the node is the whole cluster.
+/// Saves the settings that have changed since startup, or that an earlier rewrite saved.
 pub(crate) fn rewrite(
     shared: &Shared,
     dir: &DataDir,
     path: &Path,
-    is_alone: bool,
+    is_single_node: bool,
 ) -> Result<Reply, Reply> {
-    let started = initial(&shared.extension.config);
+    let at_startup = initial(&shared.extension.config);
     let mut rewritten = shared.extension.rewrites.rewritten.lock();
     let mut changed: Vec<_> = (shared.settings.entries())
-        .zip(started.entries())
-        .filter(|(now, before)| now != before || rewritten.contains(now.0))
-        .map(|(now, _)| now)
+        .zip(at_startup.entries())
+        .filter(|(current, before)| current != before || rewritten.contains(current.0))
+        .map(|(current, _)| current)
         .collect();
     sort_cold(&mut changed, Ord::cmp);
-    let written = current_password(shared, path, is_alone).and_then(|password| {
+    let written = current_password(shared, path, is_single_node).and_then(|password| {
         let password = password_entry(path, password)?;
         let all = [&changed[..], password.as_slice()].concat();
         // Either file may be in the data directory.
-        dir.run(|_| write(path, &rewritten_in(dir.path()), &all))
+        dir.run(|_| write(path, &override_path(dir.path()), &all))
     });
     written.map_err(|error| {
         tracing::warn!(path = %path.display(), %error, "cannot rewrite the configuration file");
@@ -47,22 +46,27 @@ pub(crate) fn rewrite(
     Ok(Reply::OK)
 }
 
-/// The password from CONFIG SET, unless ACL SETUSER or another node has revoked it since. Fails if the file would bring
-/// a revoked password back at the next start, which it does only on a node that is the whole cluster.
-fn current_password(shared: &Shared, path: &Path, is_alone: bool) -> io::Result<Option<Password>> {
-    let set = shared.extension.rewrites.password.lock().clone();
+/// Returns the password from CONFIG SET, unless ACL SETUSER or another node has revoked it since. Fails if the file would
+/// restore a revoked password at the next startup, which happens only on a single node.
+fn current_password(
+    shared: &Shared,
+    path: &Path,
+    is_single_node: bool,
+) -> io::Result<Option<Password>> {
+    let runtime_password = shared.extension.rewrites.password.lock().clone();
     let is_revoked = |password: &Password| {
         let digest = PasswordDigest::of(password.reveal().as_bytes());
         let user = shared.hub.access.user("default");
         user.is_some_and(|user| !user.has_password(&digest))
     };
-    let next = set
-        .as_ref()
-        .or(shared.extension.config.access.requirepass.as_ref());
-    if !next.is_some_and(is_revoked) {
-        return Ok(set);
+    let after_restart =
+        runtime_password
+            .as_ref()
+            .or(shared.extension.config.access.requirepass.as_ref());
+    if !after_restart.is_some_and(is_revoked) {
+        return Ok(runtime_password);
     }
-    if is_alone && has_password(path)? {
+    if is_single_node && has_password(path)? {
         return Err(io::Error::other(
             "the requirepass in the file was revoked and would be valid again after a restart; \
              set the new password with CONFIG SET requirepass, or remove requirepass from the file",
@@ -72,14 +76,14 @@ fn current_password(shared: &Shared, path: &Path, is_alone: bool) -> io::Result<
 }
 
 fn has_password(path: &Path) -> io::Result<bool> {
-    let content =
-        read(&Text::read(path)?.text).map_err(|wrong| io::Error::other(wrong.to_string()))?;
-    let mut entries = content.entries.iter();
+    let parsed =
+        parse(&TextFile::read(path)?.text).map_err(|error| io::Error::other(error.to_string()))?;
+    let mut entries = parsed.entries.iter();
     Ok(entries.any(|entry| entry.name == PASSWORD && !entry.value.is_empty()))
 }
 
-/// The new password, escaped, if the file has one that would replace it at the next start. Otherwise its stored digest
-/// is enough, and no password is written in plain text.
+/// Returns the escaped new password if the file has a password that would override it at the next startup. Otherwise the
+/// stored digest suffices, and no password is written in plain text.
 fn password_entry(
     path: &Path,
     password: Option<Password>,
@@ -104,27 +108,27 @@ fn password_entry(
     )))
 }
 
-/// Writes to the file of settings, or to the one `beside` the store. Where there is that one, it counts before the
-/// other, so it has to be the one that is changed.
-fn write(path: &Path, beside: &Path, changed: &[(&str, String)]) -> io::Result<()> {
-    if !beside.exists() {
-        match replace(path, changed, false) {
+/// Writes to the configuration file, or to `override_file` if the configuration file is read-only. An existing
+/// `override_file` takes precedence, so it is always the one to update.
+fn write(path: &Path, override_file: &Path, changed: &[(&str, String)]) -> io::Result<()> {
+    if !override_file.exists() {
+        match update_file(path, changed, false) {
             Err(error) if is_read_only(&error) => {}
             outcome => return outcome,
         }
         tracing::info!(
-            path = %beside.display(),
+            path = %override_file.display(),
             "configuration file is read-only, saving changes in the data directory"
         );
-        Text::begin(
-            beside,
+        TextFile::create(
+            override_file,
             &format!(
                 "# Written by CONFIG REWRITE. These settings override {}.\n",
                 path.display()
             ),
         )?;
     }
-    replace(beside, changed, true)
+    update_file(override_file, changed, true)
 }
 
 fn is_read_only(error: &io::Error) -> bool {
@@ -134,13 +138,14 @@ fn is_read_only(error: &io::Error) -> bool {
     )
 }
 
-/// An empty password is removed from the file, as it can refuse the next start, unless it `overrides` another file's.
-fn replace(path: &Path, changed: &[(&str, String)], overrides: bool) -> io::Result<()> {
-    let mut file = Text::read(path)?;
+/// Updates the settings in a file. An empty password can prevent startup, so it is removed unless this file `overrides`
+/// another.
+fn update_file(path: &Path, changed: &[(&str, String)], overrides: bool) -> io::Result<()> {
+    let mut file = TextFile::read(path)?;
     if changed.iter().any(|(name, _)| *name == PASSWORD) {
         file.text = without_user_lines(&file.text);
     }
-    file.text = with(&file.text, changed).map_err(io::Error::other)?;
+    file.text = with_settings(&file.text, changed).map_err(io::Error::other)?;
     if !overrides && changed.contains(&(PASSWORD, String::new())) {
         file.text = without_password(file.text).map_err(io::Error::other)?;
     }
@@ -149,15 +154,15 @@ fn replace(path: &Path, changed: &[(&str, String)], overrides: bool) -> io::Resu
 
 fn without_password(mut text: String) -> Result<String, String> {
     loop {
-        let content = read(&text).map_err(|wrong| wrong.to_string())?;
-        let Some(entry) = content.entries.iter().find(|entry| entry.name == PASSWORD) else {
+        let parsed = parse(&text).map_err(|error| error.to_string())?;
+        let Some(entry) = parsed.entries.iter().find(|entry| entry.name == PASSWORD) else {
             return Ok(text);
         };
-        text.replace_range(line_around(&text, &entry.at), "");
+        text.replace_range(enclosing_line(&text, &entry.span), "");
     }
 }
 
-/// Redis repeats `requirepass` as a line for the user `default`, which would contradict a new password.
+/// Removes `user` lines. Redis repeats `requirepass` as a `user default` line, which would contradict a new password.
 fn without_user_lines(text: &str) -> String {
     let is_user = |line: &str| {
         line.split_ascii_whitespace()
@@ -169,55 +174,55 @@ fn without_user_lines(text: &str) -> String {
         .collect()
 }
 
-/// The text with these settings: in the places of their values if it has them, else behind the line that has their
-/// default as a comment, else at its end.
-fn with(text: &str, changed: &[(&str, String)]) -> Result<String, String> {
+/// Returns `text` with the `changed` settings. Each replaces its existing value, or else is inserted after its
+/// commented-out default, or else is appended.
+fn with_settings(text: &str, changed: &[(&str, String)]) -> Result<String, String> {
     let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let mut new = text.to_owned();
     if !text.is_empty() && !text.ends_with('\n') {
         new += line_end;
     }
-    let content = read(text).map_err(|wrong| wrong.to_string())?;
-    let between = if content.is_redis { " " } else { " = " };
+    let parsed = parse(text).map_err(|error| error.to_string())?;
+    let separator = if parsed.is_redis { " " } else { " = " };
     let mut edits = Vec::new();
     for (name, value) in changed {
         let is_list = matches!(*name, SAVE | OUTPUT_LIMITS);
-        // Redis takes a list in quotes for one word.
-        let is_bare = content.is_redis && is_list && !value.is_empty();
-        let value = match is_quoted(name) && !is_bare {
+        // Redis would parse a quoted list as one argument.
+        let is_unquoted_list = parsed.is_redis && is_list && !value.is_empty();
+        let value = match is_quoted(name) && !is_unquoted_list {
             true => format!("\"{value}\""),
             false => value.clone(),
         };
         let option = option_of(name);
-        let entry = content.entries.iter().find(|entry| entry.name == option);
-        let name = if content.is_redis { name } else { option };
+        let entry = parsed.entries.iter().find(|entry| entry.name == option);
+        let name = if parsed.is_redis { name } else { option };
         if let (Some(entry), true) = (entry, is_list) {
-            // The last line would add to them.
-            let earlier = entry.earlier.iter();
-            edits.extend(earlier.map(|at| (line_around(text, at), String::new())));
+            // Remove the earlier lines, which the last line would extend.
+            let earlier = entry.earlier_spans.iter();
+            edits.extend(earlier.map(|span| (enclosing_line(text, span), String::new())));
         }
-        edits.push(match (entry, behind_comment(text, name)) {
-            (Some(entry), _) => (entry.at.clone(), value),
-            (None, Some(at)) => (at..at, format!("{name}{between}{value}{line_end}")),
+        edits.push(match (entry, after_commented_default(text, name)) {
+            (Some(entry), _) => (entry.span.clone(), value),
+            (None, Some(at)) => (at..at, format!("{name}{separator}{value}{line_end}")),
             (None, None) => (
                 new.len()..new.len(),
-                format!("{name}{between}{value}{line_end}"),
+                format!("{name}{separator}{value}{line_end}"),
             ),
         });
     }
-    // From the end on, so that places stay; what is added at one place comes in the order of its names.
+    // Edit from the end, so that offsets stay valid. Insertions at the same offset stay sorted by name.
     edits.reverse();
-    sort_cold_by_key(&mut edits, |(at, _)| std::cmp::Reverse(at.start));
-    for (at, value) in edits {
-        new.replace_range(at, &value);
+    sort_cold_by_key(&mut edits, |(span, _)| std::cmp::Reverse(span.start));
+    for (span, value) in edits {
+        new.replace_range(span, &value);
     }
     Ok(new)
 }
 
-/// The whole line that something is in, with its end.
-fn line_around(text: &str, at: &Range<usize>) -> Range<usize> {
-    let start = text[..at.start].rfind(['\n', '\r']);
-    let rest = &text[at.end..];
+/// Returns the byte range of the line that contains `span`, including the line ending.
+fn enclosing_line(text: &str, span: &Range<usize>) -> Range<usize> {
+    let start = text[..span.start].rfind(['\n', '\r']);
+    let rest = &text[span.end..];
     let end = rest.find(['\n', '\r']).map_or(rest.len(), |end| {
         end + if rest[end..].starts_with("\r\n") {
             2
@@ -225,11 +230,11 @@ fn line_around(text: &str, at: &Range<usize>) -> Range<usize> {
             1
         }
     });
-    start.map_or(0, |start| start + 1)..at.end + end
+    start.map_or(0, |start| start + 1)..span.end + end
 }
 
-/// Where the line ends that has a setting as a comment, as in the page that `trilith config` prints.
-fn behind_comment(text: &str, name: &str) -> Option<usize> {
+/// Returns the offset after the line where setting `name` is commented out, as in the `trilith config` template.
+fn after_commented_default(text: &str, name: &str) -> Option<usize> {
     let mut at = 0;
     text.split_inclusive('\n').find_map(|line| {
         at += line.len();
@@ -250,11 +255,11 @@ mod tests {
             ("slowlog-max-len", "7".to_owned()),
             ("timeout", "6".to_owned()),
         ];
-        with(text, &changed).unwrap()
+        with_settings(text, &changed).unwrap()
     }
 
     #[test]
-    fn what_was_changed_takes_the_place_of_what_was_there() {
+    fn changed_values_are_replaced_in_place() {
         assert_eq!(
             rewritten(
                 "# Why.\nTimeout = \"5m\" # Long.\n\n# slowlog-max-len = 128\n# timeout-like = 1\n"
@@ -265,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redis_conf_stays_one() {
+    fn redis_conf_format_is_preserved() {
         assert_eq!(
             rewritten("port 1\r\ntimeout 5\r\ntimeout 300 # Long.\r\nslowlog-max-len \"9\""),
             "port 1\r\ntimeout 5\r\ntimeout 6 # Long.\r\nslowlog-max-len 7\r\nmaxmemory-clients \"100\"\r\n"
@@ -273,8 +278,8 @@ mod tests {
     }
 
     #[test]
-    fn points_of_several_lines_become_those_that_were_set() {
-        for (text, wanted) in [
+    fn multiple_save_lines_are_replaced_by_one() {
+        for (text, expected) in [
             (
                 "save 3600 1\r\nport 1\r\nsave 300 100\r\nsave 60 10000 # Often.\r\n",
                 "port 1\r\nsave 900 1 60 5 # Often.\r\n",
@@ -282,53 +287,53 @@ mod tests {
             ("port 1\n", "port 1\nsave 900 1 60 5\n"),
             ("port = 1\nsave = 60\n", "port = 1\nsave = \"900 1 60 5\"\n"),
         ] {
-            let rewritten = with(text, &[("save", "900 1 60 5".to_owned())]).unwrap();
-            assert_eq!(rewritten, wanted);
+            let rewritten = with_settings(text, &[("save", "900 1 60 5".to_owned())]).unwrap();
+            assert_eq!(rewritten, expected);
         }
-        let none = with("save 60 1\nsave 5 1", &[("save", String::new())]).unwrap();
+        let none = with_settings("save 60 1\nsave 5 1", &[("save", String::new())]).unwrap();
         assert_eq!(none, "save \"\"\n");
     }
 
     #[test]
-    fn a_new_password_replaces_the_one_in_the_file_and_is_not_added_to_others() {
+    fn a_new_password_is_written_only_if_the_file_has_one() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("settings");
         let new = r#"a "b" \x41 #é"#;
-        let of_redis = "requirepass foo\nuser default on \
+        let written_by_redis = "requirepass foo\nuser default on \
             #2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae ~* &* +@all\n";
-        for (text, has_one) in [
+        for (text, had_password) in [
             ("requirepass = 'old'\n", true),
-            (of_redis, true),
+            (written_by_redis, true),
             ("port 1\n", false),
             ("requirepass \"\"\n", false),
         ] {
             std::fs::write(&path, text).unwrap();
-            let entry = password_entry(&path, Some(Password::of_bytes(new.as_bytes()))).unwrap();
-            replace(&path, entry.as_slice(), false).unwrap();
-            let content = read(&std::fs::read_to_string(&path).unwrap()).unwrap();
-            let found = content.entries.iter().find(|entry| entry.name == PASSWORD);
+            let entry = password_entry(&path, Some(Password::from_bytes(new.as_bytes()))).unwrap();
+            update_file(&path, entry.as_slice(), false).unwrap();
+            let parsed = parse(&std::fs::read_to_string(&path).unwrap()).unwrap();
+            let found = parsed.entries.iter().find(|entry| entry.name == PASSWORD);
             assert_eq!(
                 found.map_or("", |entry| &entry.value),
-                if has_one { new } else { "" },
+                if had_password { new } else { "" },
                 "{text}"
             );
         }
     }
 
     #[test]
-    fn a_password_that_was_removed_leaves_the_file() {
+    fn a_cleared_password_is_removed_from_the_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("redis.conf");
         std::fs::write(&path, "requirepass a\nport 1\nrequirepass b\n").unwrap();
-        replace(&path, &[(PASSWORD, String::new())], false).unwrap();
+        update_file(&path, &[(PASSWORD, String::new())], false).unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "port 1\n");
     }
 
     #[test]
-    fn what_is_added_can_be_read_again() {
+    fn added_settings_can_be_parsed_again() {
         for text in ["", "port = 1", "port 1", "# port 1\n"] {
-            let content = read(&rewritten(text)).unwrap();
-            let added = content.entries.iter().filter(|entry| entry.name != "port");
+            let parsed = parse(&rewritten(text)).unwrap();
+            let added = parsed.entries.iter().filter(|entry| entry.name != "port");
             assert_eq!(added.count(), 3, "{text:?}");
         }
     }

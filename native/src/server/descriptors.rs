@@ -3,16 +3,16 @@
 use crate::files::{MAX_OPEN_TABLES, set_max_open_tables};
 use crate::sys;
 
-/// The fewest descriptors that `maxclients` leaves; half of all where there are few.
+/// The minimum number of descriptors reserved for uses other than clients. Capped at half the limit.
 const MIN_RESERVED: u64 = 1000;
 
 /// The descriptors that an idle node needs for its listeners, event loops, WAL and archive.
-const FIXED: u64 = 32;
+const IDLE_DESCRIPTORS: u64 = 32;
 
-/// Raises the soft limit as far as this many clients and the store can use it, and gives half of what clients leave to
-/// open tables. Returns how many clients there may be, which is fewer if the hard limit is low.
-pub fn make_room(clients: u64) -> u64 {
-    // Some systems reject a soft limit that is far below the hard one.
+/// Raises the soft limit to fit `clients` and the store, and assigns half of the non-client descriptors to open tables.
+/// Returns the maximum number of clients, which is less than `clients` if the hard limit is low.
+pub fn reserve_for_clients(clients: u64) -> u64 {
+    // Try both sizes: some systems reject a soft limit even if it is far below the hard limit.
     for reserved in [2 * MAX_OPEN_TABLES, MIN_RESERVED] {
         raise_limit(clients.saturating_add(reserved));
     }
@@ -20,7 +20,7 @@ pub fn make_room(clients: u64) -> u64 {
     let clients = clients.min(limit - MIN_RESERVED.min(limit / 2));
     let reserved = limit - clients;
     // Under a very low limit, cached tables would otherwise leave no descriptor for any client.
-    set_max_open_tables((reserved / 2).min(reserved.saturating_sub(FIXED)));
+    set_max_open_tables((reserved / 2).min(reserved.saturating_sub(IDLE_DESCRIPTORS)));
     clients
 }
 
@@ -50,7 +50,7 @@ pub fn is_reserved(socket: &impl std::os::fd::AsRawFd) -> bool {
         .is_ok_and(|number| number >= limit - MAX_KEPT_FREE.min(limit / 4))
 }
 
-/// Sockets and files do not compete here.
+/// Always false: on these platforms, sockets and files do not share a limit.
 #[cfg(not(unix))]
 pub fn is_reserved<T>(_socket: &T) -> bool {
     false

@@ -1,13 +1,13 @@
-//! Words a [`Diagnosis`] for `/readyz`, the status and the log.
+//! Formats a [`Diagnosis`] for `/readyz`, the status and the log.
 
 use trilith::ring::driver::{Cause, Diagnosis, Majority, Predecessor};
 use trilith::ring::health::Condition;
 use trilith_frontend::stats::StorageFailure;
 
 use super::Member;
-use super::clocks::APART_MS;
+use super::clock_skew::MAX_CLOCK_SKEW_MS;
 
-/// The body of `/readyz`: "ready", or why the node is not and what to do about it.
+/// Returns the body of `/readyz`: "ready", or the reason why the node is not ready and the remedy.
 pub fn explain(diagnosis: &Diagnosis, member: &Member) -> String {
     match diagnosis.condition {
         Condition::LowOnSpace => member.warning().unwrap_or_else(|| describe(diagnosis)),
@@ -15,7 +15,7 @@ pub fn explain(diagnosis: &Diagnosis, member: &Member) -> String {
     }
 }
 
-/// The same without the details that only the node has.
+/// Describes a diagnosis like [`explain`], but without the details that only the node itself has.
 pub fn describe(Diagnosis { condition, cause }: &Diagnosis) -> String {
     match (condition, cause) {
         (Condition::Stalled, Cause::Storage(error)) => format!(
@@ -34,7 +34,7 @@ pub fn describe(Diagnosis { condition, cause }: &Diagnosis) -> String {
         ),
         (_, Cause::Starting) => "starting: the ACL users are not loaded yet".to_owned(),
         (Condition::ClockSkewed, _) => format!(
-            "clock skew: this node's clock is more than {APART_MS} ms from the other nodes; check that NTP is running"
+            "clock skew: this node's clock is more than {MAX_CLOCK_SKEW_MS} ms from the other nodes; check that NTP is running"
         ),
         (Condition::Removed, _) => {
             "removed from its cluster: restart the node with an empty data directory".to_owned()

@@ -1,4 +1,4 @@
-//! What the fuzz targets need of the server.
+//! Entry points for fuzzing the server's parsers.
 
 use std::sync::LazyLock;
 
@@ -9,29 +9,29 @@ use trilith_frontend::units;
 
 use super::{Config, access, config_file, sentinel};
 
-/// Whether a text is a configuration file, in our form or in Redis's, with a valid value for each of its settings.
+/// Whether `text` is a configuration file, in TOML or `redis.conf` format, with a valid value for each setting.
 pub fn config_file(text: &str) -> bool {
     static SETTINGS: LazyLock<Vec<Arg>> = LazyLock::new(|| {
         config_file::settings_of(&Config::command())
             .cloned()
             .collect()
     });
-    config_file::read(text).is_ok_and(|content| {
-        (content.entries.iter()).all(|entry| config_file::check(entry, &SETTINGS).is_ok())
+    config_file::parse(text).is_ok_and(|parsed| {
+        (parsed.entries.iter()).all(|entry| config_file::validate_entry(entry, &SETTINGS).is_ok())
     })
 }
 
-/// Whether a text is an ACL file.
+/// Whether `text` is a valid ACL file.
 pub fn acl_file(text: &str) -> bool {
     access::file::parse(text).is_ok()
 }
 
-/// Whether these bytes are a request of another node's Sentinel.
+/// Whether `bytes` decode as a Sentinel request from another node.
 pub fn sentinel_request(bytes: &[u8]) -> bool {
     round_trip::<sentinel::Request>(bytes).is_some()
 }
 
-/// Whether a text is a size, a time or a list of save points.
+/// Whether `text` parses as a size, a duration or a list of save points.
 pub fn value(text: &str) -> bool {
     units::parse_size_or_percent(text).is_ok()
         | units::parse_nonzero_size(text).is_ok()

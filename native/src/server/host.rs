@@ -15,23 +15,23 @@ use trilith_session::clients::Origin;
 
 use super::cluster::{self, ClusterSession};
 use super::config::Password;
-use super::peers::{self, Peers};
-use super::process::{processor_seconds, resident_bytes};
-use super::sensible::physical_bytes;
+use super::config_check::physical_bytes;
+use super::peers::{self, PeerService};
+use super::process::{cpu_seconds, resident_bytes};
 use super::shared::{Extension, Shared};
-use super::{Member, Stats, access, config_rewrite, live, messages, mode, notify, sentinel};
+use super::{Member, Stats, access, config_rewrite, live_config, mode, notify, pubsub, sentinel};
 use crate::bus::PubSubMessage;
 use crate::resp::ForeignProtocol;
 use crate::stream::Stream;
 use crate::{FileStorage, NativeRuntime};
 
-/// Connects a server to its node: its clients receive keyspace events and the messages that other nodes publish, and
-/// it runs the scripts of other nodes.
+/// Connects a server to its node. Its clients then receive keyspace events and messages published on other nodes, and it
+/// runs scripts that other nodes forward.
 pub fn attach(member: &Member, shared: &Arc<Shared>) {
     lifecycle::attach(shared, member);
     shared.extension.member.get_or_init(|| member.clone());
-    member.set_service(Arc::new(Peers::new(shared)));
-    messages::receive_from(&member.bus, &shared.hub);
+    member.set_service(Arc::new(PeerService::new(shared)));
+    pubsub::receive_from(&member.bus, &shared.hub);
 }
 
 impl Platform for Member {
@@ -50,8 +50,8 @@ impl Platform for Member {
     async fn off_thread<T: Send + 'static>(
         work: impl FnOnce() -> Result<T, Reply> + Send + 'static,
     ) -> Result<T, Reply> {
-        let done = tokio::task::spawn_blocking(work).await;
-        done.unwrap_or_else(|error| Err(Reply::Error(format!("ERR {error}").into())))
+        let result = tokio::task::spawn_blocking(work).await;
+        result.unwrap_or_else(|error| Err(Reply::Error(format!("ERR {error}").into())))
     }
 
     fn spawn_slow(&self, task: Pin<Box<dyn Task>>) {
@@ -63,7 +63,7 @@ impl Platform for Member {
     }
 
     fn on_first_crossslot() {
-        mode::explain_crossslot();
+        mode::warn_on_crossslot();
     }
 }
 
@@ -72,31 +72,31 @@ impl Host for Member {
     type ClusterSession = ClusterSession;
 
     fn cluster_session(shared: &Shared, origin: &Origin) -> ClusterSession {
-        ClusterSession::new(shared.extension.reached(origin))
+        ClusterSession::new(shared.extension.host_rewriter(origin))
     }
 
     async fn execute_cluster(
         &self,
         session: Session,
-        words: &[Bytes],
+        args: &[Bytes],
         state: &mut ClusterSession,
     ) -> Reply {
-        cluster::answer(session, words, state, self).await
+        cluster::handle(session, args, state, self).await
     }
 
     async fn execute_sentinel(
         &self,
         session: Session,
-        words: &[Bytes],
+        args: &[Bytes],
         state: &ClusterSession,
         shared: &Shared,
     ) -> Reply {
-        sentinel::answer(session, words, &state.reached, shared, self).await
+        sentinel::execute(session, args, &state.rewriter, shared, self).await
     }
 
     fn handle_peer_request(&self, request: &[u8], shared: &Shared) -> Reply {
         postcard::from_bytes(request).map_or(Reply::Null, |request: sentinel::Request| {
-            request.answer(shared, self)
+            request.execute(shared, self)
         })
     }
 
@@ -116,13 +116,13 @@ impl Host for Member {
         state: &ClusterSession,
         view: &mut Option<Arc<View>>,
     ) -> Option<Reply> {
-        let mut state = ClusterSession::new(state.reached.clone());
-        state.knows_map = true;
+        let mut state = ClusterSession::new(state.rewriter.clone());
+        state.is_cluster_aware = true;
         cluster::redirect(command, &state, self, view)
     }
 
     async fn expire_idle(state: &mut ClusterSession) {
-        state.lapse().await;
+        state.expire_backup().await;
     }
 
     fn relay(&self, published: &PubSubMessage) -> Backpressure {
@@ -139,18 +139,18 @@ impl Host for Member {
     }
 
     fn apply_settings(shared: &Shared) {
-        live::apply(&shared.settings);
+        live_config::apply(&shared.settings);
     }
 
     fn record_password(shared: &Shared, password: &[u8]) {
-        *shared.extension.rewrites.password.lock() = Some(Password::of_bytes(password));
+        *shared.extension.rewrites.password.lock() = Some(Password::from_bytes(password));
     }
 
     fn rewrite_config(&self, shared: &Shared) -> Option<Reply> {
         let path = shared.extension.config.config.as_deref()?;
-        let is_alone = (self.view().map.as_ref()).is_none_or(|map| map.members.len() == 1);
+        let is_single_node = (self.view().map.as_ref()).is_none_or(|map| map.members.len() == 1);
         Some(
-            config_rewrite::rewrite(shared, &self.dir, path, is_alone)
+            config_rewrite::rewrite(shared, &self.dir, path, is_single_node)
                 .unwrap_or_else(|error| error),
         )
     }
@@ -177,7 +177,7 @@ impl Host for Member {
 
     fn process(shared: &Shared) -> Process {
         let config = &shared.extension.config;
-        let shown = |path: Option<PathBuf>| path.unwrap_or_default().display().to_string();
+        let display = |path: Option<PathBuf>| path.unwrap_or_default().display().to_string();
         Process {
             os: format!("{} {}", std::env::consts::OS, std::env::consts::ARCH),
             id: std::process::id(),
@@ -186,21 +186,21 @@ impl Host for Member {
             is_supervised: notify::is_supervised(),
             event_loop: "tokio",
             is_threaded: config.thread_count() > 1,
-            executable: shown(std::env::current_exe().ok()),
-            config_file: shown(config.config.clone()),
+            executable: display(std::env::current_exe().ok()),
+            config_file: display(config.config.clone()),
             allocator: "mimalloc",
             resident_bytes: resident_bytes().unwrap_or(0),
             system_bytes: physical_bytes().unwrap_or(0),
-            cpu_seconds: processor_seconds(),
+            cpu_seconds: cpu_seconds(),
         }
     }
 
     fn cluster_info(&self) -> ClusterInfo {
-        let figures = self.figures();
+        let stats = self.cluster_stats();
         ClusterInfo {
-            replication: figures.replication(),
-            cluster: figures.cluster(),
-            metrics: figures.metrics(),
+            replication: stats.replication(),
+            cluster: stats.cluster(),
+            metrics: stats.metrics(),
         }
     }
 
@@ -208,8 +208,8 @@ impl Host for Member {
         self.add_stats(stats).await;
     }
 
-    fn on_foreign_protocol(shared: &Shared, origin: &Origin, spoke: ForeignProtocol) {
-        shared.extension.foreign.note(origin, spoke);
+    fn on_foreign_protocol(shared: &Shared, origin: &Origin, protocol: ForeignProtocol) {
+        shared.extension.foreign.record(origin, protocol);
     }
 }
 

@@ -1,8 +1,8 @@
-//! The port for monitoring: /healthz, /readyz and /metrics for machines, the console for people.
+//! The HTTP port: `/healthz`, `/readyz`, `/metrics` and the web console.
 
+mod assets;
 mod console;
-mod pages;
-// Other systems lack some of the metrics.
+// Other operating systems lack some of the metrics.
 #[cfg(target_os = "linux")]
 #[cfg(test)]
 mod reference;
@@ -28,43 +28,41 @@ use trilith_session::clients::Origin;
 
 use super::Member;
 use super::diagnosis::explain;
+use super::host_metrics;
 use super::shared::Shared;
-use super::surroundings;
 use super::{health, metrics};
 use crate::task::boxed;
 
-/// How many may watch at once.
-const CONNECTIONS_MAX: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 
-/// How long a request's head may take.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves until the server stops.
+/// Serves HTTP requests until the server stops.
 pub async fn serve(listener: Arc<TcpListener>, member: Member, shared: Arc<Shared>) {
-    let accepting = accept(&listener, |stream, origin| {
+    let accept_loop = accept(&listener, |stream, origin| {
         let (member, shared) = (member.clone(), Arc::clone(&shared));
         async move {
-            let service = service_fn(|request| answer(request, &origin, &member, &shared));
+            let service = service_fn(|request| handle_request(request, &origin, &member, &shared));
             let connection = http1().serve_connection(TokioIo::new(stream), service);
             connection.with_upgrades().await
         }
     });
     tokio::select! {
         () = shared.stopped() => {}
-        never = accepting => match never {},
+        never = accept_loop => match never {},
     }
 }
 
-/// Answers probes while the node is being opened: `/healthz` with 200, and any other path with 503 and `state`.
+/// Serves health probes while the node opens: 200 for `/healthz`, and 503 with `state` for any other path.
 pub async fn serve_probes(listener: Arc<TcpListener>, state: &'static str) -> Infallible {
     let service = service_fn(move |request: Request<Incoming>| async move {
         Ok::<_, Infallible>(match request.uri().path() {
-            "/healthz" => text(StatusCode::OK, "ok\n"),
-            _ => text(StatusCode::SERVICE_UNAVAILABLE, format!("{state}\n")),
+            "/healthz" => text_response(StatusCode::OK, "ok\n"),
+            _ => text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{state}\n")),
         })
     });
     accept(&listener, move |stream, _| {
-        // A connection that stayed open would still get these answers when the node is ready.
+        // No keep-alive: an open connection would still get these responses once the node is ready.
         (http1().keep_alive(false)).serve_connection(TokioIo::new(stream), service)
     })
     .await
@@ -74,34 +72,31 @@ fn http1() -> Builder {
     let mut builder = Builder::new();
     builder
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT);
+        .header_read_timeout(HEADER_READ_TIMEOUT);
     builder
 }
 
-/// Accepts connections for ever, and runs `serve_one` for each in a task of its own.
+/// Accepts connections forever, and runs `serve_one` for each in its own task.
 async fn accept<F>(listener: &TcpListener, serve_one: impl Fn(TcpStream, Origin) -> F) -> Infallible
 where
     F: Future<Output = hyper::Result<()>> + Send + 'static,
 {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let Ok((stream, from)) = listener.accept().await else {
+        let Ok((stream, peer)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        // The console asks small things, and waits for each. A client that has gone again already has no address.
-        let (Ok(()), Ok(to)) = (stream.set_nodelay(true), stream.local_addr()) else {
+        // The console sends small requests and waits for each reply. A client that has already disconnected has no address.
+        let (Ok(()), Ok(local)) = (stream.set_nodelay(true), stream.local_addr()) else {
             continue;
         };
         if super::descriptors::is_reserved(&stream) {
             continue;
         }
-        let origin = Origin::Network {
-            peer: from,
-            local: to,
-        };
-        // Beyond the limit a connection is closed at once.
-        let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
+        let origin = Origin::Network { peer, local };
+        // Connections beyond the limit are closed immediately.
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             continue;
         };
         let connection = serve_one(stream, origin);
@@ -109,19 +104,19 @@ where
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "HTTP connection failed");
             }
-            drop(place);
+            drop(permit);
         }));
     }
 }
 
-async fn answer(
+async fn handle_request(
     request: Request<Incoming>,
     origin: &Origin,
     member: &Member,
     shared: &Arc<Shared>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut response = text(
+        let mut response = text_response(
             StatusCode::METHOD_NOT_ALLOWED,
             "method not allowed: use GET or HEAD\n",
         );
@@ -130,39 +125,39 @@ async fn answer(
         return Ok(response);
     }
     Ok(match request.uri().path() {
-        "/healthz" => text(StatusCode::OK, "ok\n"),
+        "/healthz" => text_response(StatusCode::OK, "ok\n"),
         "/readyz" => {
             let diagnosis = health::diagnose(member, shared);
             let status = match diagnosis.condition {
                 Condition::Ready => StatusCode::OK,
                 _ => StatusCode::SERVICE_UNAVAILABLE,
             };
-            text(status, explain(&diagnosis, member) + "\n")
+            text_response(status, explain(&diagnosis, member) + "\n")
         }
-        "/metrics" => text(StatusCode::OK, metrics(member, shared).await),
-        path if console::is_at(path) => console::open(request, origin, member, shared),
-        path => pages::answer(path).unwrap_or_else(|| {
-            let known = "not found: try /, /healthz, /readyz or /metrics\n";
-            text(StatusCode::NOT_FOUND, known)
+        "/metrics" => text_response(StatusCode::OK, metrics(member, shared).await),
+        path if console::is_endpoint(path) => console::upgrade(request, origin, member, shared),
+        path => assets::serve(path).unwrap_or_else(|| {
+            let message = "not found: try /, /healthz, /readyz or /metrics\n";
+            text_response(StatusCode::NOT_FOUND, message)
         }),
     })
 }
 
 /// The body of `/metrics`.
 async fn metrics(member: &Member, shared: &Arc<Shared>) -> String {
-    let figures = member.figures();
+    let cluster_stats = member.cluster_stats();
     let stats = member.stats().await;
-    let page = metrics::metrics(shared, &stats, &figures);
-    let around = surroundings::metrics(shared).await;
-    page + &shared.command_stats.metrics() + &around
+    let page = metrics::metrics(shared, &stats, &cluster_stats);
+    let environment = host_metrics::metrics(shared).await;
+    page + &shared.command_stats.metrics() + &environment
 }
 
-/// An answer for machines.
-fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
+/// Builds a plain-text response, with the content type of the Prometheus text format.
+fn text_response(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
-    let kind = "text/plain; version=0.0.4; charset=utf-8";
+    let content_type = "text/plain; version=0.0.4; charset=utf-8";
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }

@@ -1,4 +1,4 @@
-//! Where clients are taken: ports, plain and private, and a socket of this machine. Pages come from the HTTP port.
+//! Accepts client connections on TCP, TLS and Unix sockets. WebSocket connections arrive from the HTTP port.
 
 use std::io;
 #[cfg(unix)]
@@ -26,134 +26,127 @@ use super::tls::ClientTls;
 use crate::stream::{Stream, WebSocket};
 use crate::task::boxed;
 
-/// How long a server that cannot accept (no descriptors are left) waits before it tries again.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The delay before retrying a failed `accept`, for example when file descriptors are exhausted.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// One place where clients are taken.
-pub enum Entrance {
-    /// Over TCP.
-    Plain(TcpListener),
-    /// Over TCP, within TLS.
-    Private(TcpListener, Arc<ClientTls>),
-    /// By a socket of this machine.
+/// A listening socket for clients.
+pub enum ClientListener {
+    /// Plaintext TCP.
+    Tcp(TcpListener),
+    /// TLS over TCP.
+    Tls(TcpListener, Arc<ClientTls>),
+    /// A Unix domain socket.
     #[cfg(unix)]
-    Local(UnixListener, PathBuf),
+    Unix(UnixListener, PathBuf),
 }
 
-/// A client that has come, before anything is known of it.
-pub enum Arrival {
-    /// Over TCP.
-    Plain(TcpStream),
-    /// Over TCP, to speak TLS.
-    Private(TcpStream, Arc<ClientTls>),
-    /// By a socket of this machine.
+/// A newly accepted client connection, before any handshake.
+pub enum AcceptedSocket {
+    /// Plaintext TCP.
+    Tcp(TcpStream),
+    /// TCP, with the TLS handshake pending.
+    Tls(TcpStream, Arc<ClientTls>),
+    /// A Unix domain socket.
     #[cfg(unix)]
-    Local(UnixStream),
-    /// From a page, whose connection is about to change from HTTP to WebSocket.
-    Page(OnUpgrade),
+    Unix(UnixStream),
+    /// A browser's HTTP connection that is about to be upgraded to a WebSocket.
+    WebSocket(OnUpgrade),
 }
 
-impl Entrance {
-    async fn next(&self) -> io::Result<(Arrival, Origin)> {
+impl ClientListener {
+    async fn accept(&self) -> io::Result<(AcceptedSocket, Origin)> {
         match self {
-            Self::Plain(listener) => {
-                let (stream, from) = listener.accept().await?;
-                let to = stream.local_addr()?;
-                Ok((
-                    Arrival::Plain(stream),
-                    Origin::Network {
-                        peer: from,
-                        local: to,
-                    },
-                ))
+            Self::Tcp(listener) => {
+                let (stream, peer) = listener.accept().await?;
+                let local = stream.local_addr()?;
+                Ok((AcceptedSocket::Tcp(stream), Origin::Network { peer, local }))
             }
-            Self::Private(listener, tls) => {
-                let (stream, from) = listener.accept().await?;
-                let to = stream.local_addr()?;
-                let arrival = Arrival::Private(stream, Arc::clone(tls));
-                Ok((
-                    arrival,
-                    Origin::Network {
-                        peer: from,
-                        local: to,
-                    },
-                ))
+            Self::Tls(listener, tls) => {
+                let (stream, peer) = listener.accept().await?;
+                let local = stream.local_addr()?;
+                let socket = AcceptedSocket::Tls(stream, Arc::clone(tls));
+                Ok((socket, Origin::Network { peer, local }))
             }
             #[cfg(unix)]
-            Self::Local(listener, path) => {
+            Self::Unix(listener, path) => {
                 let (stream, _) = listener.accept().await?;
-                Ok((Arrival::Local(stream), Origin::Local(path.clone())))
+                Ok((AcceptedSocket::Unix(stream), Origin::Local(path.clone())))
             }
         }
     }
 }
 
-impl Arrival {
-    /// Tells a client why it is not served. It is closed either way.
-    async fn reject(self, why: &str) {
-        let why = why.as_bytes();
-        let _told = match self {
-            Self::Plain(mut stream) => stream.write_all(why).await,
+impl AcceptedSocket {
+    /// Sends the client an error message, if possible, and closes the connection.
+    async fn reject(self, message: &str) {
+        let message = message.as_bytes();
+        let _written = match self {
+            Self::Tcp(mut stream) => stream.write_all(message).await,
             #[cfg(unix)]
-            Self::Local(mut stream) => stream.write_all(why).await,
-            // It would not understand a word before the handshake.
-            Self::Private(..) => Ok(()),
-            Self::Page(upgrade) => match WebSocket::open(upgrade).await {
-                // Without a flush it would stay here.
-                Ok(mut stream) => stream.write_all(why).await.and(stream.flush().await),
+            Self::Unix(mut stream) => stream.write_all(message).await,
+            // The client cannot read a message before the TLS handshake.
+            Self::Tls(..) => Ok(()),
+            Self::WebSocket(upgrade) => match WebSocket::open(upgrade).await {
+                // A WebSocket buffers writes until it is flushed.
+                Ok(mut stream) => stream.write_all(message).await.and(stream.flush().await),
                 Err(error) => Err(error),
             },
         };
     }
 
-    /// The number that the system has for it, -1 for none.
+    /// Returns the file descriptor, or -1 if there is none.
     fn descriptor(&self) -> i32 {
         #[cfg(unix)]
         match self {
-            Self::Plain(stream) | Self::Private(stream, _) => stream.as_raw_fd(),
-            Self::Local(stream) => stream.as_raw_fd(),
-            Self::Page(_) => -1,
+            Self::Tcp(stream) | Self::Tls(stream, _) => stream.as_raw_fd(),
+            Self::Unix(stream) => stream.as_raw_fd(),
+            Self::WebSocket(_) => -1,
         }
         #[cfg(not(unix))]
         -1
     }
 
-    /// Whether it holds a descriptor that the store needs.
+    /// Whether the connection uses a file descriptor that is reserved for the store.
     fn takes_reserved_descriptor(&self) -> bool {
         match self {
-            Self::Plain(stream) | Self::Private(stream, _) => descriptors::is_reserved(stream),
+            Self::Tcp(stream) | Self::Tls(stream, _) => descriptors::is_reserved(stream),
             #[cfg(unix)]
-            Self::Local(stream) => descriptors::is_reserved(stream),
-            Self::Page(_) => false,
+            Self::Unix(stream) => descriptors::is_reserved(stream),
+            Self::WebSocket(_) => false,
         }
     }
 
-    async fn open(self) -> io::Result<Stream> {
+    async fn into_stream(self) -> io::Result<Stream> {
         match self {
-            Self::Plain(stream) => Ok(Stream::Plain(stream)),
-            Self::Private(stream, tls) => tls.accept(stream).await,
+            Self::Tcp(stream) => Ok(Stream::Tcp(stream)),
+            Self::Tls(stream, tls) => tls.accept(stream).await,
             #[cfg(unix)]
-            Self::Local(stream) => Ok(Stream::Local(stream)),
-            Self::Page(upgrade) => Ok(Stream::Page(Box::new(WebSocket::open(upgrade).await?))),
+            Self::Unix(stream) => Ok(Stream::Unix(stream)),
+            Self::WebSocket(upgrade) => {
+                Ok(Stream::WebSocket(Box::new(WebSocket::open(upgrade).await?)))
+            }
         }
     }
 
     fn set_options(&self, keepalive_s: i64) {
         let stream = match self {
-            Self::Plain(stream) | Self::Private(stream, _) => stream,
+            Self::Tcp(stream) | Self::Tls(stream, _) => stream,
             #[cfg(unix)]
-            Self::Local(_) => return,
-            Self::Page(_) => return,
+            Self::Unix(_) => return,
+            Self::WebSocket(_) => return,
         };
-        // Replies are written whole: to wait for more would only delay them.
+        // Replies are written whole, so Nagle's algorithm would only delay them.
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
-        if let Some(time) = u64::try_from(keepalive_s).ok().filter(|time| *time > 0) {
-            let time = Duration::from_secs(time);
+        if let Some(idle_time) = u64::try_from(keepalive_s)
+            .ok()
+            .filter(|idle_time| *idle_time > 0)
+        {
+            let idle_time = Duration::from_secs(idle_time);
             let keepalive = TcpKeepalive::new()
-                .with_time(time)
-                .with_interval(time / 3 + Duration::from_secs(1));
+                .with_time(idle_time)
+                .with_interval(idle_time / 3 + Duration::from_secs(1));
             if let Err(error) = SockRef::from(stream).set_tcp_keepalive(&keepalive) {
                 tracing::debug!(%error, "cannot set SO_KEEPALIVE");
             }
@@ -161,72 +154,74 @@ impl Arrival {
     }
 }
 
-/// Makes the connection of a client that has come.
+/// Creates the `Connection` for an accepted client.
 pub type Connect = fn(Stream, Arc<ClientEntry>, Member, Arc<Shared>) -> Connection<Member>;
 
-/// Takes clients, for ever.
-pub async fn accept(entrance: Entrance, connect: Connect, member: Member, shared: Arc<Shared>) {
+/// Accepts clients forever.
+pub async fn accept(
+    listener: ClientListener,
+    connect: Connect,
+    member: Member,
+    shared: Arc<Shared>,
+) {
     loop {
-        let (arrival, origin) = match entrance.next().await {
+        let (socket, origin) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept client connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
-        let (member, for_client) = (member.clone(), Arc::clone(&shared));
-        // A client that is rejected is told here and now: however many come at once, they hold one descriptor.
-        receive(
-            arrival,
-            origin,
-            Arc::clone(&shared),
-            move |stream, entry| connect(stream, entry, member, for_client).run(),
-        )
+        let (member, client_shared) = (member.clone(), Arc::clone(&shared));
+        // Rejections are sent inline, so a burst of rejected clients holds only one descriptor at a time.
+        serve_or_reject(socket, origin, Arc::clone(&shared), move |stream, entry| {
+            connect(stream, entry, member, client_shared).run()
+        })
         .await;
     }
 }
 
-/// Has a client that has come served by `serve`, in a task of its own, or tells it why it is not.
-pub async fn receive<F>(
-    arrival: Arrival,
+/// Spawns a task that runs `serve` for an accepted client, or rejects the client with an error message.
+pub async fn serve_or_reject<F>(
+    socket: AcceptedSocket,
     origin: Origin,
     shared: Arc<Shared>,
     serve: impl FnOnce(Stream, Arc<ClientEntry>) -> F + Send + 'static,
 ) where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
-    if let Err(why) = shared.admit(&origin) {
-        return arrival.reject(why).await;
+    if let Err(message) = shared.admit(&origin) {
+        return socket.reject(message).await;
     }
-    if arrival.takes_reserved_descriptor() {
+    if socket.takes_reserved_descriptor() {
         shared.counters.connections_rejected.fetch_add(1, Relaxed);
-        let why =
+        let message =
             "-ERR max number of clients reached: too many open files (ulimit -n, LimitNOFILE)\r\n";
-        return arrival.reject(why).await;
+        return socket.reject(message).await;
     }
-    arrival.set_options(shared.settings.get(Setting::TcpKeepalive));
-    let present = shared.register(origin, arrival.descriptor());
+    socket.set_options(shared.settings.get(Setting::TcpKeepalive));
+    let registration = shared.register(origin, socket.descriptor());
     tokio::spawn(boxed(async move {
-        let served = async {
+        let session = async {
             let stream = tokio::select! {
-                stream = arrival.open() => stream?,
+                stream = socket.into_stream() => stream?,
                 () = shared.stopped() => return Ok(()),
             };
-            serve(stream, Arc::clone(&present.entry)).await
+            serve(stream, Arc::clone(&registration.entry)).await
         };
-        if let Err(error) = served.await {
-            tracing::debug!(id = present.entry.id, %error, "client connection lost");
+        if let Err(error) = session.await {
+            tracing::debug!(id = registration.entry.id, %error, "client connection lost");
         }
     }));
 }
 
-/// Takes a socket of this machine, in the place of one that no process listens on any more.
+/// Binds a Unix domain socket, replacing a stale socket file that no process listens on.
 #[cfg(unix)]
-pub fn local(path: PathBuf, mode: u32) -> io::Result<Entrance> {
+pub fn bind_unix(path: PathBuf, mode: u32) -> io::Result<ClientListener> {
     use std::os::unix::fs::{FileTypeExt, PermissionsExt};
-    if let Ok(there) = std::fs::symlink_metadata(&path)
-        && there.file_type().is_socket()
+    if let Ok(existing) = std::fs::symlink_metadata(&path)
+        && existing.file_type().is_socket()
     {
         if std::os::unix::net::UnixStream::connect(&path).is_ok() {
             return Err(io::ErrorKind::AddrInUse.into());
@@ -235,5 +230,5 @@ pub fn local(path: PathBuf, mode: u32) -> io::Result<Entrance> {
     }
     let listener = UnixListener::bind(&path)?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode))?;
-    Ok(Entrance::Local(listener, path))
+    Ok(ClientListener::Unix(listener, path))
 }

@@ -4,12 +4,12 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use trilith_frontend::stats::{Metric, Stats, metrics};
 
-use crate::server::member::Figures;
+use crate::server::member::ClusterStats;
 use crate::server::process::resident_bytes;
 use crate::server::shared::Shared;
 
-/// All figures in Prometheus's text format.
-pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
+/// Returns the node's metrics in the Prometheus text format.
+pub fn metrics(shared: &Shared, stats: &Stats, cluster: &ClusterStats) -> String {
     let counters = &shared.counters;
     let mut all = Vec::from(metrics! {
         /// Seconds since the node started.

@@ -5,40 +5,40 @@
 
 mod access;
 mod backups;
-mod clocks;
+mod bootstrap;
+mod clock_skew;
 mod cluster;
 mod config;
+mod config_check;
 pub(crate) mod config_file;
 mod config_rewrite;
+mod connect_hint;
+mod cross_protocol;
 mod descriptors;
 mod diagnosis;
-mod foreign;
+mod disk_space;
 #[doc(hidden)]
 pub mod fuzz;
 mod health;
-mod hint;
 mod host;
+mod host_metrics;
 mod http;
-mod joining;
-mod launch;
 mod listen;
-mod live;
+mod live_config;
 mod member;
-mod messages;
 mod metrics;
 pub(crate) mod mode;
 mod notify;
 mod peers;
 mod process;
+mod pubsub;
 mod recovery;
-mod room;
-mod sensible;
 mod sentinel;
 mod sentinel_state;
+mod serve;
 mod shared;
 mod standby;
 mod store;
-mod surroundings;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -55,22 +55,22 @@ use tokio::task::JoinSet;
 pub use crate::failure::Failure;
 pub use crate::signals::signalled;
 #[cfg(feature = "operate")]
-pub(crate) use access::request_password;
+pub(crate) use access::request_password_reset;
 pub(crate) use access::{read_users, write_users};
 #[cfg(feature = "operate")]
-pub(crate) use clocks::{APART_MS as CLOCKS_APART_MS, of_clock};
+pub(crate) use clock_skew::{MAX_CLOCK_SKEW_MS as CLOCKS_APART_MS, skew_message};
 pub(crate) use config::describe;
 pub use config::{
     AccessSettings, AppendFsync, ArchiveSettings, Config, LogFormat, LogLevel, Membership,
     RecoverWhen,
 };
 #[cfg(feature = "operate")]
-pub(crate) use config::{mode_parser, processors};
+pub(crate) use config::{cpu_count, mode_parser};
 pub use config_file::template;
-pub use hint::Hint;
-pub use launch::serve;
-pub(crate) use live::defaults;
+pub use connect_hint::Hint;
+pub(crate) use live_config::defaults;
 pub use member::Member;
+pub use serve::serve;
 pub use trilith_frontend::archive::ArchiveCommand;
 pub use trilith_frontend::info::format_size;
 pub use trilith_frontend::stats::{Metric, Stats};
@@ -80,24 +80,24 @@ pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 
 use crate::task::boxed;
 use access::StartupUsers;
-use listen::Entrance;
-use notify::{Notice, notify};
+use listen::ClientListener;
+use notify::{ServiceState, notify};
 use shared::Shared;
 use tls::ClientTls;
 
-/// A start that takes this long counts as an outage (ring rule 17).
-const SLOW_START: Duration = Duration::from_secs(1);
+/// A startup that takes at least this long counts as an outage (ring rule 17).
+const SLOW_START_THRESHOLD: Duration = Duration::from_secs(1);
 use trilith_frontend::live_settings::Setting;
 use trilith_frontend::{Connection, announcements, leaderless, lifecycle};
 
-/// Ports that are tried where the system chooses one.
-const PAIRS_MOST: usize = 64;
+/// With port 0, the maximum number of attempts to find a client port whose cluster bus port is also free.
+const MAX_PORT_ATTEMPTS: usize = 64;
 
 /// A server that has bound its ports but is not serving clients yet.
 pub struct Server {
-    entrances: Vec<Entrance>,
-    sentinel: Option<Entrance>,
-    /// The port that goes with the clients', if that was for the system to choose.
+    listeners: Vec<ClientListener>,
+    sentinel: Option<ClientListener>,
+    /// The cluster bus listener, bound in advance if the operating system chose the client port.
     bus: Option<net::TcpListener>,
     http: Option<Arc<TcpListener>>,
     shared: Arc<Shared>,
@@ -123,22 +123,25 @@ impl Server {
             .local_addr()
             .map_or(config.port, |address| address.port());
         let sentinel = listen_for_sentinel(&config, tls.clone()).await?;
-        let mut entrances = Vec::new();
+        let mut listeners = Vec::new();
         match (tls, config.tls.tls_port) {
             (Some(tls), Some(tls_port)) if tls_port == config.port => {
-                entrances.push(Entrance::Private(listener, tls));
+                listeners.push(ClientListener::Tls(listener, tls));
             }
             (Some(tls), Some(tls_port)) => {
                 let address = SocketAddr::new(config.bind, tls_port);
-                let private = listen(address, "--tls-port", "--bind").await?;
-                entrances.extend([Entrance::Plain(listener), Entrance::Private(private, tls)]);
+                let tls_listener = listen(address, "--tls-port", "--bind").await?;
+                listeners.extend([
+                    ClientListener::Tcp(listener),
+                    ClientListener::Tls(tls_listener, tls),
+                ]);
             }
-            _ => entrances.push(Entrance::Plain(listener)),
+            _ => listeners.push(ClientListener::Tcp(listener)),
         }
         #[cfg(unix)]
         if let Some(path) = &config.unixsocket {
-            let local = listen::local(path.clone(), config.unixsocketperm);
-            entrances.push(local.map_err(|error| Failure::of_socket(&error, path))?);
+            let unix_listener = listen::bind_unix(path.clone(), config.unixsocketperm);
+            listeners.push(unix_listener.map_err(|error| Failure::from_socket(&error, path))?);
         }
         let shared = Arc::new(shared::new_shared(config, port));
         shared
@@ -146,7 +149,7 @@ impl Server {
             .access
             .set_initial_users(Some(Box::new(users.clone())));
         Ok(Self {
-            entrances,
+            listeners,
             sentinel,
             bus,
             http,
@@ -168,19 +171,19 @@ impl Server {
     /// Fails as [`Member::open`] does, if the data directory is a backup, or if the ACL file is missing and nothing
     /// else protects the node.
     pub async fn open(&mut self) -> Result<Member, Failure> {
-        // Before the store opens its tables.
-        let clients = self.shared.settings.get(Setting::MaxClients);
-        descriptors::make_room(clients.unsigned_abs());
+        // Budget the file descriptors before the store opens its SSTables.
+        let max_clients = self.shared.settings.get(Setting::MaxClients);
+        descriptors::reserve_for_clients(max_clients.unsigned_abs());
         let config = &self.shared.extension.config;
-        // A new node must fail before it founds or joins a cluster.
+        // A new node must fail before it bootstraps or joins a cluster.
         let has_store = config.data.join("META").exists();
         self.users.check_missing_file(has_store)?;
         if !has_store {
             reject_backup(&config.data)?;
         }
-        let is_joining = !has_store && !config.membership.contacts().is_empty();
+        let is_joining = !has_store && !config.membership.seeds().is_empty();
         let state = if is_joining { "joining" } else { "starting" };
-        // In a task of its own: a long replay or recovery on this one must not fail a liveness probe.
+        // Serve probes from a separate task, so that a long replay or recovery cannot fail a liveness probe.
         let mut probes = JoinSet::new();
         if let Some(listener) = &self.http {
             probes.spawn(http::serve_probes(Arc::clone(listener), state));
@@ -202,7 +205,7 @@ impl Server {
     /// data directory.
     pub async fn run(self, member: Member, stop: impl Future<Output = ()>) -> Result<(), Failure> {
         let Self {
-            entrances,
+            listeners,
             sentinel,
             http,
             shared,
@@ -212,12 +215,13 @@ impl Server {
         } = self;
         host::attach(&member, &shared);
 
-        let following = tokio::spawn(boxed(access::follow(
+        let users_task = tokio::spawn(boxed(access::sync_users(
             member.clone(),
             Arc::clone(&shared),
             users,
         )));
-        let mut watching = tokio::spawn(boxed(health::watch(member.clone(), Arc::clone(&shared))));
+        let mut health_task =
+            tokio::spawn(boxed(health::monitor(member.clone(), Arc::clone(&shared))));
         tokio::spawn(boxed(lifecycle::monitor_stale_ranges(
             member.clone(),
             Arc::clone(&shared),
@@ -227,8 +231,8 @@ impl Server {
             Arc::clone(&shared),
         )));
         tokio::spawn(boxed(leaderless::run(member.clone(), Arc::clone(&shared))));
-        let (stepped_down, has_stepped_down) = oneshot::channel();
-        let sentinel_task = sentinel::follow(member.clone(), Arc::clone(&shared), has_stepped_down);
+        let (stepped_down_tx, stepped_down_rx) = oneshot::channel();
+        let sentinel_task = sentinel::run(member.clone(), Arc::clone(&shared), stepped_down_rx);
         let sentinel_task = tokio::spawn(boxed(sentinel_task));
         tokio::spawn(boxed(lifecycle::maintain(
             member.clone(),
@@ -241,54 +245,54 @@ impl Server {
                 Arc::clone(&shared),
             )));
         }
-        let mut accepting = JoinSet::new();
+        let mut accept_tasks = JoinSet::new();
         let serving = async {
             access::await_users(&shared).await;
-            // The port has been open all along, so clients may have sent writes and given up.
-            if bound_at.elapsed() >= SLOW_START {
+            // The port has been bound since startup, so clients may have sent writes and timed out.
+            if bound_at.elapsed() >= SLOW_START_THRESHOLD {
                 member.record_outage();
             }
-            let mut accept = |entrance, connect: listen::Connect| {
+            let mut accept = |listener, connect: listen::Connect| {
                 let (member, shared) = (member.clone(), Arc::clone(&shared));
-                accepting.spawn(boxed(listen::accept(entrance, connect, member, shared)));
+                accept_tasks.spawn(boxed(listen::accept(listener, connect, member, shared)));
             };
-            for entrance in entrances {
-                accept(entrance, Connection::new);
+            for listener in listeners {
+                accept(listener, Connection::new);
             }
-            if let Some(entrance) = sentinel {
-                accept(entrance, Connection::new_sentinel);
+            if let Some(listener) = sentinel {
+                accept(listener, Connection::new_sentinel);
             }
-            notify(Notice::Ready);
+            notify(ServiceState::Ready);
             std::future::pending::<()>().await;
         };
         tokio::select! {
             () = stop => shared.request_shutdown(),
             () = shared.await_shutdown_request() => {}
             () = serving => {}
-            _expelled = &mut watching => shared.request_shutdown(),
+            _expelled = &mut health_task => shared.request_shutdown(),
         }
-        watching.abort();
-        notify(Notice::Stopping);
-        // A client that asks meanwhile is told which node has taken over, and does not lose a connection for it.
+        health_task.abort();
+        notify(ServiceState::Stopping);
+        // Step down while still serving, so that clients are redirected to the new leader instead of being disconnected.
         member.step_down().await;
-        // Sentinel's subscribers learn the new leader before they are disconnected.
-        if stepped_down.send(()).is_ok() {
+        // Notify Sentinel subscribers of the new leader before disconnecting them.
+        if stepped_down_tx.send(()).is_ok() {
             let _ = sentinel_task.await;
         }
         shared.stop();
-        accepting.shutdown().await;
+        accept_tasks.shutdown().await;
         tracing::info!("shutting down: no longer accepting connections");
         shared.drain(&member, None).await;
-        following.abort();
+        users_task.abort();
         let closed = member.close().await;
         match member.expulsion() {
             Some(failure) => Err(failure),
-            None => closed.map_err(|error| Failure::of_close(&error)),
+            None => closed.map_err(|error| Failure::from_close(&error)),
         }
     }
 }
 
-/// Fails if `data` was written by `trilith backup`: a new, empty node there would pass for a restored one.
+/// Fails if `data` was written by `trilith backup`, because a new, empty node there could be mistaken for a restored one.
 fn reject_backup(data: &Path) -> Result<(), Failure> {
     if !(data.join("manifest.json").is_file() && data.join("ranges").is_dir()) {
         return Ok(());
@@ -303,7 +307,7 @@ fn reject_backup(data: &Path) -> Result<(), Failure> {
     ))
 }
 
-/// Takes the port for clients. One that the system chooses comes with the bus's, which has to be free as well.
+/// Binds the client port. If the operating system chooses the port, also binds the matching cluster bus port.
 async fn listen_for_clients(
     config: &Config,
 ) -> Result<(TcpListener, Option<net::TcpListener>), Failure> {
@@ -312,13 +316,13 @@ async fn listen_for_clients(
     if config.port != 0 {
         return Ok((listener, None));
     }
-    // Held until there is a pair, so that the system offers another one each time.
+    // Keep unsuitable ports bound, so that the operating system assigns a different one each time.
     let mut unpaired = Vec::new();
-    for _ in 0..PAIRS_MOST {
+    for _ in 0..MAX_PORT_ATTEMPTS {
         let port = listener.local_addr().map_or(0, |address| address.port());
         let bus = member::bus_address(config, port).and_then(|address| {
             net::TcpListener::bind(address)
-                .map_err(|error| Failure::of_bind(&error, address, "--port", "--bind"))
+                .map_err(|error| Failure::from_bind(&error, address, "--port", "--bind"))
         });
         if let Ok(bus) = bus {
             return Ok((listener, Some(bus)));
@@ -326,7 +330,7 @@ async fn listen_for_clients(
         unpaired.push(listener);
         listener = listen(address, "--port", "--bind").await?;
     }
-    // Opening the bus will say what is wrong.
+    // Opening the cluster bus will report the error.
     Ok((listener, None))
 }
 
@@ -334,19 +338,19 @@ async fn listen_for_clients(
 async fn listen_for_sentinel(
     config: &Config,
     tls: Option<Arc<ClientTls>>,
-) -> Result<Option<Entrance>, Failure> {
+) -> Result<Option<ClientListener>, Failure> {
     let Some(port) = config.sentinel.port() else {
         return Ok(None);
     };
     let address = SocketAddr::new(config.bind, port);
     let listener = listen(address, "--sentinel-port", "--bind").await?;
     Ok(Some(match tls {
-        Some(tls) => Entrance::Private(listener, tls),
-        None => Entrance::Plain(listener),
+        Some(tls) => ClientListener::Tls(listener, tls),
+        None => ClientListener::Tcp(listener),
     }))
 }
 
-/// The options are those that choose the port and the address.
+/// Binds `address`. `port_option` and `address_option` are the flags that an error message names.
 async fn listen(
     address: SocketAddr,
     port_option: &str,
@@ -354,5 +358,5 @@ async fn listen(
 ) -> Result<TcpListener, Failure> {
     TcpListener::bind(address)
         .await
-        .map_err(|error| Failure::of_bind(&error, address, port_option, address_option))
+        .map_err(|error| Failure::from_bind(&error, address, port_option, address_option))
 }

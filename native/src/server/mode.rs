@@ -7,7 +7,7 @@ use trilith::ring::Mode;
 use super::config::Membership;
 use crate::failure::Failure;
 
-/// The mode and its consequence, in one line.
+/// Returns a one-line description of the mode and its effect on clients.
 pub(crate) fn summary(mode: Mode) -> &'static str {
     match mode {
         Mode::Cluster => {
@@ -19,8 +19,8 @@ pub(crate) fn summary(mode: Mode) -> &'static str {
     }
 }
 
-/// Tells the operator that a cluster has grown beyond one node, if that restricts its clients.
-pub(super) fn explain_join(mode: Mode) {
+/// Warns that a cluster has grown beyond one node, if its mode then restricts clients.
+pub(super) fn warn_on_join(mode: Mode) {
     if mode == Mode::Cluster {
         tracing::warn!(
             "this cluster has several nodes and is in cluster mode: transactions, scripts and multi-key commands need \
@@ -30,30 +30,32 @@ pub(super) fn explain_join(mode: Mode) {
     }
 }
 
-/// Tells the operator why clients get CROSSSLOT.
-pub(super) fn explain_crossslot() {
+/// Logs a warning that explains CROSSSLOT errors.
+pub(super) fn warn_on_crossslot() {
     tracing::warn!(
         "a client used keys of several hash slots together, which cluster mode rejects with CROSSSLOT (logged once); \
          give the keys a common hash tag, or use standalone mode; {}",
-        how_to_change(Mode::Standalone)
+        migration_advice(Mode::Standalone)
     );
 }
 
-/// The mode of a node: that of the store in `data` or of the cluster that it joins, if there is one.
+/// Returns a node's mode: that of the store in `data`, else that of the cluster it joins, else the configured one.
 ///
 /// # Errors
-/// These contradict `--mode`, or each other.
+/// Fails if the store's mode, the cluster's mode and `--mode` disagree.
 pub(super) fn choose(
     membership: &Membership,
     data: &Path,
-    of_store: Option<Mode>,
-    of_cluster: Option<Mode>,
+    store_mode: Option<Mode>,
+    cluster_mode: Option<Mode>,
 ) -> Result<Mode, Failure> {
     let data = data.display();
-    match (membership.mode, of_store, of_cluster) {
-        (Some(asked), Some(stored), _) if asked != stored => Err(Failure::new(
-            format!("cannot start in {asked} mode: the store in \"{data}\" is in {stored} mode"),
-            format!("start it without --mode; {}", how_to_change(asked)),
+    match (membership.mode, store_mode, cluster_mode) {
+        (Some(requested), Some(stored), _) if requested != stored => Err(Failure::new(
+            format!(
+                "cannot start in {requested} mode: the store in \"{data}\" is in {stored} mode"
+            ),
+            format!("start it without --mode; {}", migration_advice(requested)),
         )),
         (_, Some(stored), Some(joined)) if stored != joined => Err(Failure::new(
             format!(
@@ -61,18 +63,18 @@ pub(super) fn choose(
             ),
             "start the node with an empty --data directory",
         )),
-        (Some(asked), _, Some(joined)) if asked != joined => Err(Failure::new(
-            format!("cannot start in {asked} mode: the cluster to join is in {joined} mode"),
-            format!("join it without --mode; {}", how_to_change(asked)),
+        (Some(requested), _, Some(joined)) if requested != joined => Err(Failure::new(
+            format!("cannot start in {requested} mode: the cluster to join is in {joined} mode"),
+            format!("join it without --mode; {}", migration_advice(requested)),
         )),
-        _ => Ok(of_store
-            .or(of_cluster)
-            .unwrap_or(membership.founding_mode())),
+        _ => Ok(store_mode
+            .or(cluster_mode)
+            .unwrap_or(membership.bootstrap_mode())),
     }
 }
 
-/// How a cluster's data gets into another mode.
-fn how_to_change(to: Mode) -> String {
+/// Returns advice on migrating a cluster's data to another mode.
+fn migration_advice(to: Mode) -> String {
     format!(
         "to change modes, back the cluster up with `trilith backup`, and load the backup into a new one with \
          `trilith restore --mode {to}`"
@@ -85,12 +87,16 @@ mod tests {
     use crate::server::tests::config;
     use Mode::{Cluster, Standalone};
 
-    fn chosen(options: &[&str], of_store: Option<Mode>, of_cluster: Option<Mode>) -> Option<Mode> {
+    fn chosen(
+        options: &[&str],
+        store_mode: Option<Mode>,
+        cluster_mode: Option<Mode>,
+    ) -> Option<Mode> {
         choose(
             &config(options).membership,
             Path::new("d"),
-            of_store,
-            of_cluster,
+            store_mode,
+            cluster_mode,
         )
         .ok()
     }

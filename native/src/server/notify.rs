@@ -1,40 +1,40 @@
-//! Tells the service manager how the node is: systemd's `Type=notify`.
+//! Reports the node's state to the service manager (systemd's `Type=notify`).
 
 use std::io;
 
-/// The variable with the socket that systemd listens on.
-const SOCKET: &str = "NOTIFY_SOCKET";
+/// The environment variable that holds the address of systemd's socket.
+const SOCKET_ENV_VAR: &str = "NOTIFY_SOCKET";
 
-/// What there is to tell.
+/// A state change to report to the service manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Notice {
-    /// Clients are served.
+pub enum ServiceState {
+    /// The node accepts clients.
     Ready,
-    /// The node is being stopped.
+    /// The node is shutting down.
     Stopping,
 }
 
-/// Whether a service manager expects notices.
+/// Whether a service manager expects notifications.
 pub fn is_supervised() -> bool {
-    std::env::var_os(SOCKET).is_some()
+    std::env::var_os(SOCKET_ENV_VAR).is_some()
 }
 
-/// Tells the service manager, if there is one.
-pub fn notify(notice: Notice) {
-    let told = tell(match notice {
-        Notice::Ready => "READY=1\nSTATUS=Ready to accept connections",
-        Notice::Stopping => "STOPPING=1\nSTATUS=Shutting down",
+/// Notifies the service manager, if there is one.
+pub fn notify(state: ServiceState) {
+    let result = send_state(match state {
+        ServiceState::Ready => "READY=1\nSTATUS=Ready to accept connections",
+        ServiceState::Stopping => "STOPPING=1\nSTATUS=Shutting down",
     });
-    if let Err(error) = told {
+    if let Err(error) = result {
         tracing::warn!(%error, "cannot notify the service manager");
     }
 }
 
 #[cfg(target_os = "linux")]
-fn tell(state: &str) -> io::Result<()> {
+fn send_state(state: &str) -> io::Result<()> {
     use std::os::linux::net::SocketAddrExt;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
-    let Ok(path) = std::env::var(SOCKET) else {
+    let Ok(path) = std::env::var(SOCKET_ENV_VAR) else {
         return Ok(());
     };
     let address = match path.strip_prefix('@') {
@@ -46,6 +46,6 @@ fn tell(state: &str) -> io::Result<()> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn tell(_state: &str) -> io::Result<()> {
+fn send_state(_state: &str) -> io::Result<()> {
     Ok(())
 }

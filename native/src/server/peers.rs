@@ -1,4 +1,4 @@
-//! Serves the requests of other nodes: scripts that a leader runs, and commands that concern every node.
+//! Serves requests from other nodes: scripts that run on the leader, and commands that are broadcast to every node.
 
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock, Weak};
@@ -17,28 +17,28 @@ use crate::workers::Workers;
 const STOPPING: Reply =
     Reply::error("TRYAGAIN the leader is shutting down: nothing was written, try again");
 
-/// Slow scripts that run at a time; more wait. Their threads have normal priority, because a script that is retried
-/// holds up the node's writes.
-const THREADS_MAX: usize = 8;
+/// The maximum number of concurrent slow scripts; further ones are queued. Their threads have normal priority, because a
+/// script that is retried blocks the node's writes.
+const MAX_THREADS: usize = 8;
 
-static THREADS: LazyLock<Workers> = LazyLock::new(|| Workers::new("trilith-script", THREADS_MAX));
+static THREADS: LazyLock<Workers> = LazyLock::new(|| Workers::new("trilith-script", MAX_THREADS));
 
 /// Runs a slow script, or another long task that a client waits for.
 pub fn spawn_slow(runtime: tokio::runtime::Handle, task: Pin<Box<dyn Task>>) {
     THREADS.queue().submit(move || {
-        let _within = runtime.enter();
+        let _guard = runtime.enter();
         block_on(task);
     });
 }
 
-/// Serves the other nodes for as long as the server exists.
-pub struct Peers {
+/// Handles requests from other nodes for the lifetime of the server.
+pub struct PeerService {
     shared: Weak<Shared>,
     runtime: Handle,
 }
 
-impl Peers {
-    /// Must run within tokio.
+impl PeerService {
+    /// Must be called within a tokio runtime.
     pub fn new(shared: &Arc<Shared>) -> Self {
         Self {
             shared: Arc::downgrade(shared),
@@ -53,13 +53,13 @@ impl Peers {
     ) -> Pin<Box<dyn Task<T>>> {
         let (runtime, mut work) = (self.runtime.clone(), Box::pin(work));
         Box::pin(std::future::poll_fn(move |context| {
-            let _within = runtime.enter();
+            let _guard = runtime.enter();
             work.as_mut().poll(context)
         }))
     }
 }
 
-impl Service for Peers {
+impl Service for PeerService {
     fn spawn(&self, task: Pin<Box<dyn Task>>) -> Option<Pin<Box<dyn Task>>> {
         spawn_slow(self.runtime.clone(), task);
         None
@@ -70,7 +70,7 @@ impl Service for Peers {
         self.within_runtime(async move {
             match shared
                 .as_ref()
-                .and_then(|it| Some((it, it.extension.member.get()?)))
+                .and_then(|shared| Some((shared, shared.extension.member.get()?)))
             {
                 Some((shared, member)) => scripting::import(&exported, shared, member).await,
                 None => ImportResult::Rejected(STOPPING),
@@ -83,7 +83,7 @@ impl Service for Peers {
         self.within_runtime(async move {
             let node = shared
                 .as_ref()
-                .and_then(|it| Some((it, it.extension.member.get()?)));
+                .and_then(|shared| Some((shared, shared.extension.member.get()?)));
             match (node, postcard::from_bytes::<Broadcast>(&request)) {
                 (Some((shared, member)), Ok(broadcast)) => {
                     peers::handle(broadcast, shared, member).await

@@ -9,7 +9,7 @@ use trilith_session::Host;
 pub struct SystemHost(Instant);
 
 impl SystemHost {
-    /// Its monotonic clock starts now.
+    /// Creates a host whose monotonic clock starts at zero now.
     pub fn new() -> Self {
         Self(Instant::now())
     }
@@ -38,14 +38,14 @@ pub fn unix_time_us() -> u128 {
         .map_or(0, |time| time.as_micros())
 }
 
-/// Seconds that processors have worked for this process, for itself and in the system, where that tells.
-pub fn processor_seconds() -> Option<(f64, f64)> {
+/// Returns the user and system CPU time of this process in seconds, if the OS reports them.
+pub fn cpu_seconds() -> Option<(f64, f64)> {
     #[cfg(target_os = "linux")]
     {
-        /// The unit in which Linux tells programs of time, whatever it counts in itself.
+        /// Linux's `USER_HZ`, which is independent of the kernel's internal tick rate.
         const TICKS_PER_SECOND: f64 = 100.0;
         let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-        // The program's name, in parentheses, may have blanks in it.
+        // The program name, in parentheses, may contain spaces.
         let (_, rest) = stat.rsplit_once(") ")?;
         let mut fields = rest.split(' ').skip(11);
         let mut next = || Some(fields.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND);
@@ -55,7 +55,7 @@ pub fn processor_seconds() -> Option<(f64, f64)> {
     None
 }
 
-/// Memory of this process that is resident, where the system tells.
+/// Returns the resident set size of this process, if the OS reports it.
 pub fn resident_bytes() -> Option<u64> {
     #[cfg(target_os = "linux")]
     {

@@ -6,9 +6,9 @@ use tokio::sync::watch;
 use trilith::ring::NodeId;
 use trilith::sorted::SortedMap;
 
-/// What this node knows as a Sentinel.
+/// A Sentinel's view of the leader and of the other Sentinels.
 #[derive(Debug, Default)]
-pub struct Sentinel {
+pub struct SentinelState {
     pub leadership: watch::Sender<Leadership>,
     /// The Sentinel ports of the other members.
     pub ports: watch::Sender<SortedMap<NodeId, u16>>,
@@ -19,6 +19,6 @@ pub struct Sentinel {
 pub struct Leadership {
     /// The current or most recent leader.
     pub last: Option<NodeId>,
-    /// Since when there is none.
+    /// The time at which the leader was lost, while there is none.
     pub lost_at: Option<Instant>,
 }

@@ -1,4 +1,4 @@
-//! What all connections of the native server share besides the front end's state.
+//! State that all connections of the native server share, in addition to the front end's.
 
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
@@ -8,67 +8,69 @@ use trilith::sorted::SortedSet;
 use trilith_session::clients::Origin;
 
 use super::Member;
-use super::cluster::Reached;
+use super::cluster::HostRewriter;
 use super::config::{Config, Password};
-use super::foreign::ForeignConnections;
-use super::live;
+use super::cross_protocol::ForeignConnections;
+use super::live_config;
 use super::process::SystemHost;
-use super::sentinel_state::Sentinel;
+use super::sentinel_state::SentinelState;
 
-/// Shared by all connections.
+/// The state shared by all connections.
 pub type Shared = trilith_frontend::Shared<Member>;
 
 /// The part of [`Shared`] that only the native server has.
 #[derive(Debug)]
 pub struct Extension {
-    /// How the node was started.
+    /// The settings at startup.
     pub config: Config,
-    /// The port for clients, as it was given by the system.
+    /// The client port that was actually bound.
     pub port: u16,
-    /// The node, for the requests of other nodes.
+    /// The cluster node, for serving requests from other nodes.
     pub member: OnceLock<Member>,
-    /// What this node knows as a Sentinel.
-    pub sentinel: Sentinel,
-    /// Connections that spoke another protocol.
+    pub sentinel: SentinelState,
+    /// Counts connections that were closed for using another protocol.
     pub foreign: ForeignConnections,
     /// Whether the wall clock has been too far from those of the other members for a while.
     pub is_clock_skewed: AtomicBool,
     /// The state of CONFIG REWRITE.
-    pub rewrites: Rewrites,
+    pub rewrites: RewriteState,
 }
 
 impl Extension {
-    /// How a client has reached this node.
-    pub fn reached(&self, origin: &Origin) -> Reached {
+    /// Returns the rewriter of the hosts advertised to a client, from the address it connected to and `--client-host`.
+    pub fn host_rewriter(&self, origin: &Origin) -> HostRewriter {
         let to = match origin {
-            Origin::Network { local: to, .. } => Some(*to),
+            Origin::Network { local, .. } => Some(*local),
             Origin::Local(_) => None,
         };
-        Reached::new(to, self.config.membership.client_host.as_deref())
+        HostRewriter::new(to, self.config.membership.client_host.as_deref())
     }
 }
 
-/// What CONFIG REWRITE has to remember.
+/// State that CONFIG REWRITE keeps between calls.
 #[derive(Debug, Default)]
-pub struct Rewrites {
-    /// Settings that CONFIG REWRITE has written. It writes them again even if they are back at the values that the node
-    /// was started with, as the file has others.
+pub struct RewriteState {
+    /// Settings that CONFIG REWRITE has written. They are written again even if they are back at their startup values,
+    /// because the file now has other values.
     pub rewritten: Mutex<SortedSet<&'static str>>,
     /// The last password from CONFIG SET, for CONFIG REWRITE.
     pub password: Mutex<Option<Password>>,
 }
 
-/// For a server that starts now.
+/// Creates the shared state of a starting server.
 pub fn new_shared(config: Config, port: u16) -> Shared {
-    let (live, default_rules) = (live::initial(&config), config.access.of_default());
+    let (live, default_rules) = (
+        live_config::initial(&config),
+        config.access.default_user_rules(),
+    );
     let extension = Extension {
         config,
         port,
         member: OnceLock::new(),
-        sentinel: Sentinel::default(),
+        sentinel: SentinelState::default(),
         foreign: ForeignConnections::default(),
         is_clock_skewed: AtomicBool::new(false),
-        rewrites: Rewrites::default(),
+        rewrites: RewriteState::default(),
     };
     Shared::new(Box::new(SystemHost::new()), live, default_rules, extension)
 }

@@ -1,9 +1,9 @@
 //! Keeps the server running while one of its threads hangs in a write.
 //!
-//! The threads that serve clients write the WAL themselves, which normally is a copy into the page cache. On a stalled
-//! disk one of them hangs, and a small machine has no other. The node could then not report the stall, or even answer a
-//! liveness probe. So the runtime has one more worker, which is blocked until it is needed and costs nothing until then.
-//! It stays in service afterwards, because a worker that has run other tasks may hold some that no other can steal.
+//! The threads that serve clients write the WAL themselves, which is normally a copy into the page cache. On a stalled disk
+//! one of them hangs, and a small machine has no other. The node could then not report the stall, or even respond to a
+//! liveness probe. So the runtime has one extra worker, which is blocked, at no cost, until it is needed. It stays active
+//! afterwards, because a worker that has run other tasks may hold some that no other worker can steal.
 
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::Duration;
@@ -14,16 +14,17 @@ use tokio::task::JoinHandle;
 use trilith::storage::Operation;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The workers count as hung after this many checks. Counting them tolerates a suspension of the process.
+/// The number of checks without progress after which the workers count as hung. Unlike a timeout, a count tolerates
+/// suspension of the process.
 const MAX_CHECKS: u32 = 4;
 
-/// The blocked worker of a runtime. Dropping this releases it.
+/// A runtime's blocked standby worker. Dropping this value releases the worker.
 pub struct Standby {
     runtime: Handle,
-    hold: Option<Sender<()>>,
+    release_on_drop: Option<Sender<()>>,
 }
 
-/// Ends the checks when it is dropped.
+/// The thread that checks for hung workers. Dropping this value stops it.
 pub struct Watchdog(Option<(Sender<()>, thread::JoinHandle<()>)>);
 
 impl Drop for Watchdog {
@@ -36,10 +37,11 @@ impl Drop for Watchdog {
 }
 
 impl Standby {
-    /// Builds a runtime with this many active workers.
+    /// Builds a runtime with `workers` active workers and one standby worker.
     pub fn build(builder: &mut Builder, workers: usize) -> io::Result<(Runtime, Self)> {
         let runtime = builder.worker_threads(workers + 1).build()?;
-        let ((hold, released), (started, has_started)) = (mpsc::channel(), mpsc::channel::<()>());
+        let ((release_on_drop, released), (started, has_started)) =
+            (mpsc::channel(), mpsc::channel::<()>());
         runtime.spawn(async move {
             drop(started);
             let _dropped = released.recv();
@@ -47,13 +49,14 @@ impl Standby {
         let _dropped = has_started.recv();
         let this = Self {
             runtime: runtime.handle().clone(),
-            hold: Some(hold),
+            release_on_drop: Some(release_on_drop),
         };
         Ok((runtime, this))
     }
 
-    /// Releases the worker once no other has run a task for a while, during one disk operation.
-    pub fn watch(
+    /// Starts the watchdog, which releases the standby worker if no task runs for `MAX_CHECKS` checks during one disk
+    /// operation.
+    pub fn start_watchdog(
         mut self,
         oldest_operation: impl Fn() -> Option<Operation> + Send + 'static,
     ) -> io::Result<Watchdog> {
@@ -65,7 +68,7 @@ impl Standby {
                 if operation.is_none() || operation != last {
                     (last, probe, checks) = (operation, None, 0);
                 } else if probe.as_ref().is_none_or(JoinHandle::is_finished) {
-                    // This also wakes an idle worker, in case the one that hangs was the one that polled for I/O.
+                    // The probe also wakes an idle worker, in case the hung worker was the one polling for I/O.
                     (probe, checks) = (Some(self.runtime.spawn(async {})), 0);
                 } else {
                     checks += 1;
@@ -79,7 +82,7 @@ impl Standby {
     }
 
     fn release(&mut self) {
-        if self.hold.take().is_some() {
+        if self.release_on_drop.take().is_some() {
             tracing::warn!("all threads that serve clients are waiting for the disk; adding one");
         }
     }
@@ -102,7 +105,7 @@ mod tests {
             flag.load(SeqCst)
                 .then_some(Operation { id, action, object })
         };
-        let _watchdog = standby.watch(operation).unwrap();
+        let _watchdog = standby.start_watchdog(operation).unwrap();
 
         let ((_hang, hanging), (events, event)) = (mpsc::channel::<()>(), mpsc::channel());
         let first = events.clone();

@@ -1,4 +1,4 @@
-//! How the store of a node is opened.
+//! Derives a node's store options from its settings.
 
 use std::time::Duration;
 
@@ -7,11 +7,10 @@ use trilith::{Options, Sync};
 
 use super::config::{AppendFsync, Config};
 
-/// Segments of the log follow the memory budget between these.
-const SEGMENT_BYTES_MIN: u64 = 1 << 20;
-const SEGMENT_BYTES_MAX: u64 = 64 << 20;
+/// The WAL segment size scales with the memory budget, between these bounds.
+const MIN_SEGMENT_BYTES: u64 = 1 << 20;
+const MAX_SEGMENT_BYTES: u64 = 64 << 20;
 
-/// How a store is opened.
 pub(super) fn store_options(config: &Config) -> Options {
     Options {
         sync: match config.appendfsync {
@@ -20,8 +19,8 @@ pub(super) fn store_options(config: &Config) -> Options {
             AppendFsync::No => Sync::No,
         },
         memory_bytes: usize::try_from(config.memory).unwrap_or(usize::MAX),
-        // What a restart replays is up to a segment more than was in memory.
-        segment_bytes: (config.memory / 8).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX),
+        // A restart replays the unflushed data, plus up to one segment.
+        segment_bytes: (config.memory / 8).clamp(MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES),
         archive: ArchiveOptions {
             stall_timeout: Some(config.stall_timeout),
             ..config.archive.options()

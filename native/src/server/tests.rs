@@ -1,4 +1,4 @@
-//! A server on a loopback port, spoken to over TCP.
+//! Tests of a server on a loopback port, over TCP.
 
 use std::time::Duration;
 
@@ -13,57 +13,57 @@ use super::*;
 use crate::cli::Cli;
 use crate::resp::read_reply;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) fn config(more: &[&str]) -> Config {
+pub(super) fn config(extra_args: &[&str]) -> Config {
     let options = ["trilith", "--port", "0", "--http-port", "0"];
-    Cli::try_parse_from(options.iter().chain(more))
+    Cli::try_parse_from(options.iter().chain(extra_args))
         .unwrap()
         .serve
 }
 
-pub(super) struct Running {
+pub(super) struct TestServer {
     port: u16,
     stop: Option<oneshot::Sender<()>>,
-    ended: tokio::task::JoinHandle<Result<(), Failure>>,
+    task: tokio::task::JoinHandle<Result<(), Failure>>,
     pub(super) member: Member,
     _data: tempfile::TempDir,
 }
 
-/// A node with these options, in a new directory.
-pub(super) async fn start(more: &[&str]) -> Running {
-    start_with(config(more)).await
+/// Starts a node with the given options, in a new temporary directory.
+pub(super) async fn start(extra_args: &[&str]) -> TestServer {
+    start_with(config(extra_args)).await
 }
 
-pub(super) async fn start_with(mut config: Config) -> Running {
+pub(super) async fn start_with(mut config: Config) -> TestServer {
     let data = tempfile::tempdir().unwrap();
     config.data = data.path().join("data");
     let mut server = Server::bind(config).await.unwrap();
     let (port, member) = (server.port(), server.open().await.unwrap());
     let (stop, stopped) = oneshot::channel();
-    let ended = tokio::spawn(server.run(member.clone(), async {
+    let task = tokio::spawn(server.run(member.clone(), async {
         if stopped.await.is_err() {
             std::future::pending::<()>().await;
         }
     }));
-    Running {
+    TestServer {
         port,
         stop: Some(stop),
-        ended,
+        task,
         member,
         _data: data,
     }
 }
 
-impl Running {
+impl TestServer {
     pub(super) async fn connect(&self) -> TcpStream {
         TcpStream::connect(("127.0.0.1", self.port)).await.unwrap()
     }
 
-    /// Waits until the server has stopped, which must have closed its node.
+    /// Waits until the server has stopped, and asserts that it closed its node.
     async fn expect_closed(self) {
-        let ended = tokio::time::timeout(PATIENCE, self.ended).await;
-        ended.unwrap().unwrap().unwrap();
+        let result = tokio::time::timeout(TIMEOUT, self.task).await;
+        result.unwrap().unwrap().unwrap();
         let replies = self
             .member
             .execute(vec![Command::DbSize], Default::default())
@@ -76,31 +76,31 @@ pub(super) async fn send(stream: &mut TcpStream, bytes: &[u8]) {
     stream.write_all(bytes).await.unwrap();
 }
 
-/// Everything up to `text`, which must come.
+/// Asserts that the next bytes on `stream` are `text`.
 pub(super) async fn expect(stream: &mut TcpStream, text: &str) {
     let mut bytes = vec![0; text.len()];
-    let read = tokio::time::timeout(PATIENCE, stream.read_exact(&mut bytes)).await;
+    let read = tokio::time::timeout(TIMEOUT, stream.read_exact(&mut bytes)).await;
     read.expect("a reply in time").expect("a whole reply");
     assert_eq!(String::from_utf8_lossy(&bytes), text);
 }
 
 /// Sends one command, and reads its reply.
-pub(super) async fn ask(stream: &mut TcpStream, line: &str) -> Reply {
+pub(super) async fn query(stream: &mut TcpStream, line: &str) -> Reply {
     send(stream, format!("{line}\r\n").as_bytes()).await;
     let mut input = Vec::new();
     loop {
         if let Some((reply, _)) = read_reply(&input).unwrap() {
             return reply;
         }
-        let read = tokio::time::timeout(PATIENCE, stream.read_buf(&mut input)).await;
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut input)).await;
         assert_ne!(read.expect("a reply in time").unwrap(), 0, "{line}");
     }
 }
 
-pub(super) async fn expect_end(stream: &mut TcpStream) {
+pub(super) async fn expect_eof(stream: &mut TcpStream) {
     let mut rest = Vec::new();
-    let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await;
-    read.expect("the end in time").unwrap();
+    let read = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut rest)).await;
+    read.expect("EOF before the timeout").unwrap();
     assert_eq!(String::from_utf8_lossy(&rest), "");
 }
 
@@ -123,7 +123,7 @@ async fn replies_keep_the_order_of_their_commands() {
 }
 
 #[tokio::test]
-async fn hello_changes_the_protocol_from_its_own_reply_on() {
+async fn hello_switches_the_protocol_starting_with_its_own_reply() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"SET k v\r\nMGET none\r\nHELLO 3\r\n").await;
@@ -145,11 +145,11 @@ async fn hello_changes_the_protocol_from_its_own_reply_on() {
     )
     .await;
     expect(&mut client, "$-1\r\n+OK\r\n").await;
-    expect_end(&mut client).await;
+    expect_eof(&mut client).await;
 }
 
 #[tokio::test]
-async fn a_protocol_error_is_told_after_what_came_before_it() {
+async fn a_protocol_error_follows_the_replies_to_earlier_commands() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"SET k v\r\n*1\r\n?\r\n").await;
@@ -158,11 +158,11 @@ async fn a_protocol_error_is_told_after_what_came_before_it() {
         "+OK\r\n-ERR Protocol error: expected '$', got '?'\r\n",
     )
     .await;
-    expect_end(&mut client).await;
+    expect_eof(&mut client).await;
 }
 
 #[tokio::test]
-async fn a_long_pipeline_whose_replies_are_not_read_does_not_lock_up() {
+async fn a_long_pipeline_with_unread_replies_does_not_deadlock() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(
@@ -171,27 +171,27 @@ async fn a_long_pipeline_whose_replies_are_not_read_does_not_lock_up() {
     )
     .await;
     expect(&mut client, "+OK\r\n").await;
-    // 30 MB of replies and then 24 MB of requests, more than the system holds on the way, all sent
-    // before the first reply is read.
+    // 30 MB of replies and then 24 MB of requests, more than the socket buffers hold, all sent before the first reply is
+    // read.
     let padding = format!("SET other {}\r\n", "y".repeat(60_000));
     let pipeline = "GET k\r\n".repeat(500) + &padding.repeat(400) + "PING\r\n";
-    let sent = tokio::time::timeout(PATIENCE, client.write_all(pipeline.as_bytes())).await;
-    sent.expect("the server takes all requests").unwrap();
-    let one = 8 + 60_000 + 2;
-    let mut left = 500 * one + 400 * 5;
+    let sent = tokio::time::timeout(TIMEOUT, client.write_all(pipeline.as_bytes())).await;
+    sent.expect("the server reads all requests").unwrap();
+    let reply_len = 8 + 60_000 + 2;
+    let mut remaining = 500 * reply_len + 400 * 5;
     let mut buffer = vec![0; 1 << 20];
-    while left > 0 {
-        let most = buffer.len().min(left);
-        let read = tokio::time::timeout(PATIENCE, client.read(&mut buffer[..most])).await;
+    while remaining > 0 {
+        let max_len = buffer.len().min(remaining);
+        let read = tokio::time::timeout(TIMEOUT, client.read(&mut buffer[..max_len])).await;
         let count = read.unwrap().unwrap();
         assert!(count > 0, "the connection ended early");
-        left -= count;
+        remaining -= count;
     }
     expect(&mut client, "+PONG\r\n").await;
 }
 
 #[tokio::test]
-async fn a_large_value_comes_back_whole() {
+async fn a_large_value_round_trips() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     let value = "0123456789abcdef".repeat(200_000);
@@ -210,7 +210,7 @@ async fn a_large_value_comes_back_whole() {
 }
 
 #[tokio::test]
-async fn info_counts_the_commands_before_it() {
+async fn info_reflects_earlier_commands_in_its_pipeline() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(
@@ -227,7 +227,7 @@ async fn info_counts_the_commands_before_it() {
 }
 
 #[tokio::test]
-async fn a_client_too_many_is_told_and_places_come_back() {
+async fn maxclients_rejects_new_clients_until_one_disconnects() {
     let server = start(&["--maxclients", "1"]).await;
     let mut first = server.connect().await;
     send(&mut first, b"PING\r\n").await;
@@ -236,35 +236,35 @@ async fn a_client_too_many_is_told_and_places_come_back() {
     expect(&mut second, "-ERR max number of clients reached\r\n").await;
     send(&mut first, b"QUIT\r\n").await;
     expect(&mut first, "+OK\r\n").await;
-    expect_end(&mut first).await;
+    expect_eof(&mut first).await;
     for _ in 0..100 {
         let mut third = server.connect().await;
         send(&mut third, b"PING\r\n").await;
-        let mut mark = [0];
-        if third.read_exact(&mut mark).await.is_ok() && mark == *b"+" {
+        let mut first_byte = [0];
+        if third.read_exact(&mut first_byte).await.is_ok() && first_byte == *b"+" {
             return;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("the place never came back");
+    panic!("no client was accepted after the first one disconnected");
 }
 
 #[tokio::test]
-async fn a_stop_lets_what_was_sent_finish_then_closes_the_store() {
+async fn shutdown_finishes_pending_commands_then_closes_the_store() {
     let mut server = start(&[]).await;
     let mut client = server.connect().await;
     let mut observer = server.connect().await;
     send(&mut observer, b"MONITOR\r\n").await;
     expect(&mut observer, "+OK\r\n").await;
     send(&mut client, b"DEBUG SLEEP 0.2\r\nSET k v\r\n").await;
-    // The pipeline has been read.
+    // The MONITOR output shows that the server has read the pipeline.
     expect(&mut observer, "+").await;
     let mut idle = server.connect().await;
-    assert_eq!(ask(&mut idle, "ECHO 1").await, Reply::text("1"));
+    assert_eq!(query(&mut idle, "ECHO 1").await, Reply::text("1"));
     server.stop.take().unwrap().send(()).unwrap();
     expect(&mut client, "+OK\r\n+OK\r\n").await;
-    expect_end(&mut client).await;
-    expect_end(&mut idle).await;
+    expect_eof(&mut client).await;
+    expect_eof(&mut idle).await;
     server.expect_closed().await;
 }
 
@@ -274,12 +274,12 @@ async fn shutdown_by_a_client_stops_the_server() {
     let mut client = server.connect().await;
     send(&mut client, b"SET k v\r\nSHUTDOWN NOSAVE\r\n").await;
     expect(&mut client, "+OK\r\n").await;
-    expect_end(&mut client).await;
+    expect_eof(&mut client).await;
     server.expect_closed().await;
 }
 
 #[tokio::test]
-async fn a_busy_port_is_told_with_a_remedy() {
+async fn a_port_in_use_is_reported_with_a_remedy() {
     let server = start(&[]).await;
     let busy = Config {
         port: server.port,
@@ -288,13 +288,13 @@ async fn a_busy_port_is_told_with_a_remedy() {
     let Err(failure) = Server::bind(busy).await else {
         panic!("the port was free");
     };
-    assert!(failure.what.contains("in use"), "{failure}");
+    assert!(failure.message.contains("in use"), "{failure}");
     assert!(failure.remedy.contains("--port"), "{failure}");
 }
 
 #[tokio::test]
-async fn a_client_that_comes_from_elsewhere_needs_a_password() {
-    let keeps_out = |options: &[&str], address: &str| {
+async fn a_remote_client_needs_a_password() {
+    let is_rejected = |options: &[&str], address: &str| {
         let shared = shared::new_shared(config(options), 0);
         shared
             .hub
@@ -303,26 +303,29 @@ async fn a_client_that_comes_from_elsewhere_needs_a_password() {
             .protected_mode_error(address.parse().unwrap())
             .is_some()
     };
-    for elsewhere in ["192.0.2.1", "2001:db8::1"] {
-        assert!(keeps_out(&[], elsewhere));
-        assert!(!keeps_out(&["--requirepass", "pw"], elsewhere));
-        assert!(!keeps_out(&["--protected-mode", "no"], elsewhere));
+    for remote in ["192.0.2.1", "2001:db8::1"] {
+        assert!(is_rejected(&[], remote));
+        assert!(!is_rejected(&["--requirepass", "pw"], remote));
+        assert!(!is_rejected(&["--protected-mode", "no"], remote));
     }
-    for here in ["127.0.0.1", "::1", "::ffff:127.0.0.1"] {
-        assert!(!keeps_out(&[], here));
+    for loopback in ["127.0.0.1", "::1", "::ffff:127.0.0.1"] {
+        assert!(!is_rejected(&[], loopback));
     }
 }
 
 #[tokio::test]
-async fn clients_from_elsewhere_wait_until_it_is_known_whether_there_is_a_password() {
+async fn remote_clients_are_rejected_until_the_acl_users_are_loaded() {
     let shared = shared::new_shared(config(&["--requirepass", "pw"]), 0);
-    let told = |address: &str| shared.protected_mode_error(address.parse().unwrap());
-    assert_eq!(told("192.0.2.1"), Some(trilith_frontend::access::STARTING));
-    assert_eq!(told("127.0.0.1"), None);
+    let rejection = |address: &str| shared.protected_mode_error(address.parse().unwrap());
+    assert_eq!(
+        rejection("192.0.2.1"),
+        Some(trilith_frontend::access::STARTING)
+    );
+    assert_eq!(rejection("127.0.0.1"), None);
     shared
         .hub
         .set_users(UsersStatus::Current, 0, Default::default());
-    assert_eq!(told("192.0.2.1"), None);
+    assert_eq!(rejection("192.0.2.1"), None);
 }
 
 #[tokio::test]
@@ -335,7 +338,7 @@ async fn scan_visits_every_key_once() {
     }
     let (mut cursor, mut seen) = ("0".to_owned(), Vec::new());
     loop {
-        let reply = ask(&mut client, &format!("SCAN {cursor} MATCH k* COUNT 7")).await;
+        let reply = query(&mut client, &format!("SCAN {cursor} MATCH k* COUNT 7")).await;
         let Reply::Array(parts) = reply else {
             panic!("not a list");
         };
@@ -354,10 +357,13 @@ async fn scan_visits_every_key_once() {
 }
 
 #[tokio::test]
-async fn a_paused_write_does_not_run_once_its_client_is_gone() {
+async fn a_paused_write_does_not_run_after_its_client_disconnects() {
     let server = start(&[]).await;
     let operator = &mut server.connect().await;
-    assert_eq!(ask(operator, "CLIENT PAUSE 600000 WRITE").await, Reply::OK);
+    assert_eq!(
+        query(operator, "CLIENT PAUSE 600000 WRITE").await,
+        Reply::OK
+    );
     for is_killed in [true, false] {
         let mut client = server.connect().await;
         // Replies to earlier commands are sent when the wait begins.
@@ -365,13 +371,13 @@ async fn a_paused_write_does_not_run_once_its_client_is_gone() {
         expect(&mut client, "$1\r\n1\r\n").await;
         match is_killed {
             true => assert_eq!(
-                ask(operator, "CLIENT KILL TYPE normal").await,
+                query(operator, "CLIENT KILL TYPE normal").await,
                 Reply::Int(1)
             ),
             false => client.shutdown().await.unwrap(),
         }
-        expect_end(&mut client).await;
-        assert_eq!(ask(operator, "GET k").await, Reply::Null);
+        expect_eof(&mut client).await;
+        assert_eq!(query(operator, "GET k").await, Reply::Null);
     }
 }
 
@@ -379,15 +385,18 @@ async fn a_paused_write_does_not_run_once_its_client_is_gone() {
 async fn a_paused_client_receives_its_messages() {
     let server = start(&[]).await;
     let (operator, client) = (&mut server.connect().await, &mut server.connect().await);
-    assert_eq!(ask(operator, "CLIENT PAUSE 600000 WRITE").await, Reply::OK);
+    assert_eq!(
+        query(operator, "CLIENT PAUSE 600000 WRITE").await,
+        Reply::OK
+    );
     send(client, b"MONITOR\r\nSET k v\r\n").await;
     expect(client, "+OK\r\n").await;
-    assert_eq!(ask(operator, "GET k").await, Reply::Null);
+    assert_eq!(query(operator, "GET k").await, Reply::Null);
     expect(client, "+").await;
 }
 
 #[tokio::test]
-async fn a_transaction_that_kills_its_own_client_is_answered_first() {
+async fn a_transaction_that_kills_its_own_client_still_gets_its_reply() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(
@@ -396,7 +405,7 @@ async fn a_transaction_that_kills_its_own_client_is_answered_first() {
     )
     .await;
     expect(&mut client, "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n").await;
-    expect_end(&mut client).await;
+    expect_eof(&mut client).await;
 }
 
 #[tokio::test]
@@ -415,14 +424,17 @@ async fn each_reply_skip_skips_the_next_reply() {
 async fn client_caching_applies_to_the_next_command_even_if_that_reads_no_key() {
     let server = start(&[]).await;
     let client = &mut server.connect().await;
-    ask(client, "HELLO 3").await;
+    query(client, "HELLO 3").await;
     send(
         client,
         b"CLIENT TRACKING ON OPTOUT\r\nCLIENT CACHING NO\r\nPING\r\nGET k\r\n",
     )
     .await;
     expect(client, "+OK\r\n+OK\r\n+PONG\r\n_\r\n").await;
-    assert_eq!(ask(&mut server.connect().await, "SET k v").await, Reply::OK);
+    assert_eq!(
+        query(&mut server.connect().await, "SET k v").await,
+        Reply::OK
+    );
     expect(client, ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n").await;
 }
 

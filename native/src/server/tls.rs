@@ -1,4 +1,4 @@
-//! TLS for clients: the node shows its certificate, and may want to see theirs.
+//! TLS for client connections, with optional verification of client certificates.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,15 +12,14 @@ use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-use crate::credentials::{Content, Kept, Purpose, warn_if_open_to_others};
+use crate::credentials::{FileContent, PemLoader, Reloadable, warn_if_open_to_others};
 use crate::failure::Failure;
 use crate::stream::Stream;
 
-/// A handshake takes no longer.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-const FILES: Purpose = Purpose {
-    user: "client TLS",
+const PEM_FILES: PemLoader = PemLoader {
+    component: "client TLS",
     remedy: "provide PEM files: the server certificate (--tls-cert-file), its unencrypted key (--tls-key-file) \
              and the CA that signs client certificates (--tls-ca-cert-file)",
 };
@@ -118,15 +117,14 @@ pub enum ClientCertificates {
     Optional,
 }
 
-/// What the node shows clients, and which certificates it believes. Files that have changed count for connections that
-/// are made from then on.
-pub struct ClientTls(Kept<TlsAcceptor>);
+/// The server certificate and trusted CAs for client connections. Changed files are reloaded, and apply to new connections.
+pub struct ClientTls(Reloadable<TlsAcceptor>);
 
 impl ClientTls {
-    /// Reads the files, if clients may speak TLS at all.
+    /// Loads the certificate files. Returns `None` if client TLS is disabled.
     ///
     /// # Errors
-    /// A file cannot be read, is missing, or does not hold what it should.
+    /// Fails if a file is missing, unreadable or invalid.
     pub fn read(settings: &TlsSettings) -> Result<Option<Self>, Failure> {
         if settings.tls_port.is_none() {
             return Ok(None);
@@ -135,7 +133,7 @@ impl ClientTls {
         else {
             return Err(Failure::new(
                 "--tls-port requires --tls-cert-file and --tls-key-file",
-                FILES.remedy,
+                PEM_FILES.remedy,
             ));
         };
         let mut files = vec![certificate.clone(), key.clone()];
@@ -147,55 +145,56 @@ impl ClientTls {
                     "set --tls-ca-cert-file, or disable client certificates with --tls-auth-clients no",
                 ));
             }
-            (_, Some(authority)) => files.push(authority.clone()),
+            (_, Some(ca)) => files.push(ca.clone()),
         }
-        let (wanted, protocols) = (settings.tls_auth_clients, settings.tls_protocols);
-        let make = move |contents: &[Content]| acceptor(contents, wanted, protocols);
-        let kept = Kept::read("client TLS", files, make)?;
+        let (client_auth, protocols) = (settings.tls_auth_clients, settings.tls_protocols);
+        let build =
+            move |contents: &[FileContent]| build_acceptor(contents, client_auth, protocols);
+        let reloadable = Reloadable::read("client TLS", files, build)?;
         warn_if_open_to_others(key);
-        Ok(Some(Self(kept)))
+        Ok(Some(Self(reloadable)))
     }
 
-    /// Makes a connection private.
+    /// Performs the TLS handshake.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
-        let accepted = self.0.current().accept(stream);
-        match tokio::time::timeout(HANDSHAKE, accepted).await {
-            Ok(stream) => Ok(Stream::Private(Box::new(stream?.into()))),
-            Err(_late) => Err(io::ErrorKind::TimedOut.into()),
+        let handshake = self.0.current().accept(stream);
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+            Ok(stream) => Ok(Stream::Tls(Box::new(stream?.into()))),
+            Err(_elapsed) => Err(io::ErrorKind::TimedOut.into()),
         }
     }
 }
 
-fn acceptor(
-    contents: &[Content],
-    wanted: ClientCertificates,
+fn build_acceptor(
+    contents: &[FileContent],
+    client_auth: ClientCertificates,
     protocols: Protocols,
 ) -> Result<TlsAcceptor, Failure> {
     let [certificate, key, ..] = contents else {
-        unreachable!("two files at least are read")
+        unreachable!("the certificate and key files are always read")
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let of_pair = |error| FILES.unusable("certificate or key", certificate, &error);
+    let key_pair_error = |error| PEM_FILES.load_error("certificate or key", certificate, &error);
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&protocols.versions())
-        .map_err(of_pair)?;
+        .map_err(key_pair_error)?;
     let builder = match contents.get(2) {
         None => builder.with_no_client_auth(),
-        Some(authority) => {
-            let roots = Arc::new(FILES.authorities(authority)?);
+        Some(ca) => {
+            let roots = Arc::new(PEM_FILES.root_store(ca)?);
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider);
-            let verifier = match wanted {
+            let verifier = match client_auth {
                 ClientCertificates::Optional => verifier.allow_unauthenticated(),
                 _ => verifier,
             };
             let verifier = verifier
                 .build()
-                .map_err(|error| FILES.unusable("CA certificate", authority, &error))?;
+                .map_err(|error| PEM_FILES.load_error("CA certificate", ca, &error))?;
             builder.with_client_cert_verifier(verifier)
         }
     };
     let config = builder
-        .with_single_cert(FILES.certificates(certificate)?, FILES.key(key)?)
-        .map_err(of_pair)?;
+        .with_single_cert(PEM_FILES.certificates(certificate)?, PEM_FILES.key(key)?)
+        .map_err(key_pair_error)?;
     Ok(Arc::new(config).into())
 }

@@ -1,4 +1,4 @@
-//! A WebSocket as a stream of bytes: where one message ends and the next begins means nothing.
+//! Adapts a WebSocket to a byte stream. Message boundaries are ignored.
 
 use std::io;
 use std::pin::Pin;
@@ -13,24 +13,24 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-/// The longest message, either way. A message is held whole before any of it is read, so it is short; what is longer
-/// comes in several.
-const MESSAGE_BYTES_MAX: usize = 64 * 1024;
+/// The maximum message size, in both directions. It is small because a message is buffered whole before it is read; longer
+/// data is split across messages.
+const MAX_MESSAGE_BYTES: usize = 64 * 1024;
 
-/// See the module.
+/// A server-side WebSocket that implements `AsyncRead` and `AsyncWrite` over binary messages.
 pub struct WebSocket {
     messages: WebSocketStream<TokioIo<Upgraded>>,
-    /// What is left of the message that was read last.
+    /// The unread remainder of the last message.
     rest: Bytes,
 }
 
 impl WebSocket {
-    /// Once HTTP has let go of the connection.
+    /// Waits for the HTTP upgrade to complete, and wraps the connection.
     pub(crate) async fn open(upgrade: OnUpgrade) -> io::Result<Self> {
         let upgraded = upgrade.await.map_err(io::Error::other)?;
         let config = WebSocketConfig::default()
-            .max_message_size(Some(MESSAGE_BYTES_MAX))
-            .max_frame_size(Some(MESSAGE_BYTES_MAX));
+            .max_message_size(Some(MAX_MESSAGE_BYTES))
+            .max_frame_size(Some(MAX_MESSAGE_BYTES));
         let io = TokioIo::new(upgraded);
         Ok(Self {
             messages: WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await,
@@ -39,8 +39,8 @@ impl WebSocket {
     }
 }
 
-/// The connection's own errors stay what they are; whatever else is wrong is the other side's.
-fn failed(error: Error) -> io::Error {
+/// Passes I/O errors through, and reports any other error as invalid data from the peer.
+fn to_io_error(error: Error) -> io::Error {
     match error {
         Error::Io(error) => error,
         error => io::Error::new(io::ErrorKind::InvalidData, error),
@@ -58,13 +58,14 @@ impl AsyncRead for WebSocket {
             match ready!(Pin::new(&mut this.messages).poll_next(cx)) {
                 Some(Ok(Message::Binary(bytes))) => this.rest = bytes,
                 Some(Ok(Message::Text(_))) => {
-                    let why = "unexpected WebSocket text message; send commands as binary messages";
-                    return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
+                    let message =
+                        "unexpected WebSocket text message; send commands as binary messages";
+                    return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, message)));
                 }
-                // Pings are answered by themselves, and the end is told after it was announced.
+                // tungstenite replies to pings itself, and ends the stream after a close frame.
                 Some(Ok(_)) => {}
                 None | Some(Err(Error::ConnectionClosed)) => return Poll::Ready(Ok(())),
-                Some(Err(error)) => return Poll::Ready(Err(failed(error))),
+                Some(Err(error)) => return Poll::Ready(Err(to_io_error(error))),
             }
         }
         let count = this.rest.len().min(buf.remaining());
@@ -80,20 +81,20 @@ impl AsyncWrite for WebSocket {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let mut messages = Pin::new(&mut self.get_mut().messages);
-        ready!(messages.as_mut().poll_ready(cx)).map_err(failed)?;
-        let part = &buf[..buf.len().min(MESSAGE_BYTES_MAX)];
+        ready!(messages.as_mut().poll_ready(cx)).map_err(to_io_error)?;
+        let part = &buf[..buf.len().min(MAX_MESSAGE_BYTES)];
         let message = Message::Binary(Bytes::copy_from_slice(part));
-        messages.start_send(message).map_err(failed)?;
+        messages.start_send(message).map_err(to_io_error)?;
         Poll::Ready(Ok(part.len()))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let messages = Pin::new(&mut self.get_mut().messages);
-        messages.poll_flush(cx).map_err(failed)
+        messages.poll_flush(cx).map_err(to_io_error)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let messages = Pin::new(&mut self.get_mut().messages);
-        messages.poll_close(cx).map_err(failed)
+        messages.poll_close(cx).map_err(to_io_error)
     }
 }

@@ -1,4 +1,4 @@
-//! What only Linux does.
+//! Linux-specific operations.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,33 +13,33 @@ use rustix::mm::Advice;
 /// Whether the peer has closed its side of a socket, even if input is left to read.
 #[cfg(feature = "server")]
 pub(crate) fn has_hung_up(socket: &socket2::SockRef<'_>) -> bool {
-    let mut polled = libc::pollfd {
+    let mut poll_fd = libc::pollfd {
         fd: socket.as_raw_fd(),
         events: libc::POLLRDHUP,
         revents: 0,
     };
     // SAFETY: the pointer is to one `pollfd`, which outlives the call.
-    unsafe { libc::poll(&raw mut polled, 1, 0) > 0 }
+    unsafe { libc::poll(&raw mut poll_fd, 1, 0) > 0 }
 }
 
-/// The bytes, if all of them are in the page cache; `None` if not. `Unsupported` where the kernel or
-/// the file system cannot answer.
+/// Reads bytes only if all of them are in the page cache, and otherwise returns `None`. Fails with `Unsupported` if the
+/// kernel or the file system lacks `RWF_NOWAIT`.
 pub(crate) fn read_cached(file: &File, offset: u64, len: usize) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::<u8>::with_capacity(len);
-    let piece = libc::iovec {
+    let iovec = libc::iovec {
         iov_base: bytes.as_mut_ptr().cast(),
         iov_len: len,
     };
-    // The raw call: not every libc has a wrapper, and of those some take offsets of 32 bits. SAFETY: `piece` describes
-    // `len` bytes that `bytes` owns and nothing else refers to.
+    // Use the raw system call: some libcs have no wrapper, and some wrappers take 32-bit offsets.
+    // SAFETY: `iovec` describes `len` bytes that `bytes` owns and nothing else refers to.
     let read = unsafe {
         libc::syscall(
             libc::SYS_preadv2,
             libc::c_long::from(file.as_raw_fd()),
-            &raw const piece,
+            &raw const iovec,
             1 as libc::c_long,
             offset as libc::c_long,
-            // The upper half where a long has 32 bits; shifted out by the kernel where it has 64.
+            // The upper half of the offset if `long` has 32 bits. The kernel shifts it out if `long` has 64.
             (offset >> 32) as libc::c_long,
             libc::c_long::from(libc::RWF_NOWAIT),
         )
@@ -48,7 +48,7 @@ pub(crate) fn read_cached(file: &File, offset: u64, len: usize) -> io::Result<Op
         let error = io::Error::last_os_error();
         return match error.raw_os_error() {
             Some(libc::EAGAIN | libc::EINTR) => Ok(None),
-            // EINVAL is what a kernel says that knows the call but not the flag.
+            // A kernel that has the call but not the flag returns EINVAL.
             Some(libc::ENOSYS | libc::EOPNOTSUPP | libc::EINVAL | libc::EPERM) => {
                 Err(io::ErrorKind::Unsupported.into())
             }
@@ -63,13 +63,13 @@ pub(crate) fn read_cached(file: &File, offset: u64, len: usize) -> io::Result<Op
     Ok(Some(bytes))
 }
 
-/// Saves each read the check whether to update the file's access time.
+/// Sets `O_NOATIME`, so that reads skip the check for an access time update.
 pub(crate) fn skip_access_times(file: &File) {
-    // Only the file's owner may ask for it, and reads work either way.
+    // Only the file's owner may set the flag, and reads work without it.
     let _ = rustix::fs::fcntl_setfl(file, OFlags::NOATIME);
 }
 
-/// Sets space aside and moves the end of the file behind it, so that later writes change no metadata.
+/// Allocates disk space and extends the file over it, so that later writes change no metadata.
 pub(crate) fn preallocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
     match rustix::fs::fallocate(file, FallocateFlags::empty(), offset, len) {
         Ok(()) => Ok(()),
@@ -82,7 +82,7 @@ pub(crate) fn preallocate(file: &File, offset: u64, len: u64) -> io::Result<()> 
 
 /// Starts writing dirty pages back without waiting for them, so that a later sync finds little to do.
 pub(crate) fn start_writeback(file: &File, offset: u64, len: u64) {
-    // SAFETY: takes plain numbers. A hint: its failure changes nothing.
+    // SAFETY: the call takes no pointers. It is only a hint, so its result is ignored.
     unsafe {
         libc::sync_file_range(
             file.as_raw_fd(),
@@ -96,61 +96,61 @@ pub(crate) fn start_writeback(file: &File, offset: u64, len: u64) {
 /// Removes the clean pages of a part of a file from the page cache.
 pub(crate) fn evict_pages(file: &File, offset: u64, len: u64) {
     if let len @ Some(_) = NonZero::new(len) {
-        // A hint: its failure changes nothing.
+        // Only a hint, so its result is ignored.
         let _ = rustix::fs::fadvise(file, offset, len, rustix::fs::Advice::DontNeed);
     }
 }
 
-/// A number that differs from boot to boot.
+/// Returns the kernel's boot ID, which changes with every boot.
 pub(crate) fn boot_id() -> Option<u128> {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     u128::from_str_radix(&text.trim().replace('-', ""), 16).ok()
 }
 
-/// Milliseconds since the Unix epoch, as of the last timer tick: a few nanoseconds to ask.
+/// Returns milliseconds since the Unix epoch, as of the last timer tick. Takes only a few nanoseconds.
 pub(crate) fn coarse_wall_ms() -> u64 {
     use rustix::time::{ClockId, clock_gettime};
     let now = clock_gettime(ClockId::RealtimeCoarse);
-    // Before 1970 there was no store.
+    // A time before 1970 becomes 0.
     let ms = now.tv_sec * 1000 + now.tv_nsec / 1_000_000;
     u64::try_from(ms).unwrap_or(0)
 }
 
-/// Asks for huge pages in the whole pages of a region.
+/// Requests transparent huge pages for the whole pages in a region.
 pub(crate) fn advise_huge(start: *const u8, bytes: usize) {
-    // SAFETY: it changes neither the content nor the validity of a page.
+    // SAFETY: this advice changes neither the contents nor the validity of a page.
     unsafe { advise(start, bytes, Advice::LinuxHugepage) };
 }
 
-/// Has the whole pages of a region there, as if they had been written to. Since Linux 5.14.
+/// Prefaults the whole pages in a region for writing. Requires Linux 5.14.
 pub(crate) fn populate(start: *const u8, bytes: usize) {
-    // SAFETY: as above.
+    // SAFETY: this advice changes neither the contents nor the validity of a page.
     unsafe { advise(start, bytes, Advice::LinuxPopulateWrite) };
 }
 
-/// Gives the whole pages of a region back: they are zeroes when they are touched again.
+/// Returns the whole pages in a region to the OS. They read as zeroes afterwards.
 ///
 /// # Safety
-/// The region is the caller's, and no reader of it minds the zeroes.
+/// The caller must own the region, and all of its readers must tolerate the zeroes.
 pub(crate) unsafe fn release(start: *const u8, bytes: usize) {
-    // SAFETY: the caller sees to it.
+    // SAFETY: guaranteed by the caller.
     unsafe { advise(start, bytes, Advice::LinuxDontNeed) };
 }
 
-/// Gives a kind of advice on the whole pages of a region.
+/// Calls `madvise` on the whole pages in a region.
 ///
 /// # Safety
-/// No reader of the region minds what the advice does to its content.
+/// All readers of the region must tolerate the effect of `advice` on its contents.
 unsafe fn advise(start: *const u8, bytes: usize, advice: Advice) {
-    let page = rustix::param::page_size();
-    let skipped = start.align_offset(page);
-    let whole = bytes.saturating_sub(skipped) / page * page;
-    if whole == 0 {
+    let page_size = rustix::param::page_size();
+    let skipped = start.align_offset(page_size);
+    let aligned_len = bytes.saturating_sub(skipped) / page_size * page_size;
+    if aligned_len == 0 {
         return;
     }
-    let first = start.wrapping_add(skipped).cast_mut().cast();
-    // SAFETY: none of them makes a page invalid; the caller answers for the rest.
-    if let Err(error) = unsafe { rustix::mm::madvise(first, whole, advice) } {
+    let aligned_start = start.wrapping_add(skipped).cast_mut().cast();
+    // SAFETY: no advice used here invalidates a page; the caller guarantees the rest.
+    if let Err(error) = unsafe { rustix::mm::madvise(aligned_start, aligned_len, advice) } {
         tracing::debug!(%error, bytes, ?advice, "madvise failed");
     }
 }
@@ -169,8 +169,8 @@ struct SchedAttr {
     period_ns: u64,
 }
 
-/// Sets whether this thread lets others run first. Its share of the processor stays the same, so this is reversible
-/// without privileges.
+/// Sets whether this thread is scheduled as a background thread. Its CPU share is unchanged, so this is reversible without
+/// privileges.
 ///
 /// Under `SCHED_BATCH` a thread preempts no other when it wakes up. Since Linux 6.12, a time slice above the default also
 /// lets waking threads preempt it at once.
@@ -196,15 +196,15 @@ pub(crate) fn set_background(is_background: bool) {
     }
 }
 
-/// How long a thread has run, and how long it has waited for a processor.
+/// A thread's scheduler statistics: its run time, and its time waiting for a CPU.
 pub(crate) struct SchedStat(File);
 
 impl SchedStat {
-    pub(crate) fn of_this_thread() -> Option<Self> {
+    pub(crate) fn for_current_thread() -> Option<Self> {
         File::open("/proc/thread-self/schedstat").ok().map(Self)
     }
 
-    /// `None` if that cannot be told any more.
+    /// Returns the run time and the wait time, or `None` if they can no longer be read.
     pub(crate) fn read(&self) -> Option<(Duration, Duration)> {
         let mut text = [0; 64];
         let length = self.0.read_at(&mut text, 0).ok()?;
@@ -215,25 +215,25 @@ impl SchedStat {
     }
 }
 
-/// A child that is started by this thread ends with it, and so with this process, however that ends.
+/// Makes the child get SIGKILL when the spawning thread exits, and therefore whenever this process exits.
 #[cfg(feature = "operate")]
-pub(crate) fn end_with_this_thread(command: &mut std::process::Command) {
+pub(crate) fn kill_on_parent_exit(command: &mut std::process::Command) {
     use std::os::unix::process::CommandExt;
 
     use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
 
     let parent = getpid();
-    let arrange = move || {
+    let set_death_signal = move || {
         set_parent_process_death_signal(Some(Signal::KILL))?;
-        // It may have ended before that was arranged.
+        // The parent may have exited before the signal was set.
         if getppid() == Some(parent) {
             Ok(())
         } else {
             Err(io::ErrorKind::BrokenPipe.into())
         }
     };
-    // SAFETY: between fork and exec it makes two system calls; it takes no lock and allocates nothing.
+    // SAFETY: between fork and exec, the closure makes two system calls, takes no lock and allocates nothing.
     unsafe {
-        command.pre_exec(arrange);
+        command.pre_exec(set_death_signal);
     }
 }

@@ -1,5 +1,5 @@
-//! What std does not offer, or offers differently by system. Each arm has the same functions; where a
-//! system cannot do a thing, the function says so and its caller has another way.
+//! Platform-specific operations that std lacks. Every platform's module has the same functions. A function that a platform
+//! cannot support reports that, and its caller falls back.
 
 #[cfg(unix)]
 mod unix;
@@ -24,11 +24,11 @@ mod portable;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 pub(crate) use portable::*;
 
-/// The `tracing` target of warnings about the system, which the tools print too.
+/// The `tracing` target of warnings about the OS, which the command-line tools also print.
 #[cfg(any(unix, feature = "server"))]
 pub(crate) const LOG_TARGET: &str = module_path!();
 
-/// How [`OpenDir::open_file`] opens a file.
+/// The access mode for [`OpenDir::open_file`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenMode {
     Read,
@@ -37,7 +37,7 @@ pub(crate) enum OpenMode {
     CreateNew,
     /// For writing; an existing file is truncated.
     Create,
-    /// As `Create`, and only the owner has access to a new file.
+    /// Like `Create`, but only the owner can access a new file.
     #[cfg(feature = "server")]
     CreatePrivate,
 }

@@ -1,26 +1,26 @@
-//! What only Linux does: here each says that it cannot, and the caller has another way.
+//! Fallbacks for the Linux-specific operations. Most are no-ops, or report that they are unsupported.
 
 use std::fs::File;
 use std::io;
 use std::time::Duration;
 
-/// Never from the cache alone.
+/// Unsupported: reads cannot be restricted to the page cache.
 pub(crate) fn read_cached(_file: &File, _offset: u64, _len: usize) -> io::Result<Option<Vec<u8>>> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Space is not set aside.
+/// Unsupported: disk space is not preallocated.
 pub(crate) fn preallocate(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// The system writes back when it sees fit.
+/// No-op: writeback is left to the OS.
 pub(crate) fn start_writeback(_file: &File, _offset: u64, _len: u64) {}
 
-/// The system evicts pages when it sees fit.
+/// No-op: page cache eviction is left to the OS.
 pub(crate) fn evict_pages(_file: &File, _offset: u64, _len: u64) {}
 
-/// Not known.
+/// Returns `None`: no boot ID is available.
 pub(crate) fn boot_id() -> Option<u128> {
     None
 }
@@ -32,26 +32,26 @@ pub(crate) fn coarse_wall_ms() -> u64 {
     since.map_or(0, |time| time.as_millis() as u64)
 }
 
-/// Not asked for.
+/// No-op: huge pages are not requested.
 pub(crate) fn advise_huge(_start: *const u8, _bytes: usize) {}
 
-/// Nothing is known to be done ahead here.
+/// No-op: pages are not prefaulted.
 pub(crate) fn populate(_start: *const u8, _bytes: usize) {}
 
-/// They stay with the process.
+/// No-op: the pages are not returned to the OS.
 ///
 /// # Safety
-/// There is nothing to it.
+/// Always safe. It is `unsafe` only to match the Linux version.
 pub(crate) unsafe fn release(_start: *const u8, _bytes: usize) {}
 
-/// Threads are all alike.
+/// No-op: all threads keep the same scheduling policy.
 pub(crate) fn set_background(_is_background: bool) {}
 
-/// Not counted.
+/// Uninhabited: scheduler statistics are unavailable.
 pub(crate) enum SchedStat {}
 
 impl SchedStat {
-    pub(crate) fn of_this_thread() -> Option<Self> {
+    pub(crate) fn for_current_thread() -> Option<Self> {
         None
     }
 
@@ -60,14 +60,14 @@ impl SchedStat {
     }
 }
 
-/// A child does not end with this thread: the code that starts it has to end it.
+/// No-op: the child outlives this thread, so the caller must terminate it.
 #[cfg(all(unix, feature = "operate"))]
-pub(crate) fn end_with_this_thread(_command: &mut std::process::Command) {}
+pub(crate) fn kill_on_parent_exit(_command: &mut std::process::Command) {}
 
-/// Not possible for a single file.
+/// No-op: access time updates cannot be disabled for a single file.
 pub(crate) fn skip_access_times(_file: &File) {}
 
-/// Whether the peer has closed its side of a non-blocking socket. That shows only once all of its input has been read.
+/// Whether the peer has closed its side of a non-blocking socket. Detected only once all input has been read.
 #[cfg(feature = "server")]
 pub(crate) fn has_hung_up(socket: &socket2::SockRef<'_>) -> bool {
     match socket.peek(&mut [std::mem::MaybeUninit::uninit()]) {

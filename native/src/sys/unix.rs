@@ -1,4 +1,4 @@
-//! Files on Unix.
+//! File and process operations on Unix.
 
 use std::fs::File;
 #[cfg(feature = "server")]
@@ -16,17 +16,17 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
-/// Opens an existing file; a symbolic link is refused.
+/// Opens an existing file. Rejects a symbolic link.
 #[cfg(feature = "server")]
-pub(crate) fn open(path: &Path, to_write: bool) -> io::Result<File> {
+pub(crate) fn open(path: &Path, writable: bool) -> io::Result<File> {
     OpenOptions::new()
         .read(true)
-        .write(to_write)
+        .write(writable)
         .custom_flags(OFlags::NOFOLLOW.bits() as i32)
         .open(path)
 }
 
-/// Makes a file, or empties it, that only its owner can read and write. A symbolic link is refused.
+/// Creates or truncates a file. A new file is accessible only to its owner. Rejects a symbolic link.
 #[cfg(feature = "server")]
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
     OpenOptions::new()
@@ -38,7 +38,7 @@ pub(crate) fn create_private(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// Makes a directory that only its owner can look into.
+/// Creates a directory that only its owner can access.
 #[cfg(feature = "operate")]
 pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
@@ -57,7 +57,7 @@ pub(crate) fn write_all_at(file: &File, bytes: &[u8], offset: u64) -> io::Result
     file.write_all_at(bytes, offset)
 }
 
-/// Exactly `len` bytes, or `UnexpectedEof`.
+/// Reads exactly `len` bytes at `offset`, or fails with `UnexpectedEof`.
 pub(crate) fn read_exact_at(file: &File, offset: u64, len: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(len);
     while bytes.len() < len {
@@ -72,12 +72,12 @@ pub(crate) fn read_exact_at(file: &File, offset: u64, len: usize) -> io::Result<
     Ok(bytes)
 }
 
-/// Makes the names in a directory survive a power loss.
+/// Syncs a directory, so that its entries survive a power loss.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     sync_open_dir(&File::open(path)?)
 }
 
-/// As [`sync_dir`]. A file system that does not implement this causes one warning per process, and no error.
+/// Like [`sync_dir`], for an open directory. If the file system does not support it, warns once per process and succeeds.
 pub(super) fn sync_open_dir(directory: &File) -> io::Result<()> {
     // The last two are the same on Linux.
     const UNSUPPORTED: [Errno; 4] = [Errno::INVAL, Errno::NOSYS, Errno::NOTSUP, Errno::OPNOTSUPP];
@@ -110,23 +110,23 @@ pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     )
 }
 
-/// Bytes free to this process on the file system that holds `path`.
+/// Returns the bytes available to this process on the file system that holds `path`.
 #[cfg(feature = "server")]
-pub(crate) fn room(path: &Path) -> io::Result<Option<u64>> {
+pub(crate) fn free_bytes(path: &Path) -> io::Result<Option<u64>> {
     let status = rustix::fs::statvfs(path)?;
     Ok(Some(status.f_bavail.saturating_mul(status.f_frsize)))
 }
 
-/// Whether a file could not be opened because another process has it for itself: there is no such thing here.
-pub(crate) fn is_shut_by_others(_error: &io::Error) -> bool {
+/// Whether an open failed because another process has exclusive access to the file. Never true on Unix.
+pub(crate) fn is_sharing_violation(_error: &io::Error) -> bool {
     false
 }
 
-/// Whether there is a process of this number.
+/// Whether a process with this PID exists.
 pub(crate) fn is_running(pid: u32) -> bool {
     use rustix::process::{Pid, test_kill_process};
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    // Signals to the processes of another user are refused.
+    // EPERM means that the process exists, but belongs to another user.
     pid.is_some_and(|pid| {
         matches!(
             test_kill_process(pid),
@@ -135,34 +135,34 @@ pub(crate) fn is_running(pid: u32) -> bool {
     })
 }
 
-/// Ends this process as `kill -9` does.
+/// Kills this process with SIGKILL.
 pub(crate) fn kill_this_process() -> ! {
     use rustix::process::{Signal, getpid, kill_process};
     let _sent = kill_process(getpid(), Signal::KILL);
     std::process::abort()
 }
 
-/// The child ends with this process where the system can see to that. It hears no Ctrl-C that is meant for this
-/// process.
+/// Makes the child exit with this process, if the OS supports that. The child gets its own process group, so it does not
+/// receive this process's Ctrl-C.
 #[cfg(feature = "operate")]
 pub(crate) fn tie_to_this_process(command: &mut std::process::Command) {
     std::os::unix::process::CommandExt::process_group(command, 0);
-    super::end_with_this_thread(command);
+    super::kill_on_parent_exit(command);
 }
 
-/// Asks a child to stop.
+/// Sends SIGTERM to a child.
 #[cfg(feature = "operate")]
 pub(crate) fn terminate(child: &mut std::process::Child) -> io::Result<()> {
     use rustix::process::{Pid, Signal, kill_process};
     Ok(kill_process(Pid::from_child(child), Signal::TERM)?)
 }
 
-/// Gives a file to the owner of a directory, where that is not the user that runs this.
+/// Changes a file's owner and group to those of `directory`, if they differ.
 #[cfg(feature = "operate")]
-pub(crate) fn give_to_owner_of(directory: &Path, file: &File) -> io::Result<()> {
+pub(crate) fn chown_to_dir_owner(directory: &Path, file: &File) -> io::Result<()> {
     use std::os::unix::fs::{MetadataExt, fchown};
-    let (owner, present) = (directory.metadata()?, file.metadata()?);
-    if (owner.uid(), owner.gid()) == (present.uid(), present.gid()) {
+    let (owner, current) = (directory.metadata()?, file.metadata()?);
+    if (owner.uid(), owner.gid()) == (current.uid(), current.gid()) {
         return Ok(());
     }
     fchown(file, Some(owner.uid()), Some(owner.gid()))

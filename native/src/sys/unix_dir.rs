@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use super::OpenMode;
 use super::unix::sync_open_dir;
 
-/// An open directory. Relative names are resolved in it, whatever has become of its path.
+/// An open directory. Relative names are resolved in it, even if its path is renamed or removed.
 #[derive(Debug)]
 pub(crate) struct OpenDir(File);
 
@@ -58,36 +58,37 @@ impl OpenDir {
         Ok(fs::unlinkat(&self.0, name, AtFlags::empty())?)
     }
 
-    /// Creates a hard link at `to`, which is an ordinary path.
-    pub(crate) fn link_out(&self, name: &Path, to: &Path) -> io::Result<()> {
+    /// Creates a hard link to `name` at `to`, which is not relative to this directory.
+    pub(crate) fn hard_link_to(&self, name: &Path, to: &Path) -> io::Result<()> {
         Ok(fs::linkat(&self.0, name, CWD, to, AtFlags::empty())?)
     }
 
-    /// Makes the names in `folder` durable. For `.`, this needs no further descriptor.
-    pub(crate) fn sync(&self, folder: &Path) -> io::Result<()> {
-        if folder == Path::new(".") {
+    /// Syncs the entries of `subdirectory`. For `.`, this needs no additional descriptor.
+    pub(crate) fn sync(&self, subdirectory: &Path) -> io::Result<()> {
+        if subdirectory == Path::new(".") {
             return sync_open_dir(&self.0);
         }
-        sync_open_dir(&self.open_at(folder, OFlags::RDONLY, Mode::empty())?)
+        sync_open_dir(&self.open_at(subdirectory, OFlags::RDONLY, Mode::empty())?)
     }
 
-    /// Bytes that are free for this process on the file system.
+    /// Returns the bytes available to this process on the file system.
     pub(crate) fn free_bytes(&self) -> io::Result<Option<u64>> {
         let status = fs::fstatvfs(&self.0)?;
         Ok(Some(status.f_bavail.saturating_mul(status.f_frsize)))
     }
 
-    /// Whether `path` is known to lead to another directory, or to none.
-    pub(crate) fn has_left(&self, path: &Path) -> bool {
-        differs(&self.0, fs::stat(path))
+    /// Whether `path` certainly no longer refers to this directory.
+    pub(crate) fn is_moved_from(&self, path: &Path) -> bool {
+        is_different_file(&self.0, fs::stat(path))
     }
 
-    /// Whether `name` is known to refer to another file than `file`, or to none.
-    pub(crate) fn has_lost(&self, name: &Path, file: &File) -> bool {
-        differs(file, fs::statat(&self.0, name, AtFlags::empty()))
+    /// Whether `name` certainly no longer refers to `file`.
+    pub(crate) fn is_file_replaced(&self, name: &Path, file: &File) -> bool {
+        is_different_file(file, fs::statat(&self.0, name, AtFlags::empty()))
     }
 
-    /// Takes an advisory lock on the directory. False if another holder has it; true where there are no such locks.
+    /// Takes an advisory lock on the directory. Returns `false` if it is already locked, and `true` if locks are
+    /// unsupported.
     pub(crate) fn try_lock(&self) -> bool {
         !matches!(self.0.try_lock(), Err(TryLockError::WouldBlock))
     }
@@ -98,10 +99,13 @@ impl OpenDir {
     }
 }
 
-/// An open file's inode number cannot be reused. Other errors, such as a revoked permission, prove nothing.
-fn differs(open: &File, named: rustix::io::Result<Stat>) -> bool {
-    match (fs::fstat(open), named) {
-        (Ok(open), Ok(named)) => (open.st_dev, open.st_ino) != (named.st_dev, named.st_ino),
+/// Whether the `stat` of a path certainly shows no file, or one other than `open`, whose inode number cannot be reused.
+/// Other errors, such as a revoked permission, prove nothing.
+fn is_different_file(open: &File, path_stat: rustix::io::Result<Stat>) -> bool {
+    match (fs::fstat(open), path_stat) {
+        (Ok(open), Ok(path_stat)) => {
+            (open.st_dev, open.st_ino) != (path_stat.st_dev, path_stat.st_ino)
+        }
         (Err(Errno::STALE), _) | (_, Err(Errno::NOENT | Errno::NOTDIR | Errno::STALE)) => true,
         _ => false,
     }

@@ -1,18 +1,18 @@
-//! Files on Windows.
+//! File and process operations on Windows.
 
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::windows::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-/// Opens the link itself where the path names one, as `O_NOFOLLOW` does by failing.
+/// Opens a symbolic link itself rather than its target, so that it can be rejected as with `O_NOFOLLOW`.
 const FILE_FLAG_OPEN_REPARSE_POINT: u32 = 0x0020_0000;
 
-/// Opens an existing file; a symbolic link is refused.
-pub(crate) fn open(path: &Path, to_write: bool) -> io::Result<File> {
+/// Opens an existing file. Rejects a symbolic link.
+pub(crate) fn open(path: &Path, writable: bool) -> io::Result<File> {
     let file = OpenOptions::new()
         .read(true)
-        .write(to_write)
+        .write(writable)
         .custom_flags(FILE_FLAG_OPEN_REPARSE_POINT)
         .open(path)?;
     if file.metadata()?.is_symlink() {
@@ -21,13 +21,13 @@ pub(crate) fn open(path: &Path, to_write: bool) -> io::Result<File> {
     Ok(file)
 }
 
-/// Makes a file, or empties it: its directory decides which users can read it.
+/// Creates or truncates a file. It inherits its access control list from its directory.
 #[cfg(feature = "server")]
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
     File::create(path)
 }
 
-/// Makes a directory: the one that it lies in decides which users can look into it.
+/// Creates a directory. It inherits its access control list from its parent.
 #[cfg(feature = "operate")]
 pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
     std::fs::create_dir(path)
@@ -48,7 +48,7 @@ pub(crate) fn write_all_at(file: &File, mut bytes: &[u8], mut offset: u64) -> io
     Ok(())
 }
 
-/// Exactly `len` bytes, or `UnexpectedEof`.
+/// Reads exactly `len` bytes at `offset`, or fails with `UnexpectedEof`.
 pub(crate) fn read_exact_at(file: &File, offset: u64, len: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; len];
     let mut filled = 0;
@@ -63,18 +63,18 @@ pub(crate) fn read_exact_at(file: &File, offset: u64, len: usize) -> io::Result<
     Ok(bytes)
 }
 
-/// A directory inherits the access control list of its parent.
+/// No-op: a directory inherits the access control list of its parent.
 #[cfg(feature = "operate")]
 pub(crate) fn make_private_dir(_path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// NTFS journals its names itself; there is nothing to sync.
+/// No-op: NTFS journals directory entries itself.
 pub(crate) fn sync_dir(_path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Handles have no limit that a store could reach.
+/// Returns `u64::MAX`: a store cannot reach the limit on handles.
 pub(crate) fn descriptor_limit() -> u64 {
     u64::MAX
 }
@@ -85,40 +85,40 @@ pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     error.raw_os_error() == Some(ERROR_TOO_MANY_OPEN_FILES)
 }
 
-/// std does not tell.
+/// Returns `None`: std cannot query free space.
 #[cfg(feature = "server")]
-pub(crate) fn room(_path: &Path) -> io::Result<Option<u64>> {
+pub(crate) fn free_bytes(_path: &Path) -> io::Result<Option<u64>> {
     Ok(None)
 }
 
-/// Whether a file could not be opened because another process has it for itself.
-pub(crate) fn is_shut_by_others(error: &io::Error) -> bool {
+/// Whether an open failed because another process has exclusive access to the file.
+pub(crate) fn is_sharing_violation(error: &io::Error) -> bool {
     const ERROR_SHARING_VIOLATION: i32 = 32;
     error.raw_os_error() == Some(ERROR_SHARING_VIOLATION)
 }
 
-/// std does not tell.
+/// Returns `false`: std cannot check whether a process exists.
 pub(crate) fn is_running(_pid: u32) -> bool {
     false
 }
 
-/// Ends this process at once.
+/// Aborts this process.
 pub(crate) fn kill_this_process() -> ! {
     std::process::abort()
 }
 
-/// A child does not end with this process: the code that starts it has to end it.
+/// No-op: the child outlives this process, so the caller must terminate it.
 #[cfg(feature = "operate")]
 pub(crate) fn tie_to_this_process(_command: &mut std::process::Command) {}
 
-/// Ends a child: it cannot be asked to stop.
+/// Kills a child: Windows has no equivalent of SIGTERM.
 #[cfg(feature = "operate")]
 pub(crate) fn terminate(child: &mut std::process::Child) -> io::Result<()> {
     child.kill()
 }
 
-/// Files have the rights of their directory.
+/// No-op: files inherit the permissions of their directory.
 #[cfg(feature = "operate")]
-pub(crate) fn give_to_owner_of(_directory: &Path, _file: &File) -> io::Result<()> {
+pub(crate) fn chown_to_dir_owner(_directory: &Path, _file: &File) -> io::Result<()> {
     Ok(())
 }

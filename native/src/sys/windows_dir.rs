@@ -47,8 +47,8 @@ impl OpenDir {
         fs::remove_file(self.0.join(name))
     }
 
-    /// Creates a hard link at `to`, which is an ordinary path.
-    pub(crate) fn link_out(&self, name: &Path, to: &Path) -> io::Result<()> {
+    /// Creates a hard link to `name` at `to`, which is not relative to this directory.
+    pub(crate) fn hard_link_to(&self, name: &Path, to: &Path) -> io::Result<()> {
         fs::hard_link(self.0.join(name), to)
     }
 
@@ -56,16 +56,16 @@ impl OpenDir {
         super::sync_dir(&self.0.join(folder))
     }
 
-    /// Unknown: std has no such call.
+    /// Returns `None`: std cannot query free space.
     pub(crate) fn free_bytes(&self) -> io::Result<Option<u64>> {
         Ok(None)
     }
 
-    pub(crate) fn has_left(&self, _path: &Path) -> bool {
+    pub(crate) fn is_moved_from(&self, _path: &Path) -> bool {
         false
     }
 
-    pub(crate) fn has_lost(&self, _name: &Path, _file: &File) -> bool {
+    pub(crate) fn is_file_replaced(&self, _name: &Path, _file: &File) -> bool {
         false
     }
 

@@ -1,8 +1,8 @@
-//! Embedded stores that released versions wrote, committed as `tests/fixtures/VERSION/embedded/`: each still opens, and
-//! holds what it held. A store of a newer format is refused by the name of the file that has it.
+//! Compatibility tests with embedded stores written by released versions, in `tests/fixtures/VERSION/embedded/`. Each must
+//! open with all of its data. A newer format must be rejected with an error that names the file.
 //!
-//! `cargo test -p trilith-server --test embedded fixtures -- --ignored` writes the fixture of this version; it is
-//! never written again once the version is out.
+//! `cargo test -p trilith-server --test embedded fixtures -- --ignored` writes this version's fixture. It is never
+//! rewritten once the version is released.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,8 +13,8 @@ use trilith_server::{Store, open_with};
 
 type Contents = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// The first day of 2200, when this fixture begins to lose keys.
-const FAR_MS: u64 = 7_258_118_400_000;
+/// 1 January 2200, when the fixture's keys with a TTL expire.
+const FAR_FUTURE_MS: u64 = 7_258_118_400_000;
 
 fn options() -> Options {
     Options {
@@ -34,8 +34,8 @@ fn key(i: u32) -> Vec<u8> {
     format!("key:{i:05}").into_bytes()
 }
 
-/// One step in the life of the embedded store.
-enum Step {
+/// One operation of the workload that creates the fixture.
+enum Operation {
     Put(Vec<u8>, Vec<u8>, u64),
     Delete(Vec<u8>),
     DeleteRange(Vec<u8>, Vec<u8>),
@@ -43,68 +43,71 @@ enum Step {
     Compact,
 }
 
-/// Its life: tables on two levels with range deletes, files of large values, and a log that no table holds.
-fn life() -> Vec<Step> {
-    use Step::{Compact, Delete, DeleteRange, Flush, Put};
-    let mut steps = Vec::new();
+/// Returns the fixture's workload. It leaves tables on two levels with range deletes, value files, and unflushed WAL
+/// records.
+fn workload() -> Vec<Operation> {
+    use Operation::{Compact, Delete, DeleteRange, Flush, Put};
+    let mut operations = Vec::new();
     for i in 0..700 {
-        let deadline_ms = if i % 10 == 3 { FAR_MS } else { 0 };
+        let deadline_ms = if i % 10 == 3 { FAR_FUTURE_MS } else { 0 };
         let value = format!("first value of {i}").into_bytes();
-        steps.push(Put(key(i), value, deadline_ms));
+        operations.push(Put(key(i), value, deadline_ms));
     }
     for i in (0..700).step_by(250) {
-        steps.push(Put(key(i), vec![i as u8; 3000], 0));
+        operations.push(Put(key(i), vec![i as u8; 3000], 0));
     }
-    steps.push(DeleteRange(key(100), key(150)));
-    steps.push(Compact);
+    operations.push(DeleteRange(key(100), key(150)));
+    operations.push(Compact);
     for i in (0..700).step_by(7) {
-        steps.push(Put(key(i), format!("second value of {i}").into_bytes(), 0));
+        operations.push(Put(key(i), format!("second value of {i}").into_bytes(), 0));
     }
-    steps.push(DeleteRange(key(300), key(310)));
-    steps.push(Delete(key(666)));
-    steps.push(Put(b"large".to_vec(), vec![7; 2000], 0));
-    steps.push(Flush);
+    operations.push(DeleteRange(key(300), key(310)));
+    operations.push(Delete(key(666)));
+    operations.push(Put(b"large".to_vec(), vec![7; 2000], 0));
+    operations.push(Flush);
     for i in (0..700).step_by(50) {
-        steps.push(Put(key(i), format!("third value of {i}").into_bytes(), 0));
+        operations.push(Put(key(i), format!("third value of {i}").into_bytes(), 0));
     }
-    steps.push(DeleteRange(key(600), key(605)));
-    steps.push(Delete(key(1)));
-    steps
+    operations.push(DeleteRange(key(600), key(605)));
+    operations.push(Delete(key(1)));
+    operations
 }
 
-fn live(store: &Store) -> Result<()> {
-    for step in life() {
-        match step {
-            Step::Put(key, value, 0) => store.put(&key, &value)?,
-            Step::Put(key, value, deadline_ms) => {
+fn run_workload(store: &Store) -> Result<()> {
+    for operation in workload() {
+        match operation {
+            Operation::Put(key, value, 0) => store.put(&key, &value)?,
+            Operation::Put(key, value, deadline_ms) => {
                 let mut batch = Batch::new();
                 batch.put_until(&key, &value, deadline_ms);
                 store.write(batch)?;
             }
-            Step::Delete(key) => store.delete(&key)?,
-            Step::DeleteRange(start, end) => store.delete_range(&start, Some(&end))?,
-            Step::Flush => store.flush()?,
-            Step::Compact => store.compact()?,
+            Operation::Delete(key) => store.delete(&key)?,
+            Operation::DeleteRange(start, end) => store.delete_range(&start, Some(&end))?,
+            Operation::Flush => store.flush()?,
+            Operation::Compact => store.compact()?,
         }
     }
     Ok(())
 }
 
-/// What must be there after that life.
+/// Returns the contents that the workload must produce.
 fn expected() -> Contents {
     let mut contents = Contents::new();
-    for step in life() {
-        match step {
-            Step::Put(key, value, _) => drop(contents.insert(key, value)),
-            Step::Delete(key) => drop(contents.remove(&key)),
-            Step::DeleteRange(start, end) => contents.retain(|key, _| *key < start || *key >= end),
-            Step::Flush | Step::Compact => {}
+    for operation in workload() {
+        match operation {
+            Operation::Put(key, value, _) => drop(contents.insert(key, value)),
+            Operation::Delete(key) => drop(contents.remove(&key)),
+            Operation::DeleteRange(start, end) => {
+                contents.retain(|key, _| *key < start || *key >= end)
+            }
+            Operation::Flush | Operation::Compact => {}
         }
     }
     contents
 }
 
-/// A copy of a committed store, for opening one changes it.
+/// Copies a fixture to a temporary directory, because opening a store modifies it.
 fn copy_of(store: &Path) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     for entry in fs::read_dir(store).unwrap() {
@@ -121,7 +124,7 @@ fn contents_of(store: &Store) -> Contents {
         .collect()
 }
 
-/// The folders of the released versions.
+/// Returns the fixture directories of the released versions.
 fn versions() -> Vec<PathBuf> {
     let entries = fs::read_dir(fixtures()).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
@@ -132,12 +135,12 @@ fn versions() -> Vec<PathBuf> {
 }
 
 #[test]
-#[ignore = "writes tests/fixtures, which is done once a version"]
+#[ignore = "writes tests/fixtures, which is done once per version"]
 fn make_the_fixture_of_this_version() {
     let path = fixtures().join(env!("CARGO_PKG_VERSION")).join("embedded");
-    assert!(!path.exists(), "{} is written", path.display());
+    assert!(!path.exists(), "{} already exists", path.display());
     let store = open_with(path, options()).unwrap();
-    live(&store).unwrap();
+    run_workload(&store).unwrap();
     store.close().unwrap();
 }
 
@@ -150,7 +153,7 @@ fn every_released_format_opens_with_every_key() {
             assert!(contents_of(&store) == expected(), "{}", version.display());
             let verified = store.verify().unwrap();
             assert!(verified.is_sound(), "{:?}", verified.problems);
-            // Whatever can be read can also be written anew.
+            // Compaction must also be able to rewrite the old format.
             store.compact().unwrap();
             assert!(contents_of(&store) == expected(), "{}", version.display());
             store.close().unwrap();
@@ -158,23 +161,28 @@ fn every_released_format_opens_with_every_key() {
     }
 }
 
-/// Every kind of file, by how it begins or ends.
+/// File kinds are identified by the magic number at their start or end.
 #[test]
 fn a_fixture_has_every_kind_of_file() {
     for version in versions() {
-        let mut kinds: Vec<Kind> = files_of(&version.join("embedded"))
+        let mut kinds: Vec<FileKind> = files_of(&version.join("embedded"))
             .iter()
             .filter_map(|path| kind_of(path))
             .collect();
         kinds.sort();
         kinds.dedup();
-        let all = [Kind::Manifest, Kind::Segment, Kind::Table, Kind::Values];
+        let all = [
+            FileKind::Manifest,
+            FileKind::Segment,
+            FileKind::Table,
+            FileKind::Values,
+        ];
         assert_eq!(kinds, all, "{}", version.display());
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum FileKind {
     Manifest,
     Segment,
     Table,
@@ -186,49 +194,49 @@ fn files_of(store: &Path) -> Vec<PathBuf> {
     entries.map(|entry| entry.unwrap().path()).collect()
 }
 
-fn kind_of(path: &Path) -> Option<Kind> {
+fn kind_of(path: &Path) -> Option<FileKind> {
     let bytes = fs::read(path).unwrap();
     if bytes.starts_with(b"TRILMETA") {
-        Some(Kind::Manifest)
+        Some(FileKind::Manifest)
     } else if bytes.starts_with(b"TRILLOG\n") {
-        Some(Kind::Segment)
+        Some(FileKind::Segment)
     } else if bytes.starts_with(b"TRLVALUE") {
-        Some(Kind::Values)
+        Some(FileKind::Values)
     } else {
-        bytes.ends_with(b"TRLTABLE").then_some(Kind::Table)
+        bytes.ends_with(b"TRLTABLE").then_some(FileKind::Table)
     }
 }
 
-/// The file as an engine of format 9 would write it: `at` its version, `crc_at` the checksum of `over`.
-fn raise_version(path: &Path, kind: Kind) {
+/// Sets a file's format version to 9, and updates its checksum.
+fn raise_version(path: &Path, kind: FileKind) {
     let mut bytes = fs::read(path).unwrap();
     let end = bytes.len();
-    // docs/internals/format.md says where.
-    let (at, over, crc_at) = match kind {
-        Kind::Manifest => (12, 12..end, 8),
-        Kind::Segment => (8, 0..60, 60),
-        Kind::Table => (end - 16, end - 88..end - 12, end - 12),
-        Kind::Values => (8, 0..20, 20),
+    // The offsets are in docs/internals/format.md.
+    let (version_at, checksummed, crc_at) = match kind {
+        FileKind::Manifest => (12, 12..end, 8),
+        FileKind::Segment => (8, 0..60, 60),
+        FileKind::Table => (end - 16, end - 88..end - 12, end - 12),
+        FileKind::Values => (8, 0..20, 20),
     };
-    bytes[at..at + 4].copy_from_slice(&9u32.to_le_bytes());
-    let crc = crc32fast::hash(&bytes[over]);
+    bytes[version_at..version_at + 4].copy_from_slice(&9u32.to_le_bytes());
+    let crc = crc32fast::hash(&bytes[checksummed]);
     bytes[crc_at..crc_at + 4].copy_from_slice(&crc.to_le_bytes());
     fs::write(path, bytes).unwrap();
 }
 
-fn number_of(path: &Path) -> u64 {
+fn file_number(path: &Path) -> u64 {
     path.file_stem().unwrap().to_str().unwrap().parse().unwrap()
 }
 
 #[test]
-fn a_newer_format_is_refused_by_name_and_nothing_is_touched() {
+fn a_newer_format_is_rejected_with_the_file_name_and_left_unmodified() {
     let fixture = versions().pop().unwrap().join("embedded");
     for path in files_of(&fixture) {
         let Some(kind) = kind_of(&path) else { continue };
         let copy = copy_of(&fixture);
-        let raised = copy.path().join(path.file_name().unwrap());
-        raise_version(&raised, kind);
-        let before = everything_in(copy.path());
+        let newer_file = copy.path().join(path.file_name().unwrap());
+        raise_version(&newer_file, kind);
+        let before = read_all_files(copy.path());
         let Err(error) = open_only(copy.path()) else {
             panic!("{kind:?} of format 9 was opened");
         };
@@ -236,14 +244,14 @@ fn a_newer_format_is_refused_by_name_and_nothing_is_touched() {
         let text = error.to_string();
         assert!(text.contains('9'), "{kind:?}: {text}");
         let name = match kind {
-            Kind::Manifest => "manifest".to_owned(),
-            Kind::Segment => format!("segment {}", number_of(&path)),
-            Kind::Table | Kind::Values => format!("table {}", number_of(&path)),
+            FileKind::Manifest => "manifest".to_owned(),
+            FileKind::Segment => format!("segment {}", file_number(&path)),
+            FileKind::Table | FileKind::Values => format!("table {}", file_number(&path)),
         };
         assert!(text.contains(&name), "{kind:?}: {text}");
         assert!(
-            everything_in(copy.path()) == before,
-            "{kind:?}: it was touched"
+            read_all_files(copy.path()) == before,
+            "{kind:?}: the store was modified"
         );
     }
 }
@@ -252,7 +260,7 @@ fn open_only(path: &Path) -> Result<()> {
     open_with(path, options()).map(drop)
 }
 
-fn everything_in(store: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn read_all_files(store: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let files = files_of(store).into_iter();
     files
         .filter(|path| !path.ends_with("LOCK"))

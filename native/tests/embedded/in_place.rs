@@ -1,4 +1,4 @@
-//! Readers, pins, scans and backups on their own threads, while a writer overwrites records in place.
+//! Reads, pins, scans and backups that run concurrently with a writer that overwrites records in place.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -15,10 +15,10 @@ use trilith_server::{FileStorage, NativeRuntime, block_on};
 type Node = Driver<FileStorage, NativeRuntime>;
 
 const KEYS: usize = 12;
-/// How many versions each reader has to see.
-const VERSIONS_SEEN: u64 = 300;
+/// The number of distinct versions that each reader must observe.
+const VERSIONS_TO_OBSERVE: u64 = 300;
 
-/// Half of them share a slot.
+/// Returns the test's keys, half of which share a hash slot.
 fn keys() -> Vec<Bytes> {
     let name = |n| {
         if n < KEYS / 2 {
@@ -30,7 +30,7 @@ fn keys() -> Vec<Bytes> {
     (0..KEYS).map(|n| name(n).into()).collect()
 }
 
-/// Every word is the version, and so is the length, so that a mixture of two values is noticed.
+/// Returns a value that repeats `version`, with a length that also depends on it, so that a torn read is detected.
 fn value(version: u64) -> Bytes {
     version
         .to_le_bytes()
@@ -44,7 +44,7 @@ fn version_of(bytes: &[u8]) -> u64 {
     version
 }
 
-/// The version of values that were written together.
+/// Asserts that `values` are `len` values of one version, and returns that version.
 fn common_version<V: AsRef<[u8]>>(values: &[V], len: usize) -> u64 {
     let versions: Vec<u64> = values
         .iter()
@@ -60,7 +60,7 @@ fn write(node: &Node, version: u64) {
     assert_eq!(block_on(replies), [Reply::OK]);
 }
 
-fn bulks(node: &Node, command: Command) -> Vec<Bytes> {
+fn bulk_replies(node: &Node, command: Command) -> Vec<Bytes> {
     let reply = block_on(node.execute(vec![command], Consistency::default())).pop();
     let items = match reply.unwrap() {
         Reply::Array(items) => items,
@@ -73,18 +73,18 @@ fn bulks(node: &Node, command: Command) -> Vec<Bytes> {
     items.into_iter().map(bulk).collect()
 }
 
-/// Without a pin where that is possible.
+/// Reads one key's version, without a pin if possible.
 fn get(node: &Node) -> u64 {
     let (command, mut out) = (Command::Get(keys().swap_remove(0)), Vec::new());
     let mut encoder = Encoder::new(&mut out, Protocol::Resp2);
     match node.execute_now(&command, Consistency::default(), &mut encoder) {
         true => version_of(&out[b"$160\r\n".len()..out.len() - 2]),
-        false => version_of(&bulks(node, command)[0]),
+        false => version_of(&bulk_replies(node, command)[0]),
     }
 }
 
 fn mget(node: &Node) -> u64 {
-    common_version(&bulks(node, Command::MGet(keys())), KEYS)
+    common_version(&bulk_replies(node, Command::MGet(keys())), KEYS)
 }
 
 /// Scans one pinned state twice.
@@ -109,7 +109,8 @@ fn back_up(node: &Node) -> u64 {
     )
 }
 
-/// Runs a reader until it has seen many versions, none of them older than what was acknowledged before.
+/// Runs `read` against a concurrent writer until it has observed enough versions. None may be older than the last
+/// acknowledged write.
 fn read_against_writes(read: fn(&Node) -> u64) {
     let directory = tempfile::tempdir().unwrap();
     let quorum = Quorum::SINGLE;
@@ -124,14 +125,14 @@ fn read_against_writes(read: fn(&Node) -> u64) {
     let (storage, runtime) = (FileStorage::new(directory.path()), NativeRuntime::new());
     let node = block_on(Node::open(storage, runtime, Arc::new(NoPeers), options)).unwrap();
     block_on(node.catch_up());
-    // This waits until the node has taken its ranges over, from when on an MSET is atomic.
+    // EXISTS waits until the node owns its ranges. From then on, an MSET is atomic.
     let exists = node.execute(vec![Command::Exists(keys())], Consistency::default());
     assert_eq!(block_on(exists), [Reply::Int(0)]);
     write(&node, 1);
     let (acknowledged, is_done) = (AtomicU64::new(1), AtomicBool::new(false));
     let read_all = || {
         let (mut last, mut seen) = (0, 0);
-        while seen < VERSIONS_SEEN {
+        while seen < VERSIONS_TO_OBSERVE {
             let at_least = acknowledged.load(SeqCst).max(last);
             let version = read(&node);
             assert!(version >= at_least, "{version} after {at_least}");

@@ -1,5 +1,5 @@
-//! The store over real files, threads and time. One program: each would compile the store anew.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+//! Tests of the store on real files, threads and time. They share one binary, so that the store is compiled only once.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 mod files;
 mod fixtures;

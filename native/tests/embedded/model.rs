@@ -1,26 +1,26 @@
-//! A store in files and a map taken through the same steps, on real threads and in real time.
+//! Model-based test: runs the same operations on a file-backed store and on a map, with real threads and real time.
 
 #[path = "../../../engine/tests/store/support/model/mod.rs"]
-mod course;
+mod harness;
 
 use std::cell::RefCell;
 use std::time::Duration;
 
-use course::{Coverage, World, operations, run};
+use harness::{Coverage, World, operations, run};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use tempfile::TempDir;
 use trilith::{Runtime, Sync};
 use trilith_server::{FileStorage, NativeRuntime, block_on};
 
-/// A directory, and the threads of the process that has it open.
-struct Files {
+/// The test environment: a directory, and the runtime of the simulated process that has it open.
+struct FileWorld {
     dir: TempDir,
     runtime: NativeRuntime,
-    copies: u32,
+    checkpoint_count: u32,
 }
 
-impl World for Files {
+impl World for FileWorld {
     type Storage = FileStorage;
     type Runtime = NativeRuntime;
 
@@ -38,9 +38,12 @@ impl World for Files {
     }
 
     fn checkpoint_target(&mut self) -> (std::path::PathBuf, FileStorage) {
-        self.copies += 1;
-        let place = self.dir.path().join(format!("copy {}", self.copies));
-        (place.clone(), FileStorage::new(place))
+        self.checkpoint_count += 1;
+        let path = self
+            .dir
+            .path()
+            .join(format!("copy {}", self.checkpoint_count));
+        (path.clone(), FileStorage::new(path))
     }
 
     async fn advance_time(&self, time: Duration) {
@@ -49,8 +52,8 @@ impl World for Files {
 }
 
 #[test]
-fn a_store_in_files_is_a_map() {
-    let met = RefCell::new(Coverage::default());
+fn a_file_backed_store_behaves_like_a_map() {
+    let coverage = RefCell::new(Coverage::default());
     let config = Config {
         cases: 25,
         failure_persistence: None,
@@ -58,26 +61,31 @@ fn a_store_in_files_is_a_map() {
         ..Config::default()
     };
     let mut runner = TestRunner::new(config);
-    let result = runner.run(&(any::<bool>(), operations(100)), |(always, steps)| {
-        let world = Files {
-            dir: tempfile::tempdir().unwrap(),
-            runtime: NativeRuntime::new(),
-            copies: 0,
-        };
-        let sync = if always {
-            Sync::Always
-        } else {
-            Sync::EverySecond
-        };
-        met.borrow_mut().add(&block_on(run(world, sync, &steps)));
-        Ok(())
-    });
+    let result = runner.run(
+        &(any::<bool>(), operations(100)),
+        |(sync_always, operations)| {
+            let world = FileWorld {
+                dir: tempfile::tempdir().unwrap(),
+                runtime: NativeRuntime::new(),
+                checkpoint_count: 0,
+            };
+            let sync = if sync_always {
+                Sync::Always
+            } else {
+                Sync::EverySecond
+            };
+            coverage
+                .borrow_mut()
+                .add(&block_on(run(world, sync, &operations)));
+            Ok(())
+        },
+    );
     if let Err(failure) = result {
         panic!("{failure}");
     }
-    let met = met.into_inner();
+    let coverage = coverage.into_inner();
     assert!(
-        met.flushes > 50 && met.compactions > 10 && met.reopenings > 5,
-        "{met:?}"
+        coverage.flushes > 50 && coverage.compactions > 10 && coverage.reopenings > 5,
+        "{coverage:?}"
     );
 }

@@ -1,5 +1,5 @@
-//! The embedded store under many threads: readers never see a counter go back, whatever flushes,
-//! compactions and checkpoints go on meanwhile.
+//! Soak test of the embedded store with many threads: readers never see a counter decrease, despite concurrent flushes,
+//! compactions and checkpoints.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,8 +11,8 @@ use trilith_server::{Store, open_with};
 
 const WRITERS: u64 = 4;
 const READERS: u64 = 4;
-/// Keys of each writer. Each holds a counter, and its twin always the same one.
-const KEYS: u64 = 500;
+/// The number of keys per writer. Each key holds a counter, and has a twin key that always holds the same value.
+const KEYS_PER_WRITER: u64 = 500;
 
 fn options() -> Options {
     Options {
@@ -23,11 +23,11 @@ fn options() -> Options {
     }
 }
 
-/// What has been acknowledged for each key.
+/// The last acknowledged counter value of each key.
 struct Counters(Vec<AtomicU64>);
 
 impl Counters {
-    fn of(&self, key: u64) -> u64 {
+    fn get(&self, key: u64) -> u64 {
         self.0[key as usize].load(Ordering::Acquire)
     }
 }
@@ -40,7 +40,7 @@ fn twin_of(key: u64) -> Vec<u8> {
     format!("b:{key:06}").into_bytes()
 }
 
-/// A counter and some weight, now and then enough to lie apart from its key.
+/// Returns a padded counter value, occasionally large enough to be stored in a value file.
 fn value_of(counter: u64) -> Vec<u8> {
     let len = if counter % 97 == 13 { 6000 } else { 40 };
     let mut value = counter.to_le_bytes().to_vec();
@@ -54,19 +54,19 @@ fn counter_in(value: &[u8]) -> u64 {
     counter
 }
 
-fn next(dice: &mut u64) -> u64 {
-    *dice = dice
+fn next_random(rng: &mut u64) -> u64 {
+    *rng = rng
         .wrapping_mul(6_364_136_223_846_793_005)
         .wrapping_add(1_442_695_040_888_963_407);
-    *dice >> 33
+    *rng >> 33
 }
 
-/// Raises the counters of its own keys, each with its twin in one batch.
+/// Increments the counters of one writer's keys, writing each key and its twin in one batch.
 fn write(store: &Store, counters: &Counters, writer: u64, done: &AtomicBool) {
-    let mut dice = writer + 1;
+    let mut rng = writer + 1;
     while !done.load(Ordering::Relaxed) {
-        let key = writer * KEYS + next(&mut dice) % KEYS;
-        let counter = counters.of(key) + 1;
+        let key = writer * KEYS_PER_WRITER + next_random(&mut rng) % KEYS_PER_WRITER;
+        let counter = counters.get(key) + 1;
         let value = value_of(counter);
         let mut batch = Batch::new();
         batch.put(&key_of(key), &value).put(&twin_of(key), &value);
@@ -75,66 +75,77 @@ fn write(store: &Store, counters: &Counters, writer: u64, done: &AtomicBool) {
     }
 }
 
-/// What a read finds is at least what was acknowledged before it began, and at least what was read before.
+/// Checks that each read returns at least the last acknowledged value, and at least the value read before.
 fn read(store: &Store, counters: &Counters, reader: u64, done: &AtomicBool) -> u64 {
-    let mut dice = reader + 100;
+    let mut rng = reader + 100;
     let mut seen = vec![0; counters.0.len()];
     let mut reads = 0;
     while !done.load(Ordering::Relaxed) {
-        let key = next(&mut dice) % (WRITERS * KEYS);
-        let acknowledged = counters.of(key);
+        let key = next_random(&mut rng) % (WRITERS * KEYS_PER_WRITER);
+        let acknowledged = counters.get(key);
         let found = store.get(&key_of(key)).unwrap();
         let found = found.map_or(0, |value| counter_in(&value));
-        let least = acknowledged.max(seen[key as usize]);
-        assert!(found >= least, "key {key}: read {found} after {least}");
+        let minimum = acknowledged.max(seen[key as usize]);
+        assert!(found >= minimum, "key {key}: read {found} after {minimum}");
         seen[key as usize] = found;
         reads += 1;
     }
     reads
 }
 
-/// In one walk a key and its twin agree, both ways, and so do two walks of one snapshot.
+/// Scans snapshots in alternating directions. Checks that each key matches its twin, and that no value is stale.
 fn scan(store: &Store, counters: &Counters, done: &AtomicBool) -> u64 {
     let mut scans = 0;
     while !done.load(Ordering::Relaxed) {
-        let least: Vec<u64> = (0..WRITERS * KEYS).map(|key| counters.of(key)).collect();
+        let minimum: Vec<u64> = (0..WRITERS * KEYS_PER_WRITER)
+            .map(|key| counters.get(key))
+            .collect();
         let snapshot = store.snapshot();
         let range = if scans % 2 == 0 {
             Range::all()
         } else {
             Range::all().reversed()
         };
-        let mut found = [vec![0; least.len()], vec![0; least.len()]];
+        let mut found = [vec![0; minimum.len()], vec![0; minimum.len()]];
         for pair in snapshot.scan(range).unwrap() {
             let (key, value) = pair.unwrap();
             let number: usize = std::str::from_utf8(&key[2..]).unwrap().parse().unwrap();
             found[usize::from(key[0] == b'b')][number] = counter_in(&value);
         }
-        assert!(found[0] == found[1], "a batch was seen in part");
-        for (key, (found, least)) in found[0].iter().zip(&least).enumerate() {
-            assert!(found >= least, "key {key}: walked {found} after {least}");
+        assert!(found[0] == found[1], "a batch was partially visible");
+        for (key, (found, minimum)) in found[0].iter().zip(&minimum).enumerate() {
+            assert!(
+                found >= minimum,
+                "key {key}: scanned{found} after {minimum}"
+            );
         }
         scans += 1;
     }
     scans
 }
 
-/// Flushes, compacts and copies. Each copy is a sound store, no older than its beginning.
-fn upkeep(store: &Store, counters: &Counters, directory: &Path, done: &AtomicBool) -> u64 {
+/// Flushes, compacts and takes checkpoints. Checks that each checkpoint is intact, and has all writes acknowledged before
+/// it began.
+fn run_maintenance(store: &Store, counters: &Counters, directory: &Path, done: &AtomicBool) -> u64 {
     let mut rounds = 0;
     while !done.load(Ordering::Relaxed) {
         store.flush().unwrap();
         if rounds % 3 == 0 {
             store.compact().unwrap();
         }
-        let least: Vec<u64> = (0..WRITERS * KEYS).map(|key| counters.of(key)).collect();
+        let minimum: Vec<u64> = (0..WRITERS * KEYS_PER_WRITER)
+            .map(|key| counters.get(key))
+            .collect();
         let to = directory.join(format!("copy-{rounds}"));
         store.checkpoint(&to).unwrap();
         let copy = open_with(&to, options()).unwrap();
-        for (key, least) in least.iter().enumerate() {
+        for (key, minimum) in minimum.iter().enumerate() {
             let found = copy.get(&key_of(key as u64)).unwrap();
             let found = found.map_or(0, |value| counter_in(&value));
-            assert!(found >= *least, "key {key}: copied {found} after {least}");
+            assert!(
+                found >= *minimum,
+                "key {key}: copied {found} after {minimum}"
+            );
         }
         let verified = copy.verify().unwrap();
         assert!(verified.is_sound(), "{:?}", verified.problems);
@@ -146,28 +157,33 @@ fn upkeep(store: &Store, counters: &Counters, directory: &Path, done: &AtomicBoo
     rounds
 }
 
-fn soak(time: Duration) {
+fn soak(duration: Duration) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("store");
     let store = open_with(&path, options()).unwrap();
-    let counters = Counters((0..WRITERS * KEYS).map(|_| AtomicU64::new(0)).collect());
+    let counters = Counters(
+        (0..WRITERS * KEYS_PER_WRITER)
+            .map(|_| AtomicU64::new(0))
+            .collect(),
+    );
     let done = AtomicBool::new(false);
     let (reads, scans, rounds) = thread::scope(|scope| {
         let (store, counters, done) = (&store, &counters, &done);
         let directory = directory.path();
         for writer in 0..WRITERS {
-            scope.spawn(move || guarded(done, || write(store, counters, writer, done)));
+            scope.spawn(move || stop_all_on_exit(done, || write(store, counters, writer, done)));
         }
         let readers: Vec<_> = (0..READERS)
             .map(|reader| {
-                scope.spawn(move || guarded(done, || read(store, counters, reader, done)))
+                scope.spawn(move || stop_all_on_exit(done, || read(store, counters, reader, done)))
             })
             .collect();
-        let scanner = scope.spawn(move || guarded(done, || scan(store, counters, done)));
-        let keeper =
-            scope.spawn(move || guarded(done, || upkeep(store, counters, directory, done)));
+        let scanner = scope.spawn(move || stop_all_on_exit(done, || scan(store, counters, done)));
+        let maintenance = scope.spawn(move || {
+            stop_all_on_exit(done, || run_maintenance(store, counters, directory, done))
+        });
         let start = Instant::now();
-        while start.elapsed() < time && !done.load(Ordering::Relaxed) {
+        while start.elapsed() < duration && !done.load(Ordering::Relaxed) {
             thread::sleep(Duration::from_millis(20));
         }
         done.store(true, Ordering::Relaxed);
@@ -175,10 +191,12 @@ fn soak(time: Duration) {
             .into_iter()
             .map(|reader| reader.join().unwrap())
             .sum();
-        (reads, scanner.join().unwrap(), keeper.join().unwrap())
+        (reads, scanner.join().unwrap(), maintenance.join().unwrap())
     });
     let stats = store.stats();
-    let writes: u64 = (0..WRITERS * KEYS).map(|key| counters.of(key)).sum();
+    let writes: u64 = (0..WRITERS * KEYS_PER_WRITER)
+        .map(|key| counters.get(key))
+        .sum();
     println!(
         "{writes} writes, {reads} reads, {scans} scans, {rounds} copies, {} flushes, {} compactions",
         stats.flushes, stats.compactions
@@ -188,16 +206,16 @@ fn soak(time: Duration) {
     store.close().unwrap();
     drop(store);
     let store = open_with(&path, options()).unwrap();
-    for key in 0..WRITERS * KEYS {
+    for key in 0..WRITERS * KEYS_PER_WRITER {
         let found = store.get(&key_of(key)).unwrap();
         let found = found.map_or(0, |value| counter_in(&value));
-        assert_eq!(found, counters.of(key), "key {key}");
+        assert_eq!(found, counters.get(key), "key {key}");
     }
     store.close().unwrap();
 }
 
-/// Ends everybody when `work` panics, so that the test fails instead of going on.
-fn guarded<T>(done: &AtomicBool, work: impl FnOnce() -> T) -> T {
+/// Runs `work`, and stops all other threads when it returns or panics, so that a failure ends the test.
+fn stop_all_on_exit<T>(done: &AtomicBool, work: impl FnOnce() -> T) -> T {
     struct Guard<'a>(&'a AtomicBool);
     impl Drop for Guard<'_> {
         fn drop(&mut self) {
@@ -209,12 +227,12 @@ fn guarded<T>(done: &AtomicBool, work: impl FnOnce() -> T) -> T {
 }
 
 #[test]
-fn no_reader_sees_a_counter_go_back() {
+fn no_reader_sees_a_counter_decrease() {
     soak(Duration::from_secs(4));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn no_reader_sees_a_counter_go_back_for_minutes() {
+fn no_reader_sees_a_counter_decrease_for_minutes() {
     soak(Duration::from_secs(600));
 }

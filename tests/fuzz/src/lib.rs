@@ -120,17 +120,17 @@ impl Sink for Mute {
 pub fn bus(data: &[u8]) -> bool {
     let (how, data) = split_first_byte(data);
     match how % 3 {
-        0 => wire::greet(data),
+        0 => wire::is_hello(data),
         1 => hear(data, usize::from(how / 3)),
-        _ => hear(&wire::frames(cut(data)), usize::from(how)),
+        _ => hear(&wire::encode_frames(cut(data)), usize::from(how)),
     }
 }
 
 /// Hears bytes whole and in two pieces: where they are cut changes nothing.
 fn hear(bytes: &[u8], cut: usize) -> bool {
     let cut = cut.min(bytes.len());
-    let whole = wire::hear(&[bytes]);
-    let pieces = wire::hear(&[&bytes[..cut], &bytes[cut..]]);
+    let whole = wire::decode_stream(&[bytes]);
+    let pieces = wire::decode_stream(&[&bytes[..cut], &bytes[cut..]]);
     assert_eq!(whole, pieces, "cut at {cut}");
     for packet in &whole.packets {
         assert_eq!(written_and_read(packet), packet.messages);
@@ -140,10 +140,10 @@ fn hear(bytes: &[u8], cut: usize) -> bool {
 
 /// What a packet says when it has been sent on, as several packets if it is long.
 fn written_and_read(packet: &Packet) -> Vec<trilith::ring::mux::PeerMessage> {
-    let pieces = wire::write(packet.clone()).into_iter();
+    let pieces = wire::encode_packet(packet.clone()).into_iter();
     pieces
         .flat_map(|bytes| {
-            wire::read(&bytes)
+            wire::decode_packet(&bytes)
                 .expect("what was written is read")
                 .messages
         })

@@ -40,8 +40,8 @@ pub fn cluster(data: &[u8]) -> bool {
         1 => proposal(data),
         2 => serde_json::from_slice(data).inspect(survives).is_ok(),
         3 => Configuration::decode(data).is_ok(),
-        4 => bus::fuzz::news(data),
-        5 => bus::fuzz::message(data),
+        4 => bus::fuzz::is_gossip(data),
+        5 => bus::fuzz::is_message(data),
         6 => peers::call(data),
         7 => driver::fuzz::is_valid_job_result(data),
         8 => peers::watch_result(data),
@@ -97,8 +97,8 @@ pub fn backup(data: &[u8]) -> bool {
     let (how, data) = split_first_byte(data);
     match how % 3 {
         0 => backup_fuzz::manifest(data),
-        1 => backup_fuzz::list(data),
-        _ => backup_fuzz::head(data),
+        1 => backup_fuzz::journal(data),
+        _ => backup_fuzz::header(data),
     }
 }
 

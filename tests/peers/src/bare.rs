@@ -69,7 +69,7 @@ impl Target for Bare {
         Err("a bare file has no order".into())
     }
 
-    fn settle(&self) -> Result<(), String> {
+    fn quiesce(&self) -> Result<(), String> {
         self.file.sync_data().map_err(|error| error.to_string())
     }
 }

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use serde::{Deserialize, Serialize};
-use trilith_server::bench::command::empty;
-use trilith_server::bench::driver::{Extent, Session, Settings};
+use trilith_server::bench::command::clear_dir;
+use trilith_server::bench::driver::{RunLimits, Session, Settings};
 use trilith_server::bench::{PhaseReport, Target, TargetOptions, Workload};
 
 use crate::engines::Engine;
@@ -25,7 +25,7 @@ pub struct Setup {
 #[derive(Serialize, Deserialize)]
 struct Order {
     workload: Workload,
-    extent: Extent,
+    extent: RunLimits,
 }
 
 /// An engine at work.
@@ -56,7 +56,7 @@ impl EngineProcess {
         Ok(process)
     }
 
-    pub fn run(&mut self, workload: Workload, extent: Extent) -> Result<PhaseReport, String> {
+    pub fn run(&mut self, workload: Workload, extent: RunLimits) -> Result<PhaseReport, String> {
         self.send(&Order { workload, extent })?;
         let mut line = String::new();
         self.answers
@@ -125,11 +125,11 @@ impl Store<'_> {
         Ok(report)
     }
 
-    fn run(&mut self, workload: Workload, extent: &Extent) -> Result<PhaseReport, String> {
+    fn run(&mut self, workload: Workload, extent: &RunLimits) -> Result<PhaseReport, String> {
         let directory: &Path = &self.setup.directory;
         if workload.fills() || self.target.is_none() {
             self.target = None;
-            empty(directory)?;
+            clear_dir(directory)?;
         }
         let target = match &mut self.target {
             Some(target) => target,

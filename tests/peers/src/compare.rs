@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use trilith_server::bench::command::{SizeArgs, progress_bar, scratch};
+use trilith_server::bench::command::{SizeArgs, progress_bar, scratch_dir};
 use trilith_server::bench::{PhaseReport, Workload, report};
 
 use crate::child::{EngineProcess, Setup};
@@ -66,7 +66,7 @@ pub fn run(args: &CompareArgs) -> Result<(), String> {
     if args.engines.is_empty() || args.rounds == 0 {
         return Err("there has to be an engine and a round".into());
     }
-    let directory = args.data.clone().unwrap_or_else(|| scratch("peers"));
+    let directory = args.data.clone().unwrap_or_else(|| scratch_dir("peers"));
     let result = args.threads.iter().try_for_each(|&threads| {
         let medians = measure(args, &directory, threads)?;
         if args.json {
@@ -107,7 +107,7 @@ fn measure(
             })
         })
         .collect::<Result<Vec<_>, _>>()?;
-    let extent = args.size.extent(threads);
+    let extent = args.size.limits(threads);
     let steps = args.workloads.len() * args.rounds * args.engines.len();
     let bar = progress_bar(steps as u64, "comparing");
     let mut medians = Medians::new();
@@ -133,7 +133,7 @@ fn measure(
 }
 
 fn is_write_only(workload: Workload) -> bool {
-    workload.writes() && !workload.mixes()
+    workload.writes() && !workload.is_mixed()
 }
 
 /// A store that does not find what was written is not fast.
@@ -176,7 +176,7 @@ fn print_tables(args: &CompareArgs, threads: usize, medians: &Medians) {
         size.keys,
         size.key_bytes,
         size.value_bytes,
-        report::bytes(size.memory),
+        report::format_bytes(size.memory),
         size.sync,
         args.rounds
     );
@@ -203,12 +203,12 @@ fn print_tables(args: &CompareArgs, threads: usize, medians: &Medians) {
         "write amplification (without the log), on disk, settled in",
         |this, _| {
             let tables = this
-                .write_amplification_of_tables()
+                .table_write_amplification()
                 .map_or_else(|| "-".to_owned(), |tables| format!("{tables:.2}"));
             this.write_amplification().map(|all| {
                 format!(
                     "{all:.2} ({tables}) {} {:.1}s",
-                    report::bytes(this.disk_bytes),
+                    report::format_bytes(this.disk_bytes),
                     this.settle_seconds
                 )
             })
@@ -222,7 +222,7 @@ fn print_tables(args: &CompareArgs, threads: usize, medians: &Medians) {
             Some(format!(
                 "{:.0} {}",
                 this.longest_gap_ms,
-                report::bytes(this.peak_resident_bytes)
+                report::format_bytes(this.peak_resident_bytes)
             ))
         },
     );

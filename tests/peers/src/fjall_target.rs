@@ -96,7 +96,7 @@ impl Target for Fjall {
         Ok(count)
     }
 
-    fn settle(&self) -> Result<(), String> {
+    fn quiesce(&self) -> Result<(), String> {
         self.keyspace.rotate_memtable_and_wait().map_err(describe)?;
         // fjall does not say what is pending, so it counts as settled once nothing has moved for a while.
         let mut last = (0, 0);

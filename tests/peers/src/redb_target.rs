@@ -93,7 +93,7 @@ impl Target for Redb {
         Ok(count)
     }
 
-    fn settle(&self) -> Result<(), String> {
+    fn quiesce(&self) -> Result<(), String> {
         self.write(Durability::Immediate, |_| Ok(()))
     }
 }

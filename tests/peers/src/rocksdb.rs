@@ -223,7 +223,7 @@ impl Target for RocksDb {
         }
     }
 
-    fn settle(&self) -> Result<(), String> {
+    fn quiesce(&self) -> Result<(), String> {
         let mut error = ptr::null_mut();
         // SAFETY: the flush options are made and destroyed here.
         unsafe {

@@ -1,8 +1,8 @@
-//! A backup's users and settings, on their way into a cluster.
+//! Applies a backup's users and settings to a cluster.
 //!
-//! By themselves they go into a new cluster only, and what is set there otherwise than by default stays. Wherever they
-//! go, the user that imports is not locked out by them: the user `default` gets a password only if it was shown. And
-//! where a password is needed, it stays needed.
+//! By default they are applied only to an empty cluster, and settings with non-default values are kept. The importing user
+//! is never locked out: `default` gets a password only if the importer has supplied it. A cluster that requires a password
+//! still requires one afterwards.
 
 use trilith::command::Reply;
 use trilith::ring::Quorum;
@@ -11,165 +11,185 @@ use trilith::sorted::SortedMap;
 
 use super::manifest::Manifest;
 use super::settings::without_passwords;
-use crate::archive::args::{CarriedArgs, Take};
+use crate::archive::args::{MetadataArgs, RestorePolicy};
 use crate::archive::node::Node;
 use crate::operate::{
-    Client, Cluster, Moving, Patience, Problem, Triple, in_words, password, speed, user,
+    CliError, Client, ClusterClient, QuorumSizes, RebalanceSettings, Timeouts, describe_io_error,
+    password, rate_limits, user,
 };
 use crate::server::{PasswordDigest, User, defaults};
 
-const DEFAULT: &str = "default";
+const DEFAULT_USER: &str = "default";
 
-/// How a new cluster is founded.
-const FOUNDED: Triple = Triple { n: 3, w: 2, r: 2 };
+/// The quorum of a newly bootstrapped cluster.
+const DEFAULT_QUORUM: QuorumSizes = QuorumSizes { n: 3, w: 2, r: 2 };
 
-/// What a backup has besides keys.
-pub struct Carried {
+/// A backup's settings and ACL users.
+pub struct BackupMetadata {
     pub(super) manifest: Manifest,
     pub(super) users: SortedMap<String, String>,
 }
 
-/// What is done about a user.
+/// Whether to restore an ACL user.
 #[derive(Debug, PartialEq, Eq)]
-enum Fate {
-    /// It gets the rules that the backup has.
-    Taken,
-    /// It stays as it is, or is left out, for this reason.
-    Left(String),
+enum UserDecision {
+    /// The user gets the ACL rules from the backup.
+    Restore,
+    /// The user is neither changed nor created, for the given reason.
+    Skip(String),
 }
 
-impl Carried {
-    fn quorum(&self) -> Triple {
+impl BackupMetadata {
+    fn quorum(&self) -> QuorumSizes {
         let Manifest { n, w, r, .. } = self.manifest;
-        Triple { n, w, r }
+        QuorumSizes { n, w, r }
     }
 
-    /// Sets users and settings on a directory's node, which is new. Returns what was done, in words.
+    /// Applies the users and settings to the node of a new data directory. Returns messages for the report.
     ///
     /// # Errors
-    /// Those of the store.
+    /// The store fails.
     pub async fn apply_to_node(
         &self,
         node: &Node,
-        args: CarriedArgs,
+        args: MetadataArgs,
     ) -> trilith::Result<Vec<String>> {
-        let mut said = Vec::new();
-        if args.settings != Take::No {
+        let mut messages = Vec::new();
+        if args.settings != RestorePolicy::No {
             let quorum = self.quorum();
-            // Backups that were broken by hand may say anything.
-            if let Ok(known) = Quorum::new(quorum.n, quorum.w, quorum.r) {
-                node.propose(Proposal::Quorum(known)).await?;
-                said.push(format!("Applied: {quorum}."));
+            // A manually edited manifest may contain an invalid quorum.
+            if let Ok(valid) = Quorum::new(quorum.n, quorum.w, quorum.r) {
+                node.propose(Proposal::Quorum(valid)).await?;
+                messages.push(format!("Applied: {quorum}."));
             }
             if let Some(moving) = self.manifest.moving {
                 let rate = meta::MoveSettings {
                     paused: false,
                     bytes_per_second: moving.bytes_per_second,
-                    at_once: moving.at_once,
+                    at_once: moving.concurrency,
                 };
                 node.propose(Proposal::MoveSettings(rate)).await?;
             }
             if !self.manifest.config.is_empty() {
                 let options = self.manifest.config.iter();
                 let options = options.map(|(name, value)| format!("--{name} {value:?}"));
-                said.push(format!(
+                messages.push(format!(
                     "Pass these settings to trilith serve, or apply them with CONFIG SET: {}.",
                     options.collect::<Vec<_>>().join(" ")
                 ));
             }
         }
-        if args.users != Take::No && !self.users.is_empty() {
+        if args.users != RestorePolicy::No && !self.users.is_empty() {
             let changes = self.users.iter().map(|(name, rules)| UserChange {
                 name: name.clone(),
                 before: None,
                 after: Some(rules.clone()),
             });
             node.propose(Proposal::Users(changes.collect())).await?;
-            said.push(format!(
+            messages.push(format!(
                 "Restored users and their passwords: {}.",
-                names(self.users.keys())
+                join_names(self.users.keys())
             ));
         }
-        Ok(said)
+        Ok(messages)
     }
 
-    /// Sets users and settings in a cluster that runs. `is_new` if it had no keys. Returns what was done, in words.
-    pub fn apply_to_cluster(&self, address: &str, is_new: bool, args: CarriedArgs) -> Vec<String> {
-        let mut said = Vec::new();
-        let takes = |take: Take| take == Take::Yes || (take == Take::Auto && is_new);
-        if takes(args.settings) {
-            self.set(address, args.settings == Take::Yes, &mut said);
+    /// Applies the users and settings to a running cluster, and returns messages for the report.
+    pub fn apply_to_cluster(
+        &self,
+        address: &str,
+        was_empty: bool,
+        args: MetadataArgs,
+    ) -> Vec<String> {
+        let mut messages = Vec::new();
+        let should_restore = |policy: RestorePolicy| {
+            policy == RestorePolicy::Yes || (policy == RestorePolicy::Auto && was_empty)
+        };
+        if should_restore(args.settings) {
+            self.apply_settings(address, args.settings == RestorePolicy::Yes, &mut messages);
         }
-        if takes(args.users) && !self.users.is_empty() {
-            self.add_users(address, args.users == Take::Yes, &mut said);
-        } else if args.users == Take::Auto && !self.users.is_empty() {
-            said.push(
+        if should_restore(args.users) && !self.users.is_empty() {
+            self.apply_users(address, args.users == RestorePolicy::Yes, &mut messages);
+        } else if args.users == RestorePolicy::Auto && !self.users.is_empty() {
+            messages.push(
                 "Skipped the backup's users because the cluster was not empty; use --users yes to restore them."
                     .to_owned(),
             );
         }
-        said
+        messages
     }
 
-    fn set(&self, address: &str, all: bool, said: &mut Vec<String>) {
-        let at = crate::operate::At {
+    fn apply_settings(&self, address: &str, overwrite: bool, messages: &mut Vec<String>) {
+        let at = crate::operate::ConnectArgs {
             at: address.to_owned(),
             json: false,
         };
-        let Ok(status) = Cluster::at(&at).status() else {
-            said.push(
+        let Ok(status) = ClusterClient::at(&at).status() else {
+            messages.push(
                 "Skipped the backup's settings: cannot read the cluster status from the server."
                     .to_owned(),
             );
             return;
         };
-        let mut order = |nodes: &[String], words: &[&str], what: String| {
-            let refused = nodes.iter().find_map(|node| refusal(node, words));
-            said.push(match refused {
-                None => format!("Applied: {what}."),
-                Some(why) => format!("NOT applied: {what} ({why})."),
+        let mut apply = |nodes: &[String], args: &[&str], description: String| {
+            let error = nodes.iter().find_map(|node| command_error(node, args));
+            messages.push(match error {
+                None => format!("Applied: {description}."),
+                Some(reason) => format!("NOT applied: {description} ({reason})."),
             });
         };
-        let here = [address.to_owned()];
+        let seed_node = [address.to_owned()];
         let quorum = self.quorum();
-        if quorum != status.quorum && (all || status.quorum == FOUNDED) && quorum.n > 0 {
+        if quorum != status.quorum && (overwrite || status.quorum == DEFAULT_QUORUM) && quorum.n > 0
+        {
             let [n, w, r] = [quorum.n, quorum.w, quorum.r].map(|number| number.to_string());
-            order(&here, &["RING", "QUORUM", &n, &w, &r], quorum.to_string());
+            apply(
+                &seed_node,
+                &["RING", "QUORUM", &n, &w, &r],
+                quorum.to_string(),
+            );
         }
-        let founded = meta::MoveSettings::default();
-        let is_founded = status.moving.bytes_per_second == founded.bytes_per_second
-            && status.moving.at_once == founded.at_once;
+        let default_rate = meta::MoveSettings::default();
+        let has_default_rate = status.moving.bytes_per_second == default_rate.bytes_per_second
+            && status.moving.concurrency == default_rate.at_once;
         if let Some(moving) = self.manifest.moving
-            && (all || is_founded)
-            && (moving.bytes_per_second, moving.at_once)
-                != (status.moving.bytes_per_second, status.moving.at_once)
+            && (overwrite || has_default_rate)
+            && (moving.bytes_per_second, moving.concurrency)
+                != (status.moving.bytes_per_second, status.moving.concurrency)
         {
             let bytes = moving.bytes_per_second.to_string();
-            let at_once = moving.at_once.to_string();
-            let what = format!(
+            let concurrency = moving.concurrency.to_string();
+            let description = format!(
                 "rebalancing rate {}",
-                speed(&Moving {
+                rate_limits(&RebalanceSettings {
                     paused: false,
                     ..moving
                 })
             );
-            order(&here, &["RING", "MOVING", "RATE", &bytes, &at_once], what);
+            apply(
+                &seed_node,
+                &["RING", "MOVING", "RATE", &bytes, &concurrency],
+                description,
+            );
         }
-        let nodes: Vec<String> = here.into_iter().chain(status.others()).collect();
+        let nodes: Vec<String> = seed_node
+            .into_iter()
+            .chain(status.peer_addresses())
+            .collect();
         let defaults = defaults();
         for (name, value) in &self.manifest.config {
-            let is_default = |node: &String| match answer(node, &["CONFIG", "GET", name]) {
+            let is_default = |node: &String| match send_command(node, &["CONFIG", "GET", name]) {
                 Ok(Reply::Array(pair)) => {
-                    let there = pair.get(1).map(|value| match value {
+                    let current = pair.get(1).map(|value| match value {
                         Reply::Bulk(text) => String::from_utf8_lossy(text).into_owned(),
                         _ => String::new(),
                     });
-                    there.as_ref() == defaults.get(name.as_str())
+                    current.as_ref() == defaults.get(name.as_str())
                 }
                 _ => true,
             };
-            if all || nodes.iter().all(is_default) {
-                order(
+            if overwrite || nodes.iter().all(is_default) {
+                apply(
                     &nodes,
                     &["CONFIG", "SET", name, value],
                     format!("{name} {value:?}"),
@@ -178,145 +198,153 @@ impl Carried {
         }
     }
 
-    fn add_users(&self, address: &str, all: bool, said: &mut Vec<String>) {
-        let there = match super::settings::users(address) {
-            Ok(there) => there,
-            Err(why) => {
-                said.push(format!("Skipped the backup's users: {why}."));
+    fn apply_users(&self, address: &str, overwrite: bool, messages: &mut Vec<String>) {
+        let existing = match super::settings::fetch_users(address) {
+            Ok(existing) => existing,
+            Err(reason) => {
+                messages.push(format!("Skipped the backup's users: {reason}."));
                 return;
             }
         };
-        let importer = Importer::known();
-        let mut taken = Vec::new();
-        // The import may run as the user whose rules change: that one comes last.
-        let others = self.users.iter().filter(|(name, _)| *name != DEFAULT);
-        for (name, rules) in others.chain(self.users.get_key_value(DEFAULT)) {
-            if there.get(name) == Some(rules) {
+        let importer = Importer::from_env();
+        let mut restored = Vec::new();
+        // The import may be authenticated as `default`, so change that user last.
+        let others = self.users.iter().filter(|(name, _)| *name != DEFAULT_USER);
+        for (name, rules) in others.chain(self.users.get_key_value(DEFAULT_USER)) {
+            if existing.get(name) == Some(rules) {
                 continue;
             }
-            if let Fate::Left(why) = fate(name, rules, &there, &importer, all) {
-                said.push(why);
+            if let UserDecision::Skip(reason) =
+                decide_user(name, rules, &existing, &importer, overwrite)
+            {
+                messages.push(reason);
                 continue;
             }
-            let words = ["ACL", "SETUSER", name, "reset"].into_iter();
-            let words: Vec<&str> = words.chain(rules.split_ascii_whitespace()).collect();
-            match refusal(address, &words) {
-                None => taken.push(name),
-                Some(why) => said.push(format!("Skipped user {name}: {why}.")),
+            let args = ["ACL", "SETUSER", name, "reset"].into_iter();
+            let args: Vec<&str> = args.chain(rules.split_ascii_whitespace()).collect();
+            match command_error(address, &args) {
+                None => restored.push(name),
+                Some(reason) => messages.push(format!("Skipped user {name}: {reason}.")),
             }
         }
-        if !taken.is_empty() {
-            said.push(format!(
+        if !restored.is_empty() {
+            messages.push(format!(
                 "Restored users and their passwords: {}.",
-                names(taken.into_iter())
+                join_names(restored.into_iter())
             ));
         }
     }
 }
 
-/// The user that imports, as the environment names it.
+/// The credentials that the import authenticates with.
 struct Importer {
     user: String,
     password: Option<String>,
 }
 
 impl Importer {
-    fn known() -> Self {
+    fn from_env() -> Self {
         Self {
-            user: user().unwrap_or_else(|| DEFAULT.to_owned()),
+            user: user().unwrap_or_else(|| DEFAULT_USER.to_owned()),
             password: password(),
         }
     }
 
-    /// Whether the import could do everything as this user, too.
-    fn goes_on_as(&self, user: &User) -> bool {
-        let shown = self.password.as_deref();
-        let is_shown =
-            shown.is_some_and(|shown| user.accepts_login(&PasswordDigest::of(shown.as_bytes())));
-        user.is_enabled && user.is_unrestricted() && (user.needs_no_password || is_shown)
+    /// Whether the importer could authenticate as `user` and run every command.
+    fn has_full_access_as(&self, user: &User) -> bool {
+        let password = self.password.as_deref();
+        let password_matches = password
+            .is_some_and(|password| user.accepts_login(&PasswordDigest::of(password.as_bytes())));
+        user.is_enabled && user.is_unrestricted() && (user.needs_no_password || password_matches)
     }
 }
 
-/// What is done about a user of a backup in a cluster that has the users `there`. Those that are there stay, unless it
-/// `replaces` them.
-fn fate(
+/// Decides whether to restore a backup's user into a cluster with the `existing` users. An existing user is kept unless
+/// `overwrite` is set or it is `default` and has no password.
+fn decide_user(
     name: &str,
     rules: &str,
-    there: &SortedMap<String, String>,
+    existing: &SortedMap<String, String>,
     importer: &Importer,
-    replaces: bool,
-) -> Fate {
+    overwrite: bool,
+) -> UserDecision {
     let Ok(user) = User::parse(name, rules) else {
-        return Fate::Left(format!("Skipped user {name}: its ACL rules are invalid."));
+        return UserDecision::Skip(format!("Skipped user {name}: its ACL rules are invalid."));
     };
-    let default = there
-        .get(DEFAULT)
-        .and_then(|rules| User::parse(DEFAULT, rules).ok());
-    let is_open = default.is_none_or(|user| user.is_enabled && user.needs_no_password);
-    let is_founded = name == DEFAULT && is_open;
-    if there.contains_key(name) && !replaces && !is_founded {
-        return Fate::Left(format!(
+    let default = existing
+        .get(DEFAULT_USER)
+        .and_then(|rules| User::parse(DEFAULT_USER, rules).ok());
+    let allows_anonymous = default.is_none_or(|user| user.is_enabled && user.needs_no_password);
+    let is_unprotected_default = name == DEFAULT_USER && allows_anonymous;
+    if existing.contains_key(name) && !overwrite && !is_unprotected_default {
+        return UserDecision::Skip(format!(
             "Skipped user {name}: it already exists; use --users yes to replace it."
         ));
     }
-    if user.is_enabled && user.needs_no_password && !is_open {
-        return Fate::Left(format!(
+    if user.is_enabled && user.needs_no_password && !allows_anonymous {
+        return UserDecision::Skip(format!(
             "Skipped user {name}: it has no password, but this cluster requires one. Its rules in the backup: {}",
             without_passwords(rules)
         ));
     }
-    match importer.goes_on_as(&user) {
-        false if is_founded => Fate::Left(
+    match importer.has_full_access_as(&user) {
+        false if is_unprotected_default => UserDecision::Skip(
             "User default has NO PASSWORD in this cluster. Its rules in the backup were skipped because they \
              could lock you out. Set a password with CONFIG SET requirepass, or import again with the backup's \
              password in TRILITH_PASSWORD."
                 .to_owned(),
         ),
-        false if name == importer.user => Fate::Left(format!(
+        false if name == importer.user => UserDecision::Skip(format!(
             "Skipped user {name}: you are connected as this user, and its rules in the backup would lock you out."
         )),
-        _ => Fate::Taken,
+        _ => UserDecision::Restore,
     }
 }
 
-fn names<'a>(names: impl Iterator<Item = &'a String>) -> String {
-    names.map(String::as_str).collect::<Vec<_>>().join(", ")
+fn join_names<'a>(join_names: impl Iterator<Item = &'a String>) -> String {
+    join_names
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
-fn answer(address: &str, words: &[&str]) -> Result<Reply, String> {
-    let told = |error| format!("{address}: {}", in_words(&error));
-    let mut client = Client::connect(address, Patience::default()).map_err(told)?;
-    client.ask(words).map_err(told)
+fn send_command(address: &str, args: &[&str]) -> Result<Reply, String> {
+    let describe = |error| format!("{address}: {}", describe_io_error(&error));
+    let mut client = Client::connect(address, Timeouts::default()).map_err(describe)?;
+    client.request(args).map_err(describe)
 }
 
-/// Why a node does not do something; `None` if it does.
-fn refusal(address: &str, words: &[&str]) -> Option<String> {
-    match answer(address, words) {
-        Ok(Reply::Error(why)) => Some(format!("{address} replied: {why}")),
+/// Sends a command to a node, and returns the error message if it fails.
+fn command_error(address: &str, args: &[&str]) -> Option<String> {
+    match send_command(address, args) {
+        Ok(Reply::Error(reason)) => Some(format!("{address} replied: {reason}")),
         Ok(_) => None,
-        Err(why) => Some(why),
+        Err(reason) => Some(reason),
     }
 }
 
-/// What a backup has besides keys; nothing if it was made before there was anything.
+/// Reads a backup's settings and users. Backups in the oldest format have none.
 ///
 /// # Errors
-/// Its users cannot be read.
-pub fn carried(folder: &std::path::Path, args: CarriedArgs) -> Result<Carried, Problem> {
-    let mut manifest = Manifest::read(folder)?;
-    if args.users == Take::No {
+/// The manifest or the users file cannot be read.
+pub fn read_metadata(
+    dir: &std::path::Path,
+    args: MetadataArgs,
+) -> Result<BackupMetadata, CliError> {
+    let mut manifest = Manifest::read(dir)?;
+    if args.users == RestorePolicy::No {
         manifest.users = None;
     }
-    let users = super::settings::read(folder, &manifest).map_err(|why| {
-        Problem::failed(
+    let users = super::settings::read(dir, &manifest).map_err(|reason| {
+        CliError::failed(
             format!(
-                "cannot read the users in backup {}: {why}; nothing was loaded",
-                folder.display()
+                "cannot read the users in backup {}: {reason}; nothing was loaded",
+                dir.display()
             ),
             "restore the users file from another copy of the backup, or skip the users with --users no",
         )
     })?;
-    Ok(Carried {
+    Ok(BackupMetadata {
         users: users.unwrap_or_default(),
         manifest,
     })
@@ -326,56 +354,86 @@ pub fn carried(folder: &std::path::Path, args: CarriedArgs) -> Result<Carried, P
 mod tests {
     use super::*;
 
-    const OPEN: &str = "on nopass ~* &* +@all";
-    /// Of the password `pw`.
-    const CLOSED: &str =
+    const NO_PASSWORD: &str = "on nopass ~* &* +@all";
+    /// ACL rules with the password `pw`.
+    const WITH_PASSWORD: &str =
         "on #30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4 ~* &* +@all";
 
-    fn is_taken(
+    fn is_restored(
         [name, rules]: [&str; 2],
-        there: &[[&str; 2]],
-        shown: Option<&str>,
-        replaces: bool,
+        existing: &[[&str; 2]],
+        password: Option<&str>,
+        overwrite: bool,
     ) -> bool {
-        let there = there.iter().map(|pair| pair.map(ToOwned::to_owned).into());
+        let existing = existing
+            .iter()
+            .map(|pair| pair.map(ToOwned::to_owned).into());
         let importer = Importer {
-            user: DEFAULT.to_owned(),
-            password: shown.map(ToOwned::to_owned),
+            user: DEFAULT_USER.to_owned(),
+            password: password.map(ToOwned::to_owned),
         };
-        fate(name, rules, &there.collect(), &importer, replaces) == Fate::Taken
+        decide_user(name, rules, &existing.collect(), &importer, overwrite) == UserDecision::Restore
     }
 
     #[test]
-    fn nobody_is_locked_out_by_a_password_that_was_not_shown() {
-        for replaces in [false, true] {
-            let taken =
-                |rules, shown| is_taken([DEFAULT, rules], &[[DEFAULT, OPEN]], shown, replaces);
-            assert!(!taken(CLOSED, None));
-            assert!(!taken(CLOSED, Some("other")));
-            assert!(taken(CLOSED, Some("pw")));
-            assert!(!taken("off", Some("pw")));
-            assert!(!taken("on nopass ~a +get", None));
+    fn restoring_users_never_locks_out_the_importer() {
+        for overwrite in [false, true] {
+            let restored = |rules, password| {
+                is_restored(
+                    [DEFAULT_USER, rules],
+                    &[[DEFAULT_USER, NO_PASSWORD]],
+                    password,
+                    overwrite,
+                )
+            };
+            assert!(!restored(WITH_PASSWORD, None));
+            assert!(!restored(WITH_PASSWORD, Some("other")));
+            assert!(restored(WITH_PASSWORD, Some("pw")));
+            assert!(!restored("off", Some("pw")));
+            assert!(!restored("on nopass ~a +get", None));
         }
-        let there = [[DEFAULT, CLOSED]];
-        assert!(!is_taken([DEFAULT, "off"], &there, Some("pw"), true));
+        let existing = [[DEFAULT_USER, WITH_PASSWORD]];
+        assert!(!is_restored(
+            [DEFAULT_USER, "off"],
+            &existing,
+            Some("pw"),
+            true
+        ));
     }
 
     #[test]
-    fn nobody_is_let_into_a_cluster_that_asks_for_passwords() {
+    fn passwordless_users_are_skipped_if_the_cluster_requires_a_password() {
         let guest = ["guest", "on nopass ~* +get"];
-        for replaces in [false, true] {
-            let taken = |user, there| is_taken(user, &[[DEFAULT, there]], Some("pw"), replaces);
-            assert!(!taken([DEFAULT, OPEN], CLOSED));
-            assert!(!taken(guest, CLOSED));
-            assert!(taken(guest, OPEN));
-            assert!(taken(["app", CLOSED], CLOSED));
+        for overwrite in [false, true] {
+            let restored = |user, default_rules| {
+                is_restored(
+                    user,
+                    &[[DEFAULT_USER, default_rules]],
+                    Some("pw"),
+                    overwrite,
+                )
+            };
+            assert!(!restored([DEFAULT_USER, NO_PASSWORD], WITH_PASSWORD));
+            assert!(!restored(guest, WITH_PASSWORD));
+            assert!(restored(guest, NO_PASSWORD));
+            assert!(restored(["app", WITH_PASSWORD], WITH_PASSWORD));
         }
     }
 
     #[test]
-    fn users_that_are_there_change_only_on_request() {
-        let there = [[DEFAULT, CLOSED], ["app", "off"]];
-        assert!(!is_taken(["app", CLOSED], &there, Some("pw"), false));
-        assert!(is_taken(["app", CLOSED], &there, Some("pw"), true));
+    fn existing_users_are_overwritten_only_on_request() {
+        let existing = [[DEFAULT_USER, WITH_PASSWORD], ["app", "off"]];
+        assert!(!is_restored(
+            ["app", WITH_PASSWORD],
+            &existing,
+            Some("pw"),
+            false
+        ));
+        assert!(is_restored(
+            ["app", WITH_PASSWORD],
+            &existing,
+            Some("pw"),
+            true
+        ));
     }
 }

@@ -5,41 +5,41 @@ use std::path::Path;
 use serde_json::{Value, json};
 use trilith::sorted::SortedMap;
 
-use super::load::{Checked, check_files};
+use super::load::{FileCheck, check_files};
 use super::manifest::Manifest;
 use super::settings::{self, without_passwords};
 use crate::block_on;
-use crate::operate::table::{Cell, Paint, Table, Tone, plain};
-use crate::operate::{Problem, count, put_out};
+use crate::operate::table::{Cell, Palette, Severity, Table, plain};
+use crate::operate::{CliError, count, print_line};
 use crate::server::format_size;
 use crate::timestamp;
 
-/// Says whether every range is there and sound.
+/// Checks that every file of the backup is present and intact, and prints a report.
 ///
 /// # Errors
-/// What is wrong with it.
-pub fn check(folder: &Path, in_json: bool) -> Result<(), Problem> {
-    let manifest = Manifest::read(folder)?;
-    let checked = block_on(check_files(folder, &manifest));
-    let users = settings::read(folder, &manifest);
-    let known = users.clone().ok().flatten().unwrap_or_default();
-    put_out(match in_json {
-        true => json_of(folder, &manifest, &checked, &known).to_string(),
-        false => text_of(folder, &manifest, &checked, &known),
+/// A file is missing or corrupt.
+pub fn check(dir: &Path, as_json: bool) -> Result<(), CliError> {
+    let manifest = Manifest::read(dir)?;
+    let results = block_on(check_files(dir, &manifest));
+    let users = settings::read(dir, &manifest);
+    let valid_users = users.clone().ok().flatten().unwrap_or_default();
+    print_line(match as_json {
+        true => json_report(dir, &manifest, &results, &valid_users).to_string(),
+        false => text_report(dir, &manifest, &results, &valid_users),
     })?;
-    super::libraries::read(folder, &manifest)?;
-    if let Err(why) = users {
-        return Err(Problem::failed(
-            format!("the backup's users file is missing or corrupt: {why}"),
+    super::libraries::read(dir, &manifest)?;
+    if let Err(reason) = users {
+        return Err(CliError::failed(
+            format!("the backup's users file is missing or corrupt: {reason}"),
             "restore it from another copy of the backup, or skip it with trilith import --users no",
         ));
     }
-    match checked.iter().filter(|file| file.error.is_some()).count() {
+    match results.iter().filter(|file| file.error.is_some()).count() {
         0 => Ok(()),
-        count => Err(Problem::failed(
+        count => Err(CliError::failed(
             format!(
                 "the backup is corrupt: {count} of {} files failed the check",
-                checked.len()
+                results.len()
             ),
             "restore these files from another copy of the backup, or use another backup; intact files can be \
              loaded one by one with trilith import",
@@ -47,37 +47,37 @@ pub fn check(folder: &Path, in_json: bool) -> Result<(), Problem> {
     }
 }
 
-fn text_of(
-    folder: &Path,
+fn text_report(
+    dir: &Path,
     manifest: &Manifest,
-    checked: &[Checked<'_>],
+    results: &[FileCheck<'_>],
     users: &SortedMap<String, String>,
 ) -> String {
     let mut text = format!(
         "{}: backup of {}, {}, {}.\nStarted {}, finished {}.\n",
-        folder.display(),
+        dir.display(),
         manifest.count_files(manifest.ranges.len() as u64),
         count(manifest.keys(), "key"),
         format_size(manifest.bytes()),
-        timestamp::show(manifest.begun_ms / 1000),
-        timestamp::show(manifest.ended_ms / 1000),
+        timestamp::format_time(manifest.begun_ms / 1000),
+        timestamp::format_time(manifest.ended_ms / 1000),
     );
     let mut table = Table::new(&["#range", "file", "#index", "#keys", "#bytes", "status"]);
-    let mut any = false;
-    for Checked { file, error } in checked {
+    let mut has_errors = false;
+    for FileCheck { file, error } in results {
         let Some(error) = error else { continue };
-        any = true;
-        table.row(vec![
+        has_errors = true;
+        table.add_row(vec![
             plain(file.range),
             plain(&file.file),
             plain(file.index),
             plain(file.keys),
             plain(format_size(file.bytes)),
-            Cell::new(error, Tone::Bad),
+            Cell::new(error, Severity::Bad),
         ]);
     }
-    match any {
-        true => text.push_str(&table.text(Paint::for_stdout())),
+    match has_errors {
+        true => text.push_str(&table.render(Palette::for_stdout())),
         false => text.push_str("All range files are intact; checksums OK.\n"),
     }
     text.push_str(&format!(
@@ -93,16 +93,16 @@ fn text_of(
     text
 }
 
-fn json_of(
-    folder: &Path,
+fn json_report(
+    dir: &Path,
     manifest: &Manifest,
-    checked: &[Checked<'_>],
+    results: &[FileCheck<'_>],
     users: &SortedMap<String, String>,
 ) -> Value {
-    let shown = |(name, rules): (&String, &String)| (name.clone(), without_passwords(rules));
-    let users: SortedMap<String, String> = users.iter().map(shown).collect();
-    let file = |checked: &Checked<'_>| {
-        let file = checked.file;
+    let redact = |(name, rules): (&String, &String)| (name.clone(), without_passwords(rules));
+    let users: SortedMap<String, String> = users.iter().map(redact).collect();
+    let file_json = |result: &FileCheck<'_>| {
+        let file = result.file;
         json!({
             "range": file.range,
             "file": file.file,
@@ -111,11 +111,11 @@ fn json_of(
             "time_ms": file.time_ms,
             "keys": file.keys,
             "bytes": file.bytes,
-            "error": checked.error,
+            "error": result.error,
         })
     };
     json!({
-        "backup": folder.display().to_string(),
+        "backup": dir.display().to_string(),
         "mode": manifest.mode,
         "begun_ms": manifest.begun_ms,
         "ended_ms": manifest.ended_ms,
@@ -125,6 +125,6 @@ fn json_of(
         "moving": manifest.moving,
         "config": manifest.config,
         "users": users,
-        "ranges": checked.iter().map(file).collect::<Value>(),
+        "ranges": results.iter().map(file_json).collect::<Value>(),
     })
 }

@@ -1,11 +1,11 @@
-//! What the fuzz target needs of backups.
+//! Entry points for fuzzing the backup formats.
 
 use super::manifest::{Manifest, RangeFile};
-use super::target::read_list;
-use super::transfer::Head;
+use super::target::parse_journal;
+use super::transfer::RangeHeader;
 
-/// Whether these bytes are a manifest, once the ranges that it lacks are added as copies of its first one. A complete
-/// manifest is too long for a fuzzer to arrive at.
+/// Whether `bytes` decode as a manifest after missing ranges are filled in with copies of the first. A complete manifest is
+/// too long for a fuzzer to generate.
 pub fn manifest(bytes: &[u8]) -> bool {
     let _ = Manifest::decode(bytes);
     let Ok(mut manifest) = serde_json::from_slice::<Manifest>(bytes) else {
@@ -27,12 +27,12 @@ pub fn manifest(bytes: &[u8]) -> bool {
     true
 }
 
-/// Whether these bytes list a file of an unfinished backup.
-pub fn list(bytes: &[u8]) -> bool {
-    !read_list(bytes).is_empty()
+/// Whether `bytes` decode as a non-empty journal of an interrupted backup.
+pub fn journal(bytes: &[u8]) -> bool {
+    !parse_journal(bytes).is_empty()
 }
 
-/// Whether these bytes are a node's reply to `RING BACKUP OPEN`.
-pub fn head(bytes: &[u8]) -> bool {
-    serde_json::from_slice::<Head>(bytes).is_ok()
+/// Whether `bytes` decode as a reply to `RING BACKUP OPEN`.
+pub fn header(bytes: &[u8]) -> bool {
+    serde_json::from_slice::<RangeHeader>(bytes).is_ok()
 }

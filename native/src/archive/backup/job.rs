@@ -1,4 +1,4 @@
-//! Reads all ranges into files: from one pinned state of a lone node, or each from any node that has it.
+//! Writes all ranges to files: from one pinned state of a single node, or each from any node with a replica.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,214 +10,225 @@ use trilith::restore::Progress;
 use trilith::slot::RANGE_COUNT;
 use trilith::sorted::SortedMap;
 
-use super::holders::Holders;
+use super::locator::ReplicaLocator;
 use super::manifest::RangeFile;
-use super::previous::{Previous, Taken};
-use super::target::{self, Target, cannot_write};
-use super::transfer::{self, State, Trouble};
+use super::previous::{PreviousBackup, Reuse};
+use super::target::{self, BackupDir, write_error};
+use super::transfer::{self, SnapshotKind, TransferError};
 use crate::archive::progress::Bar;
-use crate::operate::{Client, Patience, Problem, in_words};
+use crate::operate::{CliError, Client, Timeouts, describe_io_error};
 
-/// How long a range is asked for that no node gives: longer than it takes to elect another leader.
-pub const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two rounds of asking.
-pub const AGAIN: Duration = Duration::from_millis(500);
-/// How long a node is waited for.
-const OF_NODE: Patience = Patience {
+/// How long to retry a range that no node can serve. Longer than a leader election.
+pub const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const NODE_TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_secs(2),
-    answer: Duration::from_secs(30),
+    reply: Duration::from_secs(30),
 };
 
-/// Where a range's file came from.
+/// The origin of a range file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     Node,
-    Before(Taken),
-    /// An earlier attempt at this backup.
-    Attempt,
+    Previous(Reuse),
+    /// An interrupted attempt at this backup.
+    Resumed,
 }
 
-/// What the workers share.
-pub struct Job<'a> {
-    holders: &'a Holders,
-    target: &'a Target,
-    previous: Option<&'a Previous>,
+/// A backup in cluster mode: the state shared by the worker threads.
+pub struct BackupJob<'a> {
+    locator: &'a ReplicaLocator,
+    target: &'a BackupDir,
+    previous: Option<&'a PreviousBackup>,
     queue: Mutex<VecDeque<u32>>,
-    done: Mutex<Vec<(RangeFile, Origin)>>,
-    failed: Mutex<Option<Problem>>,
-    ends: AtomicBool,
+    completed: Mutex<Vec<(RangeFile, Origin)>>,
+    first_error: Mutex<Option<CliError>>,
+    aborted: AtomicBool,
     bar: Bar,
 }
 
-impl<'a> Job<'a> {
-    pub fn new(holders: &'a Holders, target: &'a Target, previous: Option<&'a Previous>) -> Self {
+impl<'a> BackupJob<'a> {
+    pub fn new(
+        locator: &'a ReplicaLocator,
+        target: &'a BackupDir,
+        previous: Option<&'a PreviousBackup>,
+    ) -> Self {
         Self {
-            holders,
+            locator,
             target,
             previous,
             queue: Mutex::new((0..u32::from(RANGE_COUNT)).collect()),
-            done: Mutex::default(),
-            failed: Mutex::default(),
-            ends: AtomicBool::new(false),
-            bar: Bar::of_ranges("Backing up"),
+            completed: Mutex::default(),
+            first_error: Mutex::default(),
+            aborted: AtomicBool::new(false),
+            bar: Bar::for_ranges("Backing up"),
         }
     }
 
-    /// The file of each range, and where it came from.
+    /// Returns the file of each range and its origin.
     pub fn finish(self) -> Vec<(RangeFile, Origin)> {
-        self.done.into_inner()
+        self.completed.into_inner()
     }
 
-    /// Reads all ranges from one pinned state of a lone node. False if the node cannot pin them.
+    /// Reads all ranges from one pinned state of a single node. Returns false if the node cannot pin them.
     ///
-    /// The pin ends with its connection. The next attempt therefore starts again from a new one, and keeps only the
-    /// files of ranges that have not changed in between.
-    pub fn read_at_one_moment(&self, node: &str) -> Result<bool, Problem> {
+    /// The pin is released when its connection closes. A retry therefore starts from a new pin, and reuses only the files
+    /// of ranges that have not changed in between.
+    pub fn read_atomically(&self, node: &str) -> Result<bool, CliError> {
         let (mut furthest, mut failing_since) = (0, None);
         loop {
-            let why = match self.read_pinned(node) {
+            let reason = match self.read_pinned(node) {
                 Ok(is_pinned) => return Ok(is_pinned),
-                Err(Trouble::Here(problem)) => return Err(problem),
-                Err(Trouble::Node(why)) => why,
+                Err(TransferError::Local(error)) => return Err(error),
+                Err(TransferError::Node(reason)) => reason,
             };
-            let range = self.done.lock().len() as u32;
+            let range = self.completed.lock().len() as u32;
             if range > furthest {
                 (furthest, failing_since) = (range, None);
             }
-            if failing_since.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
-                return Err(self.nobody_gives(range, &format!("{node}: {why}")));
+            if failing_since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT {
+                return Err(self.unavailable_error(range, &format!("{node}: {reason}")));
             }
-            self.done.lock().clear();
-            thread::sleep(AGAIN);
+            self.completed.lock().clear();
+            thread::sleep(RETRY_INTERVAL);
         }
     }
 
-    fn read_pinned(&self, node: &str) -> Result<bool, Trouble> {
+    fn read_pinned(&self, node: &str) -> Result<bool, TransferError> {
         let mut client = connect(node)?;
         if !transfer::pin_all(&mut client)? {
             return Ok(false);
         }
         for range in 0..u32::from(RANGE_COUNT) {
-            let (file, origin) = self.take(range, State::Pinned, &mut client)?;
-            self.note(file, origin).map_err(Trouble::Here)?;
+            let (file, origin) = self.fetch(range, SnapshotKind::Pinned, &mut client)?;
+            self.record_file(file, origin)
+                .map_err(TransferError::Local)?;
         }
         Ok(true)
     }
 
-    /// Reads each range as it is when its turn comes, `parallel` ranges at a time.
-    pub fn read_each_range(&self, parallel: u8) -> Result<(), Problem> {
+    /// Reads each range from a snapshot of its own, `parallel` ranges at a time.
+    pub fn read_each_range(&self, parallel: u8) -> Result<(), CliError> {
         thread::scope(|scope| {
             for _ in 0..parallel {
-                scope.spawn(|| self.work());
+                scope.spawn(|| self.run_worker());
             }
         });
-        self.failed.lock().take().map_or(Ok(()), Err)
+        self.first_error.lock().take().map_or(Ok(()), Err)
     }
 
-    /// Backs ranges up until none is left, or until one has failed.
-    fn work(&self) {
+    /// Backs up ranges until the queue is empty or a range has failed.
+    fn run_worker(&self) {
         let mut clients = SortedMap::new();
-        while !self.ends.load(Relaxed) {
+        while !self.aborted.load(Relaxed) {
             let Some(range) = self.queue.lock().pop_front() else {
                 return;
             };
-            if let Err(problem) = self.range(range, &mut clients) {
-                self.failed.lock().get_or_insert(problem);
-                self.ends.store(true, Relaxed);
+            if let Err(error) = self.back_up_range(range, &mut clients) {
+                self.first_error.lock().get_or_insert(error);
+                self.aborted.store(true, Relaxed);
             }
         }
     }
 
-    fn range(&self, range: u32, clients: &mut SortedMap<String, Client>) -> Result<(), Problem> {
-        let mut why = "no reachable node has a replica".to_owned();
+    fn back_up_range(
+        &self,
+        back_up_range: u32,
+        clients: &mut SortedMap<String, Client>,
+    ) -> Result<(), CliError> {
+        let mut reason = "no reachable node has a replica".to_owned();
         let mut failing_since = None;
-        while !self.ends.load(Relaxed) {
-            for node in self.holders.of(range) {
-                match self.take_from(range, &node, clients) {
-                    Ok((file, origin)) => return self.note(file, origin),
-                    Err(Trouble::Here(problem)) => return Err(problem),
-                    Err(Trouble::Node(what)) => {
+        while !self.aborted.load(Relaxed) {
+            for node in self.locator.nodes_for(back_up_range) {
+                match self.fetch_from(back_up_range, &node, clients) {
+                    Ok((file, origin)) => return self.record_file(file, origin),
+                    Err(TransferError::Local(error)) => return Err(error),
+                    Err(TransferError::Node(message)) => {
                         clients.remove(&node);
-                        why = format!("{node}: {what}");
+                        reason = format!("{node}: {message}");
                     }
                 }
             }
-            if failing_since.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
-                return Err(self.nobody_gives(range, &why));
+            if failing_since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT {
+                return Err(self.unavailable_error(back_up_range, &reason));
             }
-            thread::sleep(AGAIN);
-            self.holders.look_again();
+            thread::sleep(RETRY_INTERVAL);
+            self.locator.refresh();
         }
         Ok(())
     }
 
-    fn take_from(
+    fn fetch_from(
         &self,
         range: u32,
         node: &str,
         clients: &mut SortedMap<String, Client>,
-    ) -> Result<(RangeFile, Origin), Trouble> {
+    ) -> Result<(RangeFile, Origin), TransferError> {
         if !clients.contains_key(node) {
             clients.insert(node.to_owned(), connect(node)?);
         }
         let Some(client) = clients.get_mut(node) else {
-            return Err(Trouble::Node("not connected".to_owned()));
+            return Err(TransferError::Node("not connected".to_owned()));
         };
-        self.take(range, State::Newest, client)
+        self.fetch(range, SnapshotKind::Newest, client)
     }
 
-    /// Makes a range's file: from one that has the same keys if there is any, or else from the node.
-    fn take(
+    /// Produces a range's file. Reuses an existing file if the range is unchanged, and otherwise transfers it from the
+    /// node.
+    fn fetch(
         &self,
         range: u32,
-        state: State,
+        state: SnapshotKind,
         client: &mut Client,
-    ) -> Result<(RangeFile, Origin), Trouble> {
-        let head = transfer::open(client, range, state)?;
-        let folder = self.target.folder();
-        let earlier = self.target.earlier(range);
-        if let Some(file) = earlier.as_ref().filter(|file| file.changed == head.changed)
-            && target::has_ending(&file.path(folder), file).unwrap_or(false)
+    ) -> Result<(RangeFile, Origin), TransferError> {
+        let header = transfer::open(client, range, state)?;
+        let dir = self.target.dir();
+        let resumable = self.target.completed_file(range);
+        if let Some(file) = resumable
+            .as_ref()
+            .filter(|file| file.changed == header.changed)
+            && target::matches_entry(&file.path(dir), file).unwrap_or(false)
         {
             transfer::close(client)?;
-            return Ok((head.of(file), Origin::Attempt));
+            return Ok((header.entry_for(file), Origin::Resumed));
         }
         if let Some(previous) = self.previous
-            && let Some(file) = previous.unchanged(range, head.changed)
+            && let Some(file) = previous.unchanged(range, header.changed)
         {
             transfer::close(client)?;
-            let taken = previous.take(file, folder);
-            let taken = taken.map_err(|error| Trouble::Here(cannot_write(folder, &error)))?;
-            return Ok((head.of(file), Origin::Before(taken)));
+            let method = previous.reuse(file, dir);
+            let method = method.map_err(|error| TransferError::Local(write_error(dir, &error)))?;
+            return Ok((header.entry_for(file), Origin::Previous(method)));
         }
-        Ok((transfer::write(client, &head, folder, None)?, Origin::Node))
+        Ok((transfer::write(client, &header, dir, None)?, Origin::Node))
     }
 
-    fn note(&self, file: RangeFile, origin: Origin) -> Result<(), Problem> {
-        self.target.note(&file)?;
-        let mut done = self.done.lock();
-        done.push((file, origin));
-        self.bar.show(Progress {
-            bytes: done.len() as u64,
+    fn record_file(&self, file: RangeFile, origin: Origin) -> Result<(), CliError> {
+        self.target.record_file(&file)?;
+        let mut completed = self.completed.lock();
+        completed.push((file, origin));
+        self.bar.update(Progress {
+            bytes: completed.len() as u64,
             total_bytes: u64::from(RANGE_COUNT),
-            items: done.iter().map(|(file, _)| file.keys).sum(),
+            items: completed.iter().map(|(file, _)| file.keys).sum(),
         });
         Ok(())
     }
 
-    fn nobody_gives(&self, range: u32, why: &str) -> Problem {
-        let done = self.done.lock().len();
-        Problem::failed(
-            format!("backup failed: cannot read range {range} from any node ({why})"),
+    fn unavailable_error(&self, range: u32, reason: &str) -> CliError {
+        let completed = self.completed.lock().len();
+        CliError::failed(
+            format!("backup failed: cannot read range {range} from any node ({reason})"),
             format!(
-                "check trilith cluster status, then run the same command again to resume; {done} ranges are \
+                "check trilith cluster status, then run the same command again to resume; {completed} ranges are \
                  already in {}",
-                self.target.folder().display()
+                self.target.dir().display()
             ),
         )
     }
 }
 
-pub fn connect(node: &str) -> Result<Client, Trouble> {
-    Client::connect(node, OF_NODE).map_err(|error| Trouble::Node(in_words(&error)))
+pub fn connect(node: &str) -> Result<Client, TransferError> {
+    Client::connect(node, NODE_TIMEOUTS)
+        .map_err(|error| TransferError::Node(describe_io_error(&error)))
 }

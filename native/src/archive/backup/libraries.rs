@@ -1,4 +1,4 @@
-//! A cluster's libraries of functions in a backup: a file with what FUNCTION DUMP answers, which has its own checksum.
+//! Function libraries in a backup: a file with the `FUNCTION DUMP` payload, which has its own checksum.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -9,55 +9,59 @@ use trilith::command::Reply;
 use trilith::restore::Libraries;
 
 use super::manifest::Manifest;
-use super::target::cannot_write;
-use crate::operate::{Client, Patience, Problem, in_words};
+use super::target::write_error;
+use crate::operate::{CliError, Client, Timeouts, describe_io_error};
 
 const FILE: &str = "functions.dump";
 
-/// Adds the libraries of the cluster at `address`, if it has any. Returns a remark if they cannot be had.
+/// Backs up the function libraries of the cluster at `address`, if any. Returns a warning if they cannot be read.
 pub fn write(
     address: &str,
-    folder: &Path,
+    dir: &Path,
     manifest: &mut Manifest,
-) -> Result<Option<String>, Problem> {
-    let remark = |why: &str| Some(format!("Function libraries are NOT in the backup: {why}."));
-    let client = Client::connect(address, Patience::default());
-    let payload = match client.and_then(|mut client| client.ask(&["FUNCTION", "DUMP"])) {
+) -> Result<Option<String>, CliError> {
+    let warning = |reason: &str| {
+        Some(format!(
+            "Function libraries are NOT in the backup: {reason}."
+        ))
+    };
+    let client = Client::connect(address, Timeouts::default());
+    let payload = match client.and_then(|mut client| client.request(&["FUNCTION", "DUMP"])) {
         Ok(Reply::Bulk(payload)) => payload,
-        // An older node has neither libraries nor the command, and answers ERR.
-        Ok(Reply::Error(why)) if !why.starts_with("ERR") => return Ok(remark(&why)),
+        // An older node has neither libraries nor the command, and replies with `ERR`.
+        Ok(Reply::Error(reason)) if !reason.starts_with("ERR") => return Ok(warning(&reason)),
         Ok(_) => return Ok(None),
-        Err(error) => return Ok(remark(&in_words(&error))),
+        Err(error) => return Ok(warning(&describe_io_error(&error))),
     };
     match read_libraries(&payload) {
-        Ok(codes) if codes.is_empty() => return Ok(None),
-        Ok(codes) => manifest.libraries = codes.len(),
-        Err(why) => return Ok(remark(&why.to_string())),
+        Ok(sources) if sources.is_empty() => return Ok(None),
+        Ok(sources) => manifest.libraries = sources.len(),
+        Err(reason) => return Ok(warning(&reason.to_string())),
     }
-    let written = File::create(folder.join(FILE)).and_then(|mut file| {
+    let written = File::create(dir.join(FILE)).and_then(|mut file| {
         file.write_all(&payload)?;
         file.sync_all()
     });
     written
         .map(|()| None)
-        .map_err(|error| cannot_write(folder, &error))
+        .map_err(|error| write_error(dir, &error))
 }
 
-/// The libraries of a backup.
-pub fn read(folder: &Path, manifest: &Manifest) -> Result<Libraries, Problem> {
-    let (path, mut libraries) = (folder.join(FILE), Libraries::default());
+/// Reads and validates a backup's function libraries.
+pub fn read(dir: &Path, manifest: &Manifest) -> Result<Libraries, CliError> {
+    let (path, mut libraries) = (dir.join(FILE), Libraries::default());
     if manifest.libraries == 0 {
         return Ok(libraries);
     }
-    let codes = fs::read(&path)
+    let sources = fs::read(&path)
         .ok()
         .and_then(|payload| read_libraries(&payload).ok());
-    if codes.is_some_and(|codes| {
-        codes.len() == manifest.libraries && codes.iter().all(|code| libraries.add(code))
+    if sources.is_some_and(|sources| {
+        sources.len() == manifest.libraries && sources.iter().all(|source| libraries.add(source))
     }) {
         return Ok(libraries);
     }
-    Err(Problem::failed(
+    Err(CliError::failed(
         format!("{} is missing or corrupt", path.display()),
         "restore this file from another copy of the backup, or skip the function libraries by setting \
          \"libraries\": 0 in manifest.json",

@@ -1,48 +1,48 @@
-//! A backup on its way back: checked as a whole, then loaded file by file.
+//! Verifies a whole backup, and then loads it file by file.
 
 use std::path::Path;
 
 use trilith::restore::{Options, Progress, Report, Sink, inspect, load_rdb};
 use trilith::{Object, Reader as _, Runtime, Storage};
 
-use super::manifest::{Manifest, RANGES, RangeFile};
-use super::target::ending;
+use super::manifest::{Manifest, RANGES_DIR, RangeFile};
+use super::target::read_checksum;
 use crate::NativeRuntime;
 use crate::archive::progress::Bar;
-use crate::archive::restore::{Wanted, failed};
+use crate::archive::restore::{LoadRequest, load_error};
 use crate::archive::source::Source;
-use crate::files::folder::Folder;
-use crate::operate::Problem;
+use crate::files::archive_dir::ArchiveDir;
+use crate::operate::CliError;
 use crate::timestamp;
 
-/// What was found in a range's file.
-pub struct Checked<'a> {
-    /// What the manifest says.
+/// The result of verifying a range file.
+pub struct FileCheck<'a> {
+    /// The file's entry in the manifest.
     pub file: &'a RangeFile,
-    /// What is wrong with it.
+    /// The reason why the file is invalid, if it is.
     pub error: Option<String>,
 }
 
 /// Reads all files, and compares them with the manifest.
-pub async fn check_files<'a>(folder: &Path, manifest: &'a Manifest) -> Vec<Checked<'a>> {
+pub async fn check_files<'a>(dir: &Path, manifest: &'a Manifest) -> Vec<FileCheck<'a>> {
     let bar = Bar::new("Checking");
-    let (mut bytes, of_bytes) = (0, manifest.bytes());
-    let mut checked = Vec::with_capacity(manifest.ranges.len());
+    let (mut bytes, total_bytes) = (0, manifest.bytes());
+    let mut results = Vec::with_capacity(manifest.ranges.len());
     for file in &manifest.ranges {
-        let error = check_file(folder, file).await.err();
-        checked.push(Checked { file, error });
+        let error = check_file(dir, file).await.err();
+        results.push(FileCheck { file, error });
         bytes += file.bytes;
-        bar.show(Progress {
+        bar.update(Progress {
             bytes,
-            total_bytes: of_bytes,
+            total_bytes,
             items: 0,
         });
     }
-    checked
+    results
 }
 
-async fn check_file(folder: &Path, file: &RangeFile) -> Result<(), String> {
-    let storage = Folder::new(folder.join(RANGES));
+async fn check_file(dir: &Path, file: &RangeFile) -> Result<(), String> {
+    let storage = ArchiveDir::new(dir.join(RANGES_DIR));
     let object = Object::Archive(file.file.as_str().into());
     let reader = storage.open(object.clone()).await;
     let reader = reader.map_err(|error| error.to_string())?;
@@ -53,88 +53,92 @@ async fn check_file(folder: &Path, file: &RangeFile) -> Result<(), String> {
             file.bytes
         ));
     }
-    let sum = ending(&file.path(folder)).map_err(|error| error.to_string())?;
-    if sum != file.crc64 {
+    let checksum = read_checksum(&file.path(dir)).map_err(|error| error.to_string())?;
+    if checksum != file.crc64 {
         return Err("checksum does not match the manifest".to_owned());
     }
-    let found = inspect(reader, object, true, |_| {}).await;
-    let found = found.map_err(|error| error.to_string())?;
-    let whole = found.snapshot.and_then(|snapshot| snapshot.counts);
-    let whole = whole.filter(|whole| whole.has_checksum && whole.end == file.bytes);
-    let whole = whole.ok_or("checksum is missing or not at the end of the file")?;
-    if whole.keys != file.keys || !whole.unsupported.is_empty() {
+    let inspection = inspect(reader, object, true, |_| {}).await;
+    let inspection = inspection.map_err(|error| error.to_string())?;
+    let summary = inspection.snapshot.and_then(|snapshot| snapshot.counts);
+    let summary = summary.filter(|summary| summary.has_checksum && summary.end == file.bytes);
+    let summary = summary.ok_or("checksum is missing or not at the end of the file")?;
+    if summary.keys != file.keys || !summary.unsupported.is_empty() {
         return Err(format!(
             "contains {} keys, but the manifest lists {}",
-            whole.keys, file.keys
+            summary.keys, file.keys
         ));
     }
     Ok(())
 }
 
-/// Loads a backup into a sink, once all of it is known to be sound.
-pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Result<Report, Problem> {
-    if let Some(to) = wanted.to {
-        return Err(Problem::failed(
+/// Verifies all files of a backup, and then loads them into `sink`.
+pub async fn load<K: Sink>(
+    dir: &Path,
+    request: LoadRequest,
+    sink: &mut K,
+) -> Result<Report, CliError> {
+    if let Some(to) = request.to {
+        return Err(CliError::failed(
             format!(
                 "cannot restore {} to {}: a backup has no history",
-                folder.display(),
-                timestamp::show(to)
+                dir.display(),
+                timestamp::format_time(to)
             ),
             "omit --to; point-in-time restore requires the archives in the nodes' data directories",
         ));
     }
-    let manifest = Manifest::read(folder)?;
-    let checked = check_files(folder, &manifest).await;
-    if let Some((file, why)) = checked
+    let manifest = Manifest::read(dir)?;
+    let results = check_files(dir, &manifest).await;
+    if let Some((file, reason)) = results
         .into_iter()
-        .find_map(|checked| Some((checked.file, checked.error?)))
+        .find_map(|result| Some((result.file, result.error?)))
     {
-        return Err(damaged(folder, file, &why));
+        return Err(corrupt_file_error(dir, file, &reason));
     }
-    let source = Source::Backup(folder.to_owned());
-    let storage = Folder::new(folder.join(RANGES));
+    let source = Source::Backup(dir.to_owned());
+    let storage = ArchiveDir::new(dir.join(RANGES_DIR));
     let options = Options {
-        skip_unsupported: wanted.skip_unsupported,
+        skip_unsupported: request.skip_unsupported,
         until: None,
         now_ms: NativeRuntime::new().wall_ms(),
     };
     let bar = Bar::new("Loading");
-    let (mut all, of_bytes) = (Report::default(), manifest.bytes());
-    all.libraries = super::libraries::read(folder, &manifest)?;
+    let (mut total, total_bytes) = (Report::default(), manifest.bytes());
+    total.libraries = super::libraries::read(dir, &manifest)?;
     for file in &manifest.ranges {
-        let before: u64 = all.files.iter().map(|file| file.bytes).sum();
-        let items = all.items();
-        let tell = |progress: Progress| {
-            bar.show(Progress {
-                bytes: before + progress.bytes,
-                total_bytes: of_bytes,
+        let bytes_loaded: u64 = total.files.iter().map(|file| file.bytes).sum();
+        let items = total.items();
+        let on_progress = |progress: Progress| {
+            bar.update(Progress {
+                bytes: bytes_loaded + progress.bytes,
+                total_bytes,
                 items: items + progress.items,
             });
         };
         let object = Object::Archive(file.file.as_str().into());
         let loaded = async {
             let reader = storage.open(object.clone()).await?;
-            load_rdb(reader, object, options, sink, tell).await
+            load_rdb(reader, object, options, sink, on_progress).await
         };
-        let report = loaded.await.map_err(|error| failed(&source, &error))?;
-        all.files.extend(report.files);
-        all.expired += report.expired;
-        all.lost += report.lost;
-        all.last_timestamp = all.last_timestamp.max(report.last_timestamp);
+        let report = loaded.await.map_err(|error| load_error(&source, &error))?;
+        total.files.extend(report.files);
+        total.expired += report.expired;
+        total.lost += report.lost;
+        total.last_timestamp = total.last_timestamp.max(report.last_timestamp);
     }
-    Ok(all)
+    Ok(total)
 }
 
-fn damaged(folder: &Path, file: &RangeFile, why: &str) -> Problem {
-    Problem::failed(
+fn corrupt_file_error(dir: &Path, file: &RangeFile, reason: &str) -> CliError {
+    CliError::failed(
         format!(
-            "{} is corrupt ({why}); nothing was loaded",
-            file.path(folder).display()
+            "{} is corrupt ({reason}); nothing was loaded",
+            file.path(dir).display()
         ),
         format!(
             "restore this file from another copy of the backup, or use another backup; trilith check-archive {} \
              lists all corrupt files, and intact files can be loaded one by one with trilith import",
-            folder.display()
+            dir.display()
         ),
     )
 }

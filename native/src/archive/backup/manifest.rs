@@ -1,4 +1,4 @@
-//! What a backup says of itself: `manifest.json`, written last.
+//! The backup manifest, `manifest.json`, which is written last.
 
 use std::fs;
 use std::io;
@@ -9,121 +9,115 @@ use trilith::ring::Mode;
 use trilith::sorted::sort_cold_by_key;
 use trilith::sorted::{SortedMap, SortedSet};
 
-use crate::operate::{Moving, Problem, count};
+use crate::operate::{CliError, RebalanceSettings, count};
 
-/// The manifest's name in a backup's folder.
-pub const NAME: &str = "manifest.json";
-/// The folder in a backup's with a file for each range.
-pub const RANGES: &str = "ranges";
+pub const MANIFEST_FILE: &str = "manifest.json";
+/// The subdirectory of a backup that holds the range files.
+pub const RANGES_DIR: &str = "ranges";
 
-/// The newest form of manifests. Those of form 1 know of no users and settings.
+/// The newest manifest format. Format 1 has no users or settings.
 const FORMAT: u32 = 3;
-/// Backups of cluster mode need nothing newer, so that older versions can restore them.
+/// The format of backups in cluster mode, which need nothing newer. Older versions can therefore restore them.
 const CLUSTER_FORMAT: u32 = 2;
 
-/// A backup that is complete.
+/// Describes a complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The form of the manifest.
+    /// The format version of the manifest.
     pub format: u32,
     /// The mode of the cluster.
     #[serde(default)]
     pub mode: Mode,
-    /// The version of the program that wrote it.
+    /// The version of Trilith that wrote the backup.
     pub trilith: String,
-    /// When the backup was begun, in milliseconds since 1970: everything that was acknowledged before is in it.
+    /// The start time, in Unix milliseconds. The backup contains every write acknowledged before it.
     pub begun_ms: u64,
-    /// When it was complete.
+    /// The completion time, in Unix milliseconds.
     pub ended_ms: u64,
-    /// The newest map that was known when it was begun.
+    /// The version of the cluster map when the backup started.
     pub map_version: u64,
-    /// Replicas of each range.
+    /// The replication factor.
     pub n: u8,
-    /// Replicas that store a write before it is acknowledged.
+    /// The write quorum.
     pub w: u8,
-    /// Replicas that a read hears.
+    /// The read quorum.
     pub r: u8,
-    /// How replicas were moved.
+    /// The rebalancing settings.
     #[serde(default)]
-    pub moving: Option<Moving>,
-    /// What CONFIG SET can change, where all nodes had the same and it was not the default.
+    pub moving: Option<RebalanceSettings>,
+    /// Runtime settings (`CONFIG SET`) that had the same non-default value on all nodes.
     #[serde(default)]
     pub config: SortedMap<String, String>,
-    /// The users and their permissions.
+    /// The file of ACL users.
     #[serde(default)]
     pub users: Option<UsersFile>,
-    /// The number of libraries of functions, which have a file of their own if there are any.
+    /// The number of function libraries. If there are any, they are in a separate file.
     #[serde(default)]
     pub libraries: usize,
     /// The files, in order: one for each range or, in standalone mode, for each span of keys.
     pub ranges: Vec<RangeFile>,
 }
 
-/// The file of users, which only its owner may read.
+/// The manifest entry for the ACL users file, which only its owner may read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsersFile {
-    /// Its name in the backup's folder.
+    /// The file name within the backup directory.
     pub file: String,
-    /// How many users there are.
+    /// The number of users.
     pub users: usize,
-    /// Its SHA-256 in hexadecimal.
+    /// The file's SHA-256, in hexadecimal.
     pub sha256: String,
 }
 
-/// One range's file.
+/// The manifest entry for the RDB file of a range or span.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeFile {
-    /// The range.
     pub range: u32,
-    /// The part of the range that is in it, in standalone mode.
+    /// The part of the range that the file covers, in standalone mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub span: Option<Span>,
-    /// The file, in [`RANGES`].
+    /// The file name within [`RANGES_DIR`].
     pub file: String,
-    /// The last entry whose effect is in it: its term.
+    /// The term of the last log entry that the file includes.
     pub term: u64,
-    /// And its index.
+    /// The index of the last included entry.
     pub index: u64,
-    /// And its time, in milliseconds since 1970.
+    /// The timestamp of the last included entry, in Unix milliseconds.
     pub time_ms: u64,
-    /// The last entry that changed the keys, or one behind it: by this the next backup sees whether anything has
-    /// changed.
-    pub changed: Changed,
-    /// Keys in the file.
+    /// The last entry that modified the range's keys, or a later one. The next backup compares it to detect changes.
+    pub changed: ChangeMarker,
+    /// The number of keys in the file.
     pub keys: u64,
-    /// The file's length.
     pub bytes: u64,
-    /// The checksum at the file's end, in hexadecimal.
+    /// The checksum in the file's trailer, in hexadecimal.
     pub crc64: String,
 }
 
-/// Consecutive keys of a range, between two boundaries that a node has named.
+/// Consecutive keys of a range, between two boundaries chosen by a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
-    /// Its position among the spans, from 0.
+    /// The zero-based index of the span.
     pub number: u32,
-    /// Where it begins; empty for the first.
+    /// The start boundary; empty for the first span.
     pub start: String,
-    /// Where the next begins; `None` for the last.
+    /// The start boundary of the next span; `None` for the last.
     pub end: Option<String>,
-    /// When the backup was begun that read the first span, in milliseconds since 1970.
+    /// The start time of the attempt that read the first span, in Unix milliseconds.
     pub begun_ms: u64,
 }
 
-/// An entry of a range's log.
+/// Identifies an entry of a range's log, for change detection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Changed {
-    /// Its term.
+pub struct ChangeMarker {
     pub term: u64,
-    /// Its index.
     pub index: u64,
-    /// Its time, which distinguishes the entries of two clusters.
+    /// The entry's timestamp, which distinguishes entries of different clusters.
     pub time_ms: u64,
 }
 
 impl Manifest {
-    /// Of a backup of these ranges, which is complete now.
-    pub fn new(begun_ms: u64, ended_ms: u64, mut ranges: Vec<RangeFile>) -> Self {
+    /// Creates the manifest of a completed backup with the given files.
+    pub fn new(start_ms: u64, end_ms: u64, mut ranges: Vec<RangeFile>) -> Self {
         sort_cold_by_key(&mut ranges, RangeFile::key);
         let (format, mode) = match ranges.iter().any(|file| file.span.is_some()) {
             true => (FORMAT, Mode::Standalone),
@@ -133,8 +127,8 @@ impl Manifest {
             format,
             mode,
             trilith: env!("CARGO_PKG_VERSION").to_owned(),
-            begun_ms,
-            ended_ms,
+            begun_ms: start_ms,
+            ended_ms: end_ms,
             map_version: 0,
             n: 0,
             w: 0,
@@ -147,32 +141,33 @@ impl Manifest {
         }
     }
 
-    /// Reads the manifest of the backup in `folder`.
+    /// Reads the manifest of the backup in `dir`.
     ///
     /// # Errors
-    /// There is none, or it makes no sense.
-    pub fn read(folder: &Path) -> Result<Self, Problem> {
-        let path = folder.join(NAME);
+    /// The manifest is missing or invalid.
+    pub fn read(dir: &Path) -> Result<Self, CliError> {
+        let path = dir.join(MANIFEST_FILE);
         let bytes = fs::read(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => Problem::failed(
-                format!("{} is not a complete backup: {NAME} is missing", folder.display()),
+            io::ErrorKind::NotFound => CliError::failed(
+                format!("{} is not a complete backup: {MANIFEST_FILE} is missing", dir.display()),
                 format!(
                     "if the backup was interrupted, resume it by running `trilith backup --to {}` against the \
                      same cluster; otherwise use another backup",
-                    folder.display()
+                    dir.display()
                 ),
             ),
-            _ => unreadable(&path, &error.to_string()),
+            _ => unreadable_error(&path, &error.to_string()),
         })?;
-        Self::decode(&bytes).map_err(|why| unreadable(&path, &why))
+        Self::decode(&bytes).map_err(|reason| unreadable_error(&path, &reason))
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
-        struct Form {
+        struct FormatOnly {
             format: u32,
         }
-        let Form { format } = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+        let FormatOnly { format } =
+            serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         if !(1..=FORMAT).contains(&format) {
             return Err(format!(
                 "backup format {format} is not supported (this version reads 1 to {FORMAT}); use the version of \
@@ -184,7 +179,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Whether it names every range once, and no file that lies elsewhere.
+    /// Checks that every range is covered exactly once, and that no file name points outside the backup.
     fn check(&self) -> Result<(), String> {
         let mut seen = SortedSet::new();
         for file in &self.ranges {
@@ -194,22 +189,27 @@ impl Manifest {
             if !seen.insert(file.range) && self.mode == Mode::Cluster {
                 return Err(format!("range {} is listed twice", file.range));
             }
-            if !is_plain(&file.file) {
+            if !is_safe_file_name(&file.file) {
                 return Err(format!("invalid range file name {:?}", file.file));
             }
         }
-        let total =
-            |of: fn(&RangeFile) -> u64| self.ranges.iter().map(of).try_fold(0, u64::checked_add);
+        let total = |field: fn(&RangeFile) -> u64| {
+            self.ranges.iter().map(field).try_fold(0, u64::checked_add)
+        };
         if total(|file| file.keys)
             .and(total(|file| file.bytes))
             .is_none()
         {
             return Err("key or byte counts are impossibly large".into());
         }
-        if let Some(users) = self.users.as_ref().filter(|users| !is_plain(&users.file)) {
+        if let Some(users) = self
+            .users
+            .as_ref()
+            .filter(|users| !is_safe_file_name(&users.file))
+        {
             return Err(format!("invalid users file name {:?}", users.file));
         }
-        let has_all_spans = RangeFile::consecutive(&self.ranges) == self.ranges.len()
+        let has_all_spans = RangeFile::contiguous_spans(&self.ranges) == self.ranges.len()
             && self.ranges.last().is_some_and(RangeFile::is_last);
         match self.mode {
             Mode::Standalone if !has_all_spans => {
@@ -226,20 +226,20 @@ impl Manifest {
         }
     }
 
-    /// The bytes of the file.
+    /// Serialises the manifest as JSON.
     pub fn encode(&self) -> Vec<u8> {
-        // Numbers and texts under names: nothing in it can fail.
+        // Serialisation cannot fail: there are only numbers and strings, and all map keys are strings.
         let mut bytes = serde_json::to_vec_pretty(self).unwrap_or_default();
         bytes.push(b'\n');
         bytes
     }
 
-    /// A range's file.
+    /// Returns the manifest entry for `range`.
     pub fn file(&self, range: u32) -> Option<&RangeFile> {
         self.ranges.iter().find(|file| file.range == range)
     }
 
-    /// A number of its files in words: as ranges, where each has one.
+    /// Formats a file count: as "ranges" in cluster mode, and as "files" in standalone mode.
     pub fn count_files(&self, number: u64) -> String {
         match self.mode {
             Mode::Cluster => count(number, "range"),
@@ -247,42 +247,42 @@ impl Manifest {
         }
     }
 
-    /// Keys of all files.
+    /// The total number of keys.
     pub fn keys(&self) -> u64 {
         self.ranges.iter().map(|file| file.keys).sum()
     }
 
-    /// Bytes of all files.
+    /// The total size of the range files.
     pub fn bytes(&self) -> u64 {
         self.ranges.iter().map(|file| file.bytes).sum()
     }
 }
 
-/// Whether a name is one of a file in the folder itself.
-pub(super) fn is_plain(name: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
-    !name.is_empty() && !name.starts_with('.') && name.bytes().all(is_plain)
+/// Whether `name` is a simple file name, which cannot point outside its directory.
+pub(super) fn is_safe_file_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
+    !name.is_empty() && !name.starts_with('.') && name.bytes().all(is_allowed)
 }
 
 impl RangeFile {
-    /// Its range, and the number of its span.
+    /// The sort key: range and span number.
     pub fn key(&self) -> (u32, u32) {
         (self.range, self.span.as_ref().map_or(0, |span| span.number))
     }
 
-    /// Whether it is the span with which its range ends.
+    /// Whether this file is the last span of its range.
     pub fn is_last(&self) -> bool {
         self.span.as_ref().is_some_and(|span| span.end.is_none())
     }
 
-    /// How many of `files` are spans of one state that follow each other from the first key on.
-    pub fn consecutive(files: &[Self]) -> usize {
+    /// Counts the leading `files` that are contiguous spans of the same state, starting at the first key.
+    pub fn contiguous_spans(files: &[Self]) -> usize {
         let mut next = Some("");
-        let continues = |file: &&Self| file.changed == files[0].changed;
+        let is_same_state = |file: &&Self| file.changed == files[0].changed;
         let mut count = 0;
         for span in files
             .iter()
-            .take_while(continues)
+            .take_while(is_same_state)
             .map_while(|file| file.span.as_ref())
         {
             if next != Some(&span.start) {
@@ -293,15 +293,15 @@ impl RangeFile {
         count
     }
 
-    /// Where it lies in a backup.
-    pub fn path(&self, folder: &Path) -> PathBuf {
-        folder.join(RANGES).join(&self.file)
+    /// The file's path in the backup in `dir`.
+    pub fn path(&self, dir: &Path) -> PathBuf {
+        dir.join(RANGES_DIR).join(&self.file)
     }
 }
 
-fn unreadable(path: &Path, why: &str) -> Problem {
-    Problem::failed(
-        format!("cannot read backup manifest {}: {why}", path.display()),
+fn unreadable_error(path: &Path, reason: &str) -> CliError {
+    CliError::failed(
+        format!("cannot read backup manifest {}: {reason}", path.display()),
         "use another backup, or load the RDB files in its `ranges` directory one by one with `trilith import`",
     )
 }
@@ -318,7 +318,7 @@ mod tests {
             term: 2,
             index: 7,
             time_ms: 1_700_000_000_000,
-            changed: Changed {
+            changed: ChangeMarker {
                 term: 1,
                 index: 5,
                 time_ms: 1_699_999_999_999,
@@ -329,14 +329,14 @@ mod tests {
         }
     }
 
-    fn complete() -> Manifest {
+    fn complete_manifest() -> Manifest {
         Manifest::new(1, 2, Mode::Cluster.ranges().rev().map(file).collect())
     }
 
-    fn refused(change: impl FnOnce(&mut Manifest)) -> String {
-        let mut manifest = complete();
+    fn decode_error(change: impl FnOnce(&mut Manifest)) -> String {
+        let mut manifest = complete_manifest();
         change(&mut manifest);
-        Manifest::decode(&manifest.encode()).expect_err("it is refused")
+        Manifest::decode(&manifest.encode()).expect_err("the manifest should be rejected")
     }
 
     #[test]
@@ -355,19 +355,19 @@ mod tests {
             span(1, "01", Some("02")),
             span(2, "02", None),
         ];
-        let whole = Manifest::new(1, 2, spans);
-        assert_eq!(Manifest::decode(&whole.encode()).as_ref(), Ok(&whole));
+        let complete = Manifest::new(1, 2, spans);
+        assert_eq!(Manifest::decode(&complete.encode()).as_ref(), Ok(&complete));
         for number in 0..3 {
-            let (mut lacking, mut mixed) = (whole.clone(), whole.clone());
-            lacking.ranges.remove(number);
+            let (mut incomplete, mut mixed) = (complete.clone(), complete.clone());
+            incomplete.ranges.remove(number);
             mixed.ranges[number].changed.index += 1;
-            assert!(lacking.check().is_err() && mixed.check().is_err());
+            assert!(incomplete.check().is_err() && mixed.check().is_err());
         }
     }
 
     #[test]
-    fn a_manifest_reads_as_it_was_written() {
-        let manifest = complete();
+    fn a_manifest_round_trips() {
+        let manifest = complete_manifest();
         assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest.clone()));
         assert!(manifest.ranges.is_sorted_by_key(|file| file.range));
         assert_eq!((manifest.keys(), manifest.bytes()), (768, 25_600));
@@ -376,24 +376,24 @@ mod tests {
     }
 
     #[test]
-    fn every_range_has_to_be_there_once() {
-        let missing = refused(|manifest| drop(manifest.ranges.remove(17)));
+    fn every_range_must_be_listed_exactly_once() {
+        let missing = decode_error(|manifest| drop(manifest.ranges.remove(17)));
         assert_eq!(missing, "range 17 is missing");
-        let twice = refused(|manifest| manifest.ranges[17].range = 16);
-        assert_eq!(twice, "range 16 is listed twice");
-        let more = refused(|manifest| manifest.ranges.push(file(256)));
-        assert_eq!(more, "invalid range 256");
+        let duplicate = decode_error(|manifest| manifest.ranges[17].range = 16);
+        assert_eq!(duplicate, "range 16 is listed twice");
+        let extra = decode_error(|manifest| manifest.ranges.push(file(256)));
+        assert_eq!(extra, "invalid range 256");
     }
 
     #[test]
     fn totals_that_overflow_are_rejected() {
-        let keys = refused(|manifest| manifest.ranges[3].keys = u64::MAX);
-        let bytes = refused(|manifest| manifest.ranges[3].bytes = u64::MAX);
+        let keys = decode_error(|manifest| manifest.ranges[3].keys = u64::MAX);
+        let bytes = decode_error(|manifest| manifest.ranges[3].bytes = u64::MAX);
         assert!(keys.contains("impossibly large") && bytes == keys, "{keys}");
     }
 
     #[test]
-    fn files_elsewhere_are_not_named() {
+    fn file_names_outside_the_backup_are_rejected() {
         for name in [
             "../0-7.rdb",
             "/0-7.rdb",
@@ -402,19 +402,22 @@ mod tests {
             ".rdb",
             "a\\b.rdb",
         ] {
-            let why = refused(|manifest| manifest.ranges[0].file = name.into());
-            assert!(why.contains("invalid range file name"), "{name}: {why}");
+            let reason = decode_error(|manifest| manifest.ranges[0].file = name.into());
+            assert!(
+                reason.contains("invalid range file name"),
+                "{name}: {reason}"
+            );
         }
     }
 
     #[test]
-    fn another_form_is_told_from_damage() {
-        let newer = refused(|manifest| manifest.format = 4);
+    fn a_newer_format_is_distinguished_from_corruption() {
+        let newer = decode_error(|manifest| manifest.format = 4);
         assert!(newer.contains("backup format 4"), "{newer}");
-        // A later form may have nothing else in common with this one.
+        // A later format may share only the `format` field with this one.
         let newer = Manifest::decode(b"{\"format\": 4, \"parts\": []}").unwrap_err();
         assert!(newer.contains("backup format 4"), "{newer}");
-        let bytes = complete().encode();
+        let bytes = complete_manifest().encode();
         assert!(Manifest::decode(&bytes[..bytes.len() / 2]).is_err());
         assert!(Manifest::decode(b"").is_err());
     }

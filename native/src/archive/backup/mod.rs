@@ -1,22 +1,22 @@
-//! `trilith backup`: all keys of a cluster, each range at an index that is stated, in files that Redis reads.
+//! `trilith backup`: writes all keys of a cluster to RDB files, each range at a recorded log index.
 //!
 //! ```text
-//! DIR/manifest.json              what is there; written last
+//! DIR/manifest.json              lists the files; written last
 //! DIR/ranges/RANGE-INDEX.rdb     the keys of a range
-//! DIR/ranges/0-INDEX-SPAN.rdb    in standalone mode, a span of them
+//! DIR/ranges/0-INDEX-SPAN.rdb    in standalone mode, a span of the keys
 //! ```
 //!
-//! A range comes from any node that can show that its replica has everything that was acknowledged (`RING BACKUP`).
-//! A lone node gives all ranges as of one moment, as its transactions span ranges. What has not changed since the backup
-//! before is linked from there.
+//! A range is read from any node that can prove that its replica has all acknowledged writes (`RING BACKUP`). A single node
+//! serves all ranges from one snapshot, because its transactions span ranges. Unchanged files are hard-linked from the
+//! previous backup.
 
 mod apply;
 mod check;
 pub mod fuzz;
-mod holders;
 mod job;
 mod libraries;
 mod load;
+mod locator;
 mod manifest;
 mod previous;
 mod settings;
@@ -33,143 +33,152 @@ use trilith::ring::Mode;
 
 use super::args::BackupArgs;
 use crate::NativeRuntime;
-use crate::operate::{Problem, count, put_out};
+use crate::operate::{CliError, count, print_line};
 use crate::server::format_size;
 
-pub use apply::carried;
+pub use apply::read_metadata;
 pub use check::check;
 pub use load::load;
 pub use target::is_backup;
 
-use holders::Holders;
-use job::{Job, Origin};
+use job::{BackupJob, Origin};
+use locator::ReplicaLocator;
 use manifest::{Manifest, RangeFile};
-use previous::{Previous, Taken};
+use previous::{PreviousBackup, Reuse};
 use settings::Settings;
-use spans::Spans;
-use target::Target;
+use spans::SpanBackup;
+use target::BackupDir;
 
-const NOT_ONE_MOMENT: &str = "The backup is NOT a single point-in-time snapshot and may contain part of a \
+const NOT_ATOMIC_WARNING: &str = "The backup is NOT a single point-in-time snapshot and may contain part of a \
     concurrent transaction: the node runs an older version, or another node has joined it.";
 
 /// Runs `trilith backup` and prints the report.
 ///
 /// # Errors
 /// A range cannot be read or a file cannot be written. No manifest is written in that case.
-pub fn backup(args: &BackupArgs) -> Result<(), Problem> {
-    let (begun, began) = (NativeRuntime::new().wall_ms(), Instant::now());
+pub fn backup(args: &BackupArgs) -> Result<(), CliError> {
+    let (start_ms, started) = (NativeRuntime::new().wall_ms(), Instant::now());
     let address = args.address();
-    let (holders, status) = Holders::ask(&address)?;
+    let (locator, status) = ReplicaLocator::discover(&address)?;
     let previous = match (&args.from_last, args.full) {
         (_, true) => None,
-        (Some(folder), _) => Some(Previous::of(folder)?),
-        (None, _) => Previous::beside(&args.to),
+        (Some(dir), _) => Some(PreviousBackup::open(dir)?),
+        (None, _) => PreviousBackup::newest_sibling(&args.to),
     };
-    let target = Target::open(&args.to)?;
-    let settings = Settings::ask(&address, &status);
-    let mut remarks = settings.remarks.clone();
-    let done = match status.mode {
+    let target = BackupDir::open(&args.to)?;
+    let settings = Settings::fetch(&address, &status);
+    let mut warnings = settings.warnings.clone();
+    let completed = match status.mode {
         Mode::Standalone => {
-            Spans::new(&holders, &target, previous.as_ref(), args.file_size).read()?
+            SpanBackup::new(&locator, &target, previous.as_ref(), args.file_size).read()?
         }
         Mode::Cluster => {
-            let job = Job::new(&holders, &target, previous.as_ref());
-            let is_alone = status.members.len() == 1;
-            if !(is_alone && job.read_at_one_moment(&address)?) {
+            let job = BackupJob::new(&locator, &target, previous.as_ref());
+            let is_single_node = status.members.len() == 1;
+            if !(is_single_node && job.read_atomically(&address)?) {
                 job.read_each_range(args.parallel)?;
-                remarks.extend(is_alone.then(|| NOT_ONE_MOMENT.to_owned()));
+                warnings.extend(is_single_node.then(|| NOT_ATOMIC_WARNING.to_owned()));
             }
             job.finish()
         }
     };
-    // A backup that was resumed has the state of its first attempt.
-    let first_span = done.first().and_then(|(file, _)| file.span.as_ref());
-    let begun = first_span.map_or(begun, |span| span.begun_ms.min(begun));
-    let summary = Summary::of(&done, previous.as_ref().map(|previous| &*previous.folder));
-    let files = done.into_iter().map(|(file, _)| file).collect();
+    // A resumed backup contains the state of its first attempt, so it keeps that start time.
+    let first_span = completed.first().and_then(|(file, _)| file.span.as_ref());
+    let start_ms = first_span.map_or(start_ms, |span| span.begun_ms.min(start_ms));
+    let summary = Summary::new(&completed, previous.as_ref().map(|previous| &*previous.dir));
+    let files = completed.into_iter().map(|(file, _)| file).collect();
     let mut manifest = Manifest {
         moving: Some(status.moving),
         map_version: status.version,
         n: status.quorum.n,
         w: status.quorum.w,
         r: status.quorum.r,
-        ..Manifest::new(begun, NativeRuntime::new().wall_ms(), files)
+        ..Manifest::new(start_ms, NativeRuntime::new().wall_ms(), files)
     };
     settings.write(&args.to, &mut manifest)?;
-    remarks.extend(libraries::write(&address, &args.to, &mut manifest)?);
+    warnings.extend(libraries::write(&address, &args.to, &mut manifest)?);
     target.finish(&manifest)?;
-    put_out(match args.json {
+    print_line(match args.json {
         true => {
-            let mut json = summary.json(args, &manifest, began.elapsed());
-            json["remarks"] = json!(remarks);
+            let mut json = summary.json(args, &manifest, started.elapsed());
+            json["remarks"] = json!(warnings);
             json.to_string()
         }
-        false => summary.text(args, &manifest, began.elapsed()) + &remarks.join("\n"),
+        false => summary.text(args, &manifest, started.elapsed()) + &warnings.join("\n"),
     })
 }
 
-/// The mode of the cluster whose backup this is, if its manifest can be read.
-pub fn mode_of(folder: &Path) -> Option<Mode> {
-    Some(Manifest::read(folder).ok()?.mode)
+/// Returns the mode of the backed-up cluster, or `None` if the manifest is unreadable.
+pub fn mode_of(dir: &Path) -> Option<Mode> {
+    Some(Manifest::read(dir).ok()?.mode)
 }
 
-/// How many ranges came from somewhere, and their bytes.
+/// The number of range files and their total size.
 #[derive(Clone, Copy, Default)]
-struct Count {
+struct Totals {
     ranges: u64,
     bytes: u64,
 }
 
-/// What came from where.
+/// File totals by origin, for the report.
 struct Summary<'a> {
-    transferred: Count,
-    linked: Count,
-    copied: Count,
-    earlier: Count,
+    transferred: Totals,
+    linked: Totals,
+    copied: Totals,
+    resumed: Totals,
     previous: Option<&'a Path>,
 }
 
 impl<'a> Summary<'a> {
-    fn of(done: &[(RangeFile, Origin)], previous: Option<&'a Path>) -> Self {
-        let count = |wanted: Origin| {
-            let files = done.iter().filter(|(_, origin)| *origin == wanted);
-            files.fold(Count::default(), |sum, (file, _)| Count {
+    fn new(completed: &[(RangeFile, Origin)], previous: Option<&'a Path>) -> Self {
+        let totals = |expected: Origin| {
+            let files = completed.iter().filter(|(_, origin)| *origin == expected);
+            files.fold(Totals::default(), |sum, (file, _)| Totals {
                 ranges: sum.ranges + 1,
                 bytes: sum.bytes + file.bytes,
             })
         };
         Self {
-            transferred: count(Origin::Node),
-            linked: count(Origin::Before(Taken::Linked)),
-            copied: count(Origin::Before(Taken::Copied)),
-            earlier: count(Origin::Attempt),
+            transferred: totals(Origin::Node),
+            linked: totals(Origin::Previous(Reuse::HardLinked)),
+            copied: totals(Origin::Previous(Reuse::Copied)),
+            resumed: totals(Origin::Resumed),
             previous,
         }
     }
 
-    fn text(&self, args: &BackupArgs, manifest: &Manifest, took: Duration) -> String {
+    fn text(&self, args: &BackupArgs, manifest: &Manifest, elapsed: Duration) -> String {
         let mut text = format!(
             "Backed up {} in {} to {} ({}, {:.1} s).\n",
             count(manifest.keys(), "key"),
             manifest.count_files(manifest.ranges.len() as u64),
             args.to.display(),
             format_size(manifest.bytes()),
-            took.as_secs_f64(),
+            elapsed.as_secs_f64(),
         );
-        let before = self.previous.map(|folder| folder.display().to_string());
-        let before = before.unwrap_or_default();
-        for (part, how) in [
+        let previous_dir = self.previous.map(|dir| dir.display().to_string());
+        let previous_dir = previous_dir.unwrap_or_default();
+        for (totals, description) in [
             (self.transferred, "transferred from the cluster".to_owned()),
-            (self.linked, format!("unchanged, hard-linked from {before}")),
-            (self.copied, format!("unchanged, copied from {before}")),
             (
-                self.earlier,
+                self.linked,
+                format!("unchanged, hard-linked from {previous_dir}"),
+            ),
+            (
+                self.copied,
+                format!("unchanged, copied from {previous_dir}"),
+            ),
+            (
+                self.resumed,
                 "reused from an interrupted attempt".to_owned(),
             ),
         ] {
-            if part.ranges > 0 {
-                let ranges = manifest.count_files(part.ranges);
-                text.push_str(&format!("{ranges} ({}) {how}.\n", format_size(part.bytes)));
+            if totals.ranges > 0 {
+                let ranges = manifest.count_files(totals.ranges);
+                text.push_str(&format!(
+                    "{ranges} ({}) {description}.\n",
+                    format_size(totals.bytes)
+                ));
             }
         }
         if let Some(users) = &manifest.users {
@@ -181,22 +190,22 @@ impl<'a> Summary<'a> {
         text
     }
 
-    fn json(&self, args: &BackupArgs, manifest: &Manifest, took: Duration) -> serde_json::Value {
-        let count = |count: Count| json!({ "ranges": count.ranges, "bytes": count.bytes });
+    fn json(&self, args: &BackupArgs, manifest: &Manifest, elapsed: Duration) -> serde_json::Value {
+        let to_json = |to_json: Totals| json!({ "ranges": to_json.ranges, "bytes": to_json.bytes });
         json!({
             "to": args.to.display().to_string(),
-            "from_last": self.previous.map(|folder| folder.display().to_string()),
+            "from_last": self.previous.map(|dir| dir.display().to_string()),
             "mode": manifest.mode,
             "ranges": manifest.mode.range_count(),
             "files": manifest.ranges.len(),
             "keys": manifest.keys(),
             "bytes": manifest.bytes(),
             "users": manifest.users.as_ref().map(|users| users.users),
-            "transferred": count(self.transferred),
-            "linked": count(self.linked),
-            "copied": count(self.copied),
-            "earlier": count(self.earlier),
-            "seconds": took.as_secs_f64(),
+            "transferred": to_json(self.transferred),
+            "linked": to_json(self.linked),
+            "copied": to_json(self.copied),
+            "earlier": to_json(self.resumed),
+            "seconds": elapsed.as_secs_f64(),
         })
     }
 }

@@ -1,81 +1,78 @@
-//! The backup before: what has not changed since is taken from it.
+//! Reuses unchanged files from the previous backup.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::manifest::{Changed, Manifest, NAME, RANGES, RangeFile};
-use super::target::has_ending;
-use crate::files::durable::{folder_of, rename_durably};
+use super::manifest::{ChangeMarker, MANIFEST_FILE, Manifest, RANGES_DIR, RangeFile};
+use super::target::matches_entry;
+use crate::files::durable::{parent_dir, rename_durably};
 
-/// A complete backup.
-pub struct Previous {
-    /// Its folder.
-    pub folder: PathBuf,
+/// A complete earlier backup, the base of an incremental one.
+pub struct PreviousBackup {
+    pub dir: PathBuf,
     manifest: Manifest,
 }
 
-/// How a file came from it.
+/// The method by which a file of the previous backup was reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
-    /// It is the same file.
-    Linked,
-    /// It is a copy.
+pub enum Reuse {
+    HardLinked,
     Copied,
 }
 
-impl Previous {
-    /// The backup in this folder.
-    pub fn of(folder: &Path) -> Result<Self, crate::operate::Problem> {
+impl PreviousBackup {
+    /// Opens the backup in `dir`.
+    pub fn open(dir: &Path) -> Result<Self, crate::operate::CliError> {
         Ok(Self {
-            folder: folder.to_owned(),
-            manifest: Manifest::read(folder)?,
+            dir: dir.to_owned(),
+            manifest: Manifest::read(dir)?,
         })
     }
 
-    /// The newest of those that lie beside `folder`, if there is one.
-    pub fn beside(folder: &Path) -> Option<Self> {
-        let beside = fs::read_dir(folder_of(folder)).ok()?.flatten();
-        let folders = beside.map(|entry| entry.path());
-        let backups = folders
-            .filter(|path| path.join(NAME).is_file())
-            .filter_map(|path| Self::of(&path).ok());
+    /// Returns the newest backup among the sibling directories of `dir`.
+    pub fn newest_sibling(dir: &Path) -> Option<Self> {
+        let siblings = fs::read_dir(parent_dir(dir)).ok()?.flatten();
+        let dirs = siblings.map(|entry| entry.path());
+        let backups = dirs
+            .filter(|path| path.join(MANIFEST_FILE).is_file())
+            .filter_map(|path| Self::open(&path).ok());
         backups.max_by_key(|backup| backup.manifest.begun_ms)
     }
 
-    /// The file of a range, if nothing has changed since, and if it is there as the manifest says.
-    pub fn unchanged(&self, range: u32, changed: Changed) -> Option<&RangeFile> {
+    /// Returns the file of `range`, if the range is unchanged and the file's size and checksum match the manifest.
+    pub fn unchanged(&self, range: u32, marker: ChangeMarker) -> Option<&RangeFile> {
         let file = self.manifest.file(range)?;
-        let is_same = file.changed == changed && file.span.is_none();
-        let is_there = || has_ending(&file.path(&self.folder), file).unwrap_or(false);
-        (is_same && is_there()).then_some(file)
+        let is_same = file.changed == marker && file.span.is_none();
+        let matches_manifest = || matches_entry(&file.path(&self.dir), file).unwrap_or(false);
+        (is_same && matches_manifest()).then_some(file)
     }
 
-    /// The spans of a backup in standalone mode, if nothing has changed since, and if all are there.
-    pub fn unchanged_spans(&self, changed: Changed) -> Option<&[RangeFile]> {
+    /// Returns the span files of a standalone backup, if the data is unchanged and all files match the manifest.
+    pub fn unchanged_spans(&self, marker: ChangeMarker) -> Option<&[RangeFile]> {
         let is_unchanged = |file: &RangeFile| {
             file.span.is_some()
-                && file.changed == changed
-                && has_ending(&file.path(&self.folder), file).unwrap_or(false)
+                && file.changed == marker
+                && matches_entry(&file.path(&self.dir), file).unwrap_or(false)
         };
         let files = &self.manifest.ranges;
         files.iter().all(is_unchanged).then_some(files)
     }
 
-    /// Takes a file over into another backup.
-    pub fn take(&self, file: &RangeFile, folder: &Path) -> io::Result<Taken> {
-        let (from, to) = (file.path(&self.folder), file.path(folder));
+    /// Hard-links `file` into the backup in `dir`, or copies it if linking fails.
+    pub fn reuse(&self, file: &RangeFile, dir: &Path) -> io::Result<Reuse> {
+        let (from, to) = (file.path(&self.dir), file.path(dir));
         match fs::remove_file(&to) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         if fs::hard_link(&from, &to).is_ok() {
-            return Ok(Taken::Linked);
+            return Ok(Reuse::HardLinked);
         }
-        let draft = folder.join(RANGES).join(format!("{}.draft", file.file));
-        fs::copy(&from, &draft)?;
-        fs::File::open(&draft)?.sync_all()?;
-        rename_durably(&draft, &to)?;
-        Ok(Taken::Copied)
+        let temp_path = dir.join(RANGES_DIR).join(format!("{}.draft", file.file));
+        fs::copy(&from, &temp_path)?;
+        fs::File::open(&temp_path)?.sync_all()?;
+        rename_durably(&temp_path, &to)?;
+        Ok(Reuse::Copied)
     }
 }

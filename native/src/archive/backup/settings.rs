@@ -1,7 +1,6 @@
-//! A cluster's users and settings, on their way into a backup.
+//! Backs up a cluster's ACL users and runtime settings.
 //!
-//! Users are asked for as `ACL LIST` shows them: with what is kept of their passwords, which is why their file is for
-//! its owner alone.
+//! Users are read with `ACL LIST`, which includes password hashes, so only the owner may read the users file.
 
 use std::fs;
 use std::path::Path;
@@ -11,53 +10,52 @@ use trilith::command::Reply;
 use trilith::sorted::SortedMap;
 
 use super::manifest::{Manifest, UsersFile};
-use super::target::cannot_write;
-use crate::operate::{Client, Patience, Problem, Status, in_words};
+use super::target::write_error;
+use crate::operate::{CliError, Client, Status, Timeouts, describe_io_error};
 use crate::server::{defaults, read_users, write_users};
 
-/// The file of users, in the form that `--aclfile` reads.
-const USERS: &str = "users.acl";
+/// The users file, in the format that `--aclfile` reads.
+const USERS_FILE: &str = "users.acl";
 
-/// What a backup leaves to each node: whether it serves other machines without a password, and what depends on the
-/// machine.
-const OF_THE_NODE: [&str; 3] = ["protected-mode", "maxclients", "maxmemory"];
+/// Settings that are not backed up: whether a node accepts remote clients without a password, and machine-specific limits.
+const NODE_LOCAL_SETTINGS: [&str; 3] = ["protected-mode", "maxclients", "maxmemory"];
 
-/// What a cluster has besides keys.
+/// A cluster's ACL users and non-default runtime settings.
 #[derive(Default)]
 pub struct Settings {
     users: Option<SortedMap<String, String>>,
     config: SortedMap<String, String>,
-    /// What could not be had, and why.
-    pub remarks: Vec<String>,
+    /// Warnings about users or settings that could not be read.
+    pub warnings: Vec<String>,
 }
 
 impl Settings {
-    /// Asks the nodes, the one at `address` first.
-    pub fn ask(address: &str, status: &Status) -> Self {
+    /// Reads the users from the node at `address`, and the settings that all nodes have in common.
+    pub fn fetch(address: &str, status: &Status) -> Self {
         let mut this = Self::default();
-        match users(address) {
+        match fetch_users(address) {
             Ok(users) => this.users = Some(users),
-            Err(why) => this.remarks.push(format!(
-                "ACL users are NOT in the backup: {why}. The user running the backup needs +acl|list."
+            Err(reason) => this.warnings.push(format!(
+                "ACL users are NOT in the backup: {reason}. The user running the backup needs +acl|list."
             )),
         }
         let defaults = defaults();
         let mut common: Option<SortedMap<String, String>> = None;
-        let others = status.others();
+        let others = status.peer_addresses();
         for node in [address]
             .into_iter()
             .chain(others.iter().map(String::as_str))
         {
-            match config(node, defaults.keys().copied()) {
+            match fetch_config(node, defaults.keys().copied()) {
                 Ok(config) => match &mut common {
                     None => common = Some(config),
                     Some(common) => {
                         common.retain(|name, value| config.get(name) == Some(value));
                     }
                 },
-                Err(why) => {
-                    this.remarks.push(format!(
-                        "Runtime settings (CONFIG SET) are NOT in the backup: {why}. The user running the backup \
+                Err(reason) => {
+                    this.warnings.push(format!(
+                        "Runtime settings (CONFIG SET) are NOT in the backup: {reason}. The user running the backup \
                          needs +config|get."
                     ));
                     return this;
@@ -67,54 +65,52 @@ impl Settings {
         this.config = common.unwrap_or_default();
         this.config.retain(|name, value| {
             let is_default = defaults.get(name.as_str()) == Some(value);
-            !is_default && !OF_THE_NODE.contains(&name.as_str())
+            !is_default && !NODE_LOCAL_SETTINGS.contains(&name.as_str())
         });
         this
     }
 
-    /// Writes the users to a file of their own, and the rest into the manifest.
-    pub fn write(self, folder: &Path, manifest: &mut Manifest) -> Result<(), Problem> {
+    /// Writes the users to a separate file, and the settings to the manifest.
+    pub fn write(self, dir: &Path, manifest: &mut Manifest) -> Result<(), CliError> {
         manifest.config = self.config;
         let Some(users) = self.users else {
             return Ok(());
         };
-        let path = folder.join(USERS);
+        let path = dir.join(USERS_FILE);
         let written = write_users(&path, &users).and_then(|()| fs::read(&path));
-        let bytes = written.map_err(|error| cannot_write(folder, &error))?;
+        let bytes = written.map_err(|error| write_error(dir, &error))?;
         manifest.users = Some(UsersFile {
-            file: USERS.to_owned(),
+            file: USERS_FILE.to_owned(),
             users: users.len(),
-            sha256: sum(&bytes),
+            sha256: sha256_hex(&bytes),
         });
         Ok(())
     }
 }
 
-fn sum(bytes: &[u8]) -> String {
-    let sum = Sha256::digest(bytes);
-    sum.iter().map(|byte| format!("{byte:02x}")).collect()
+fn sha256_hex(bytes: &[u8]) -> String {
+    let digest = Sha256::digest(bytes);
+    digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The users of a backup, by name; `None` if it has none.
-pub fn read(
-    folder: &Path,
-    manifest: &Manifest,
-) -> Result<Option<SortedMap<String, String>>, String> {
+/// Reads a backup's ACL rules by user name; `None` if it has no users file.
+pub fn read(dir: &Path, manifest: &Manifest) -> Result<Option<SortedMap<String, String>>, String> {
     let Some(file) = &manifest.users else {
         return Ok(None);
     };
-    let path = folder.join(&file.file);
+    let path = dir.join(&file.file);
     let bytes = fs::read(&path).map_err(|error| error.to_string())?;
-    if sum(&bytes) != file.sha256 {
+    if sha256_hex(&bytes) != file.sha256 {
         return Err("checksum does not match the manifest".to_owned());
     }
     read_users(&path).map(Some)
 }
 
-/// A user's rules, without what is kept of passwords.
+/// Returns ACL rules with the password hashes replaced by their count.
 pub fn without_passwords(rules: &str) -> String {
-    let words = rules.split_ascii_whitespace();
-    let (passwords, rules): (Vec<&str>, Vec<&str>) = words.partition(|word| word.starts_with('#'));
+    let tokens = rules.split_ascii_whitespace();
+    let (passwords, rules): (Vec<&str>, Vec<&str>) =
+        tokens.partition(|token| token.starts_with('#'));
     match passwords.len() {
         0 => rules.join(" "),
         1 => format!("{} (1 password)", rules.join(" ")),
@@ -122,30 +118,30 @@ pub fn without_passwords(rules: &str) -> String {
     }
 }
 
-fn ask(address: &str, words: &[&str]) -> Result<Vec<String>, String> {
-    let told = |error| format!("{address}: {}", in_words(&error));
-    let mut client = Client::connect(address, Patience::default()).map_err(told)?;
-    let reply = client.ask(words).map_err(told)?;
-    let words = match reply {
-        Reply::Array(words) => words,
+fn query_strings(address: &str, args: &[&str]) -> Result<Vec<String>, String> {
+    let describe = |error| format!("{address}: {}", describe_io_error(&error));
+    let mut client = Client::connect(address, Timeouts::default()).map_err(describe)?;
+    let reply = client.request(args).map_err(describe)?;
+    let elements = match reply {
+        Reply::Array(elements) => elements,
         Reply::Map(pairs) => pairs
             .into_iter()
             .flat_map(|(name, value)| [name, value])
             .collect(),
-        Reply::Error(why) => return Err(format!("{address} replied: {why}")),
+        Reply::Error(reason) => return Err(format!("{address} replied: {reason}")),
         _ => return Err(format!("unexpected reply from {address}")),
     };
-    let text = |word: Reply| match word {
+    let text = |element: Reply| match element {
         Reply::Bulk(text) => String::from_utf8_lossy(&text).into_owned(),
         Reply::Simple(text) => text.to_string(),
         _ => String::new(),
     };
-    Ok(words.into_iter().map(text).collect())
+    Ok(elements.into_iter().map(text).collect())
 }
 
-/// The users that a cluster has, by name.
-pub fn users(address: &str) -> Result<SortedMap<String, String>, String> {
-    let lines = ask(address, &["ACL", "LIST"])?;
+/// Reads a cluster's ACL rules by user name.
+pub fn fetch_users(address: &str) -> Result<SortedMap<String, String>, String> {
+    let lines = query_strings(address, &["ACL", "LIST"])?;
     let users = lines.iter().map(|line| {
         let rest = line.strip_prefix("user ")?;
         let (name, rules) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -155,13 +151,13 @@ pub fn users(address: &str) -> Result<SortedMap<String, String>, String> {
     users.ok_or_else(|| format!("unexpected reply to ACL LIST from {address}"))
 }
 
-fn config(
+fn fetch_config(
     address: &str,
     names: impl Iterator<Item = &'static str>,
 ) -> Result<SortedMap<String, String>, String> {
-    let words: Vec<&str> = ["CONFIG", "GET"].into_iter().chain(names).collect();
-    let found = ask(address, &words)?;
-    let (pairs, _) = found.as_chunks::<2>();
+    let args: Vec<&str> = ["CONFIG", "GET"].into_iter().chain(names).collect();
+    let fields = query_strings(address, &args)?;
+    let (pairs, _) = fields.as_chunks::<2>();
     let pairs = pairs.iter().cloned();
     Ok(pairs.map(|[name, value]| (name, value)).collect())
 }
@@ -175,8 +171,8 @@ mod tests {
     }
 
     #[test]
-    fn users_are_in_a_file_for_its_owner_alone_and_come_back() {
-        let folder = tempfile::tempdir().unwrap();
+    fn users_round_trip_through_an_owner_only_file() {
+        let dir = tempfile::tempdir().unwrap();
         let hash = "ab".repeat(32);
         let rules = format!("on #{hash} ~app:* resetchannels -@all +get");
         let users = SortedMap::from([("app".to_owned(), rules)]);
@@ -185,14 +181,14 @@ mod tests {
             ..Settings::default()
         };
         let mut manifest = manifest();
-        settings.write(folder.path(), &mut manifest).unwrap();
+        settings.write(dir.path(), &mut manifest).unwrap();
         assert!(
             !String::from_utf8(manifest.encode())
                 .unwrap()
                 .contains(&hash)
         );
-        assert_eq!(read(folder.path(), &manifest), Ok(Some(users)));
-        let path = folder.path().join(USERS);
+        assert_eq!(read(dir.path(), &manifest), Ok(Some(users)));
+        let path = dir.path().join(USERS_FILE);
         #[cfg(unix)]
         {
             use std::os::unix::fs::PermissionsExt;
@@ -201,14 +197,14 @@ mod tests {
         }
         let text = fs::read_to_string(&path).unwrap();
         fs::write(&path, text.replace("app:", "all:")).unwrap();
-        assert!(read(folder.path(), &manifest).is_err());
+        assert!(read(dir.path(), &manifest).is_err());
     }
 
     #[test]
-    fn rules_are_shown_without_passwords() {
+    fn password_hashes_are_redacted_from_rules() {
         let hash = "ab".repeat(32);
-        let shown = without_passwords(&format!("on #{hash} #{hash} ~#a +get"));
-        assert_eq!(shown, "on ~#a +get (2 passwords)");
+        let redacted = without_passwords(&format!("on #{hash} #{hash} ~#a +get"));
+        assert_eq!(redacted, "on ~#a +get (2 passwords)");
         assert_eq!(without_passwords("on nopass ~*"), "on nopass ~*");
     }
 }

@@ -1,7 +1,7 @@
-//! Reads the one range of standalone mode into files of consecutive keys, all from one state.
+//! Writes the single range of standalone mode to files of consecutive keys (spans), all from one snapshot.
 //!
-//! After an interruption it continues with the next file, if a node has kept that state or still has the same keys.
-//! Otherwise it starts again: files of different states could lack a key that was renamed in between.
+//! An interrupted backup resumes at the next file if a node has retained that snapshot or the keys are unchanged. Otherwise
+//! it restarts, because files from different snapshots could miss a key that was renamed in between.
 
 use std::thread;
 use std::time::Instant;
@@ -9,75 +9,75 @@ use std::time::Instant;
 use trilith::Runtime as _;
 use trilith::restore::Progress;
 
-use super::holders::Holders;
-use super::job::{AGAIN, Origin, PATIENCE, connect};
+use super::job::{Origin, RETRY_INTERVAL, RETRY_TIMEOUT, connect};
+use super::locator::ReplicaLocator;
 use super::manifest::{RangeFile, Span};
-use super::previous::Previous;
-use super::target::{Target, cannot_write};
-use super::transfer::{self, Head, State, Trouble};
+use super::previous::PreviousBackup;
+use super::target::{BackupDir, write_error};
+use super::transfer::{self, RangeHeader, SnapshotKind, TransferError};
 use crate::NativeRuntime;
 use crate::archive::progress::Bar;
-use crate::operate::{Client, Problem};
+use crate::operate::{CliError, Client};
 
-/// See the module.
-pub struct Spans<'a> {
-    holders: &'a Holders,
-    target: &'a Target,
-    previous: Option<&'a Previous>,
+/// A backup in standalone mode, with one file per span.
+pub struct SpanBackup<'a> {
+    locator: &'a ReplicaLocator,
+    target: &'a BackupDir,
+    previous: Option<&'a PreviousBackup>,
     file_bytes: u64,
-    done: Vec<(RangeFile, Origin)>,
+    completed: Vec<(RangeFile, Origin)>,
     bar: Bar,
 }
 
-impl<'a> Spans<'a> {
+impl<'a> SpanBackup<'a> {
     pub fn new(
-        holders: &'a Holders,
-        target: &'a Target,
-        previous: Option<&'a Previous>,
+        locator: &'a ReplicaLocator,
+        target: &'a BackupDir,
+        previous: Option<&'a PreviousBackup>,
         file_bytes: u64,
     ) -> Self {
-        let earlier = target.earlier_spans().into_iter();
+        let resumable = target.completed_spans().into_iter();
         Self {
-            holders,
+            locator,
             target,
             previous,
             file_bytes,
-            done: earlier.map(|file| (file, Origin::Attempt)).collect(),
+            completed: resumable.map(|file| (file, Origin::Resumed)).collect(),
             bar: Bar::unbounded("Backing up"),
         }
     }
 
-    /// The file of each span, and where it came from.
-    pub fn read(mut self) -> Result<Vec<(RangeFile, Origin)>, Problem> {
+    /// Backs up all spans, retrying after node failures. Returns each file and its origin.
+    pub fn read(mut self) -> Result<Vec<(RangeFile, Origin)>, CliError> {
         let (mut furthest, mut failing_since) = (0, None);
         loop {
-            let why = match self.attempt() {
-                Ok(()) => return Ok(self.done),
-                Err(Trouble::Here(problem)) => return Err(problem),
-                Err(Trouble::Node(why)) => why,
+            let reason = match self.attempt() {
+                Ok(()) => return Ok(self.completed),
+                Err(TransferError::Local(error)) => return Err(error),
+                Err(TransferError::Node(reason)) => reason,
             };
-            if self.done.len() > furthest {
-                (furthest, failing_since) = (self.done.len(), None);
+            if self.completed.len() > furthest {
+                (furthest, failing_since) = (self.completed.len(), None);
             }
-            if failing_since.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
-                return Err(Problem::failed(
-                    format!("backup failed: cannot read the keys from any node ({why})"),
+            if failing_since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT {
+                return Err(CliError::failed(
+                    format!("backup failed: cannot read the keys from any node ({reason})"),
                     "check trilith cluster status, then run the same command again to resume",
                 ));
             }
-            thread::sleep(AGAIN);
-            self.holders.look_again();
+            thread::sleep(RETRY_INTERVAL);
+            self.locator.refresh();
         }
     }
 
-    fn attempt(&mut self) -> Result<(), Trouble> {
+    fn attempt(&mut self) -> Result<(), TransferError> {
         let now_ms = NativeRuntime::new().wall_ms();
-        let (mut client, head) = self.open()?;
-        if !self.continues(&head) {
-            self.done.clear();
+        let (mut client, header) = self.open()?;
+        if !self.can_resume(&header) {
+            self.completed.clear();
         }
-        if let Some(previous) = self.previous.filter(|_| self.done.is_empty())
-            && let Some(files) = previous.unchanged_spans(head.changed)
+        if let Some(previous) = self.previous.filter(|_| self.completed.is_empty())
+            && let Some(files) = previous.unchanged_spans(header.changed)
         {
             self.reuse(previous, files, now_ms)?;
         }
@@ -89,83 +89,89 @@ impl<'a> Spans<'a> {
         while let Some(span) = next {
             let file = transfer::write(
                 &mut client,
-                &head,
-                self.target.folder(),
+                &header,
+                self.target.dir(),
                 Some((span, self.file_bytes)),
             )?;
-            self.note(file, Origin::Node)?;
+            self.record_file(file, Origin::Node)?;
             next = self.next_span(now_ms);
         }
         Ok(())
     }
 
-    /// Opens the state of the files so far if a node has kept it, and otherwise the newest.
-    fn open(&self) -> Result<(Client, Head), Trouble> {
-        let nodes = self.holders.of(0);
-        let open = |node: &str, state| {
+    /// Opens the snapshot of the completed files if a node has retained it, and otherwise the newest state.
+    fn open(&self) -> Result<(Client, RangeHeader), TransferError> {
+        let nodes = self.locator.nodes_for(0);
+        let open = |node: &str, snapshot| {
             let mut client = connect(node)?;
-            let head = transfer::open(&mut client, 0, state)?;
-            Ok((client, head))
+            let header = transfer::open(&mut client, 0, snapshot)?;
+            Ok((client, header))
         };
-        let resumable = nodes.iter().filter(|_| !self.done.is_empty());
-        let mut kept = resumable.filter_map(|node| open(node, State::Kept).ok());
-        if let Some(opened) = kept.find(|(_, head)| self.continues(head)) {
+        let resumable = nodes.iter().filter(|_| !self.completed.is_empty());
+        let mut retained = resumable.filter_map(|node| open(node, SnapshotKind::Retained).ok());
+        if let Some(opened) = retained.find(|(_, header)| self.can_resume(header)) {
             return Ok(opened);
         }
-        let mut why = "no reachable node has a replica".to_owned();
+        let mut reason = "no reachable node has a replica".to_owned();
         for node in &nodes {
-            match open(node, State::Newest) {
-                Err(Trouble::Node(what)) => why = format!("{node}: {what}"),
+            match open(node, SnapshotKind::Newest) {
+                Err(TransferError::Node(message)) => reason = format!("{node}: {message}"),
                 opened => return opened,
             }
         }
-        Err(Trouble::Node(why))
+        Err(TransferError::Node(reason))
     }
 
-    /// Whether a state has the same keys as that of the files so far.
-    fn continues(&self, head: &Head) -> bool {
-        (self.done.first()).is_some_and(|(file, _)| file.changed == head.changed)
+    /// Whether the snapshot that `header` describes has the same keys as that of the completed files.
+    fn can_resume(&self, header: &RangeHeader) -> bool {
+        (self.completed.first()).is_some_and(|(file, _)| file.changed == header.changed)
     }
 
     /// The span to read next; `None` after the last.
     fn next_span(&self, now_ms: u64) -> Option<Span> {
-        let Some(last) = self.done.last().and_then(|(file, _)| file.span.as_ref()) else {
+        let Some(last) = self
+            .completed
+            .last()
+            .and_then(|(file, _)| file.span.as_ref())
+        else {
             return Some(Span {
                 begun_ms: now_ms,
                 ..Span::default()
             });
         };
         Some(Span {
-            number: self.done.len() as u32,
+            number: self.completed.len() as u32,
             start: last.end.clone()?,
             end: None,
             begun_ms: last.begun_ms,
         })
     }
 
-    /// Takes the files of the previous backup, which have everything that was acknowledged by `now_ms`.
+    /// Reuses the files of the previous backup, which contain every write acknowledged by `now_ms`.
     fn reuse(
         &mut self,
-        previous: &Previous,
+        previous: &PreviousBackup,
         files: &[RangeFile],
         now_ms: u64,
-    ) -> Result<(), Trouble> {
-        let folder = self.target.folder();
+    ) -> Result<(), TransferError> {
+        let dir = self.target.dir();
         for file in files {
-            let taken = previous.take(file, folder);
-            let taken = taken.map_err(|error| Trouble::Here(cannot_write(folder, &error)))?;
+            let method = previous.reuse(file, dir);
+            let method = method.map_err(|error| TransferError::Local(write_error(dir, &error)))?;
             let mut file = file.clone();
             file.span.iter_mut().for_each(|span| span.begun_ms = now_ms);
-            self.note(file, Origin::Before(taken))?;
+            self.record_file(file, Origin::Previous(method))?;
         }
         Ok(())
     }
 
-    fn note(&mut self, file: RangeFile, origin: Origin) -> Result<(), Trouble> {
-        self.target.note(&file).map_err(Trouble::Here)?;
-        self.done.push((file, origin));
-        let files = || self.done.iter().map(|(file, _)| file);
-        self.bar.show(Progress {
+    fn record_file(&mut self, file: RangeFile, origin: Origin) -> Result<(), TransferError> {
+        self.target
+            .record_file(&file)
+            .map_err(TransferError::Local)?;
+        self.completed.push((file, origin));
+        let files = || self.completed.iter().map(|(file, _)| file);
+        self.bar.update(Progress {
             bytes: files().map(|file| file.bytes).sum(),
             total_bytes: 0,
             items: files().map(|file| file.keys).sum(),

@@ -1,5 +1,5 @@
-//! The folder of a backup being made. While it is not complete it has a list of the files that are, so that a backup
-//! that was broken off goes on with them; once it is, it has a manifest instead.
+//! The directory of a backup in progress. Until the manifest is written, a journal lists the completed files, so that an
+//! interrupted backup can resume.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -8,110 +8,109 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use trilith::sorted::SortedMap;
 
-use super::manifest::{Manifest, NAME, RANGES, RangeFile, is_plain};
+use super::manifest::{MANIFEST_FILE, Manifest, RANGES_DIR, RangeFile, is_safe_file_name};
 use crate::files::draft::check_vacant;
-use crate::files::durable::{create_folder, rename_durably};
-use crate::operate::Problem;
+use crate::files::durable::{create_dir_durably, rename_durably};
+use crate::operate::CliError;
 use crate::sys;
 
-/// The list's name: a line of JSON for each file that is complete.
-const LIST: &str = "manifest.json.draft";
-/// The manifest before it has its name.
-const NEW: &str = "manifest.json.new";
-/// The checksum at the end of an RDB file.
+/// The journal: one line of JSON for each completed file.
+const JOURNAL_FILE: &str = "manifest.json.draft";
+/// The manifest's name until it is complete and synced.
+const TEMP_MANIFEST_FILE: &str = "manifest.json.new";
+/// The size of the checksum at the end of an RDB file.
 const CHECKSUM_BYTES: u64 = 8;
 
-/// A folder. See the module.
-pub struct Target {
-    folder: PathBuf,
-    list: Mutex<File>,
-    /// Files that are complete, of this attempt or an earlier one.
-    earlier: Mutex<SortedMap<(u32, u32), RangeFile>>,
+/// A backup directory that is being written, with its locked journal.
+pub struct BackupDir {
+    dir: PathBuf,
+    journal: Mutex<File>,
+    /// The files completed by this attempt or an earlier one, by range and span.
+    completed: Mutex<SortedMap<(u32, u32), RangeFile>>,
 }
 
-impl Target {
-    /// Begins a backup in a folder that is empty or not there, or goes on with one that was broken off.
-    pub fn open(folder: &Path) -> Result<Self, Problem> {
-        let fail = |error: io::Error| cannot_write(folder, &error);
-        if folder.join(NAME).exists() {
-            return Err(Problem::failed(
-                format!("{} already contains a complete backup", folder.display()),
+impl BackupDir {
+    /// Starts a backup in an empty or missing directory, or resumes an interrupted one.
+    pub fn open(dir: &Path) -> Result<Self, CliError> {
+        let fail = |error: io::Error| write_error(dir, &error);
+        if dir.join(MANIFEST_FILE).exists() {
+            return Err(CliError::failed(
+                format!("{} already contains a complete backup", dir.display()),
                 "choose another directory; a new backup in the same parent directory reuses the unchanged ranges",
             ));
         }
-        if !folder.join(LIST).exists() {
-            check_vacant(folder, &[]).map_err(Problem::of)?;
+        if !dir.join(JOURNAL_FILE).exists() {
+            check_vacant(dir, &[]).map_err(CliError::from_failure)?;
         }
-        create_folder(folder).map_err(fail)?;
-        let path = folder.join(LIST);
-        let earlier = match fs::read(&path) {
-            Ok(bytes) => read_list(&bytes),
+        create_dir_durably(dir).map_err(fail)?;
+        let path = dir.join(JOURNAL_FILE);
+        let completed = match fs::read(&path) {
+            Ok(bytes) => parse_journal(&bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => SortedMap::new(),
             Err(error) => return Err(fail(error)),
         };
-        let list = File::options().create(true).append(true).open(&path);
-        let list = list.map_err(fail)?;
-        if list.try_lock().is_err() {
-            return Err(Problem::failed(
-                format!("another backup is being written to {}", folder.display()),
+        let journal = File::options().create(true).append(true).open(&path);
+        let journal = journal.map_err(fail)?;
+        if journal.try_lock().is_err() {
+            return Err(CliError::failed(
+                format!("another backup is being written to {}", dir.display()),
                 "wait for it to finish, or choose another directory",
             ));
         }
-        // After the list, without which the next attempt would reject the directory.
-        create_folder(&folder.join(RANGES)).map_err(fail)?;
-        // It may have been torn within a line.
-        let mut begun = &list;
-        begun.write_all(b"\n").map_err(fail)?;
+        // Create this after the journal, without which the next attempt would reject the non-empty directory.
+        create_dir_durably(&dir.join(RANGES_DIR)).map_err(fail)?;
+        // Terminate the journal's last line, which may be torn.
+        let mut writer = &journal;
+        writer.write_all(b"\n").map_err(fail)?;
         Ok(Self {
-            folder: folder.to_owned(),
-            list: Mutex::new(list),
-            earlier: Mutex::new(earlier),
+            dir: dir.to_owned(),
+            journal: Mutex::new(journal),
+            completed: Mutex::new(completed),
         })
     }
 
-    /// The folder.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
-    /// A file that an earlier attempt has completed.
-    pub fn earlier(&self, range: u32) -> Option<RangeFile> {
-        self.earlier.lock().get(&(range, 0)).cloned()
+    /// Returns the file of `range` if an earlier attempt completed it.
+    pub fn completed_file(&self, range: u32) -> Option<RangeFile> {
+        self.completed.lock().get(&(range, 0)).cloned()
     }
 
-    /// The spans that an earlier attempt has completed, as far as they are intact and follow each other.
-    pub fn earlier_spans(&self) -> Vec<RangeFile> {
+    /// Returns the longest intact, contiguous prefix of the spans that an earlier attempt completed.
+    pub fn completed_spans(&self) -> Vec<RangeFile> {
         let is_intact =
-            |file: &RangeFile| has_ending(&file.path(&self.folder), file).unwrap_or(false);
+            |file: &RangeFile| matches_entry(&file.path(&self.dir), file).unwrap_or(false);
         let mut spans: Vec<RangeFile> = self
-            .earlier
+            .completed
             .lock()
             .values()
             .cloned()
             .take_while(is_intact)
             .collect();
-        spans.truncate(RangeFile::consecutive(&spans));
+        spans.truncate(RangeFile::contiguous_spans(&spans));
         spans
     }
 
     /// Records a file that is complete and synced.
-    pub fn note(&self, file: &RangeFile) -> Result<(), Problem> {
-        // A line of its own, which a reader sees whole or not at all.
+    pub fn record_file(&self, file: &RangeFile) -> Result<(), CliError> {
+        // One line per file, so that a torn record is ignored as a whole.
         let mut line = serde_json::to_vec(file).unwrap_or_default();
         line.push(b'\n');
-        self.earlier.lock().insert(file.key(), file.clone());
-        let written = self.list.lock().write_all(&line);
-        written.map_err(|error| cannot_write(&self.folder, &error))
+        self.completed.lock().insert(file.key(), file.clone());
+        let written = self.journal.lock().write_all(&line);
+        written.map_err(|error| write_error(&self.dir, &error))
     }
 
-    /// Everything is there: removes what is not of it, and gives the folder its manifest.
-    pub fn finish(self, manifest: &Manifest) -> Result<(), Problem> {
-        self.try_to_finish(manifest)
-            .map_err(|error| cannot_write(&self.folder, &error))
+    /// Completes the backup: deletes stray range files, writes the manifest and removes the journal.
+    pub fn finish(self, manifest: &Manifest) -> Result<(), CliError> {
+        self.try_finish(manifest)
+            .map_err(|error| write_error(&self.dir, &error))
     }
 
-    fn try_to_finish(&self, manifest: &Manifest) -> io::Result<()> {
-        let ranges = self.folder.join(RANGES);
+    fn try_finish(&self, manifest: &Manifest) -> io::Result<()> {
+        let ranges = self.dir.join(RANGES_DIR);
         for entry in fs::read_dir(&ranges)? {
             let entry = entry?;
             let name = entry.file_name();
@@ -120,36 +119,36 @@ impl Target {
             }
         }
         sys::sync_dir(&ranges)?;
-        let new = self.folder.join(NEW);
-        let mut file = File::create(&new)?;
+        let temp_path = self.dir.join(TEMP_MANIFEST_FILE);
+        let mut file = File::create(&temp_path)?;
         file.write_all(&manifest.encode())?;
         file.sync_all()?;
         drop(file);
-        rename_durably(&new, &self.folder.join(NAME))?;
-        fs::remove_file(self.folder.join(LIST))
+        rename_durably(&temp_path, &self.dir.join(MANIFEST_FILE))?;
+        fs::remove_file(self.dir.join(JOURNAL_FILE))
     }
 }
 
-/// Whether a folder is a backup's, complete or not.
-pub fn is_backup(folder: &Path) -> bool {
-    folder.join(NAME).is_file() || folder.join(LIST).is_file()
+/// Whether `dir` contains a complete or interrupted backup.
+pub fn is_backup(dir: &Path) -> bool {
+    dir.join(MANIFEST_FILE).is_file() || dir.join(JOURNAL_FILE).is_file()
 }
 
-/// The files that a list names, the newest of each range and span.
-pub(super) fn read_list(bytes: &[u8]) -> SortedMap<(u32, u32), RangeFile> {
+/// Parses a journal, keeping the newest record for each range and span.
+pub(super) fn parse_journal(bytes: &[u8]) -> SortedMap<(u32, u32), RangeFile> {
     let lines = bytes.split(|&byte| byte == b'\n');
     let files = lines.filter_map(|line| serde_json::from_slice::<RangeFile>(line).ok());
-    let files = files.filter(|file| is_plain(&file.file));
+    let files = files.filter(|file| is_safe_file_name(&file.file));
     files.map(|file| (file.key(), file)).collect()
 }
 
-/// Whether a file has the length and the checksum at its end that a manifest says. Its content is not read.
-pub fn has_ending(path: &Path, file: &RangeFile) -> io::Result<bool> {
-    Ok(fs::metadata(path)?.len() == file.bytes && ending(path)? == file.crc64)
+/// Whether a file's length and trailing checksum match its manifest entry. The contents are not verified.
+pub fn matches_entry(path: &Path, file: &RangeFile) -> io::Result<bool> {
+    Ok(fs::metadata(path)?.len() == file.bytes && read_checksum(path)? == file.crc64)
 }
 
-/// The checksum at the end of an RDB file, in hexadecimal.
-pub fn ending(path: &Path) -> io::Result<String> {
+/// Reads the checksum at the end of an RDB file, in hexadecimal.
+pub fn read_checksum(path: &Path) -> io::Result<String> {
     let mut file = File::open(path)?;
     let len = file.metadata()?.len();
     file.seek(SeekFrom::Start(len.saturating_sub(CHECKSUM_BYTES)))?;
@@ -158,17 +157,17 @@ pub fn ending(path: &Path) -> io::Result<String> {
     Ok(format!("{:016x}", u64::from_le_bytes(bytes)))
 }
 
-/// The folder cannot be written to.
-pub fn cannot_write(folder: &Path, error: &io::Error) -> Problem {
-    Problem::failed(
-        format!("cannot write to {}: {error}", folder.display()),
+/// Builds the error for a failed write to the backup directory.
+pub fn write_error(dir: &Path, error: &io::Error) -> CliError {
+    CliError::failed(
+        format!("cannot write to {}: {error}", dir.display()),
         "check free disk space and permissions, then run the same command again to resume",
     )
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::manifest::Changed;
+    use super::super::manifest::ChangeMarker;
     use super::*;
 
     fn file(range: u32) -> RangeFile {
@@ -179,54 +178,54 @@ mod tests {
             term: 1,
             index: 1,
             time_ms: 1,
-            changed: Changed::default(),
+            changed: ChangeMarker::default(),
             keys: 0,
             bytes: 0,
             crc64: String::new(),
         }
     }
 
-    fn all() -> Manifest {
+    fn complete_manifest() -> Manifest {
         Manifest::new(1, 2, (0..256).map(file).collect())
     }
 
     #[test]
-    fn what_was_broken_off_goes_on_with_the_files_that_are_complete() {
+    fn an_interrupted_backup_resumes_with_its_completed_files() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("backup");
-        let target = Target::open(&folder).unwrap();
-        target.note(&file(3)).unwrap();
-        target.note(&file(4)).unwrap();
-        let refused = Target::open(&folder).err().unwrap();
-        assert!(refused.failure.what.contains("another backup"), "{refused}");
+        let dir = root.path().join("backup");
+        let target = BackupDir::open(&dir).unwrap();
+        target.record_file(&file(3)).unwrap();
+        target.record_file(&file(4)).unwrap();
+        let error = BackupDir::open(&dir).err().unwrap();
+        assert!(error.failure.message.contains("another backup"), "{error}");
         drop(target);
-        // As a crash leaves it, within a line.
-        let path = folder.join(LIST);
-        let list = fs::read(&path).unwrap();
-        fs::write(&path, &list[..list.len() - 5]).unwrap();
-        let target = Target::open(&folder).unwrap();
-        assert_eq!(target.earlier(3), Some(file(3)));
-        assert_eq!(target.earlier(4), None);
-        target.note(&file(4)).unwrap();
+        // Simulate a crash in the middle of a journal line.
+        let path = dir.join(JOURNAL_FILE);
+        let journal = fs::read(&path).unwrap();
+        fs::write(&path, &journal[..journal.len() - 5]).unwrap();
+        let target = BackupDir::open(&dir).unwrap();
+        assert_eq!(target.completed_file(3), Some(file(3)));
+        assert_eq!(target.completed_file(4), None);
+        target.record_file(&file(4)).unwrap();
         drop(target);
-        let target = Target::open(&folder).unwrap();
-        assert_eq!(target.earlier(4), Some(file(4)));
+        let target = BackupDir::open(&dir).unwrap();
+        assert_eq!(target.completed_file(4), Some(file(4)));
 
-        assert!(!folder.join(NAME).exists());
-        let stray = folder.join(RANGES).join("9-9.rdb.draft");
+        assert!(!dir.join(MANIFEST_FILE).exists());
+        let stray = dir.join(RANGES_DIR).join("9-9.rdb.draft");
         fs::write(&stray, b"REDIS").unwrap();
-        target.finish(&all()).unwrap();
+        target.finish(&complete_manifest()).unwrap();
         assert!(!stray.exists() && !path.exists());
-        assert_eq!(Manifest::read(&folder).unwrap(), all());
-        let refused = Target::open(&folder).err().unwrap();
-        assert!(refused.failure.what.contains("complete"), "{refused}");
+        assert_eq!(Manifest::read(&dir).unwrap(), complete_manifest());
+        let error = BackupDir::open(&dir).err().unwrap();
+        assert!(error.failure.message.contains("complete"), "{error}");
     }
 
     #[test]
-    fn what_is_no_backup_is_left_alone() {
+    fn a_directory_with_unrelated_files_is_rejected_and_left_unchanged() {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("letter.txt"), b"dear").unwrap();
-        assert!(Target::open(root.path()).is_err());
+        assert!(BackupDir::open(root.path()).is_err());
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
     }
 }

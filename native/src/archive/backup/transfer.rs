@@ -1,4 +1,4 @@
-//! One range, from a node to a file.
+//! Transfers one range from a node to an RDB file.
 
 use std::io;
 use std::path::Path;
@@ -9,43 +9,42 @@ use trilith::archive::{MODE_FIELD, POSITIONS_FIELD};
 use trilith::command::Reply;
 use trilith::ring::Mode;
 
-use super::manifest::{Changed, RANGES, RangeFile, Span};
-use super::target::{cannot_write, ending};
+use super::manifest::{ChangeMarker, RANGES_DIR, RangeFile, Span};
+use super::target::{read_checksum, write_error};
 use crate::block_on;
-use crate::files::folder::Folder;
-use crate::operate::{Client, Problem, in_words};
+use crate::files::archive_dir::ArchiveDir;
+use crate::operate::{CliError, Client, describe_io_error};
 
-/// Why a range could not be had.
-pub enum Trouble {
-    /// The node does not give it; another one may.
+/// A failure to transfer a range.
+pub enum TransferError {
+    /// The node failed to serve the range; another node may succeed.
     Node(String),
-    /// It cannot be written here.
-    Here(Problem),
+    /// The local file cannot be written.
+    Local(CliError),
 }
 
-/// What a node says of a range before it gives it.
+/// The reply to `RING BACKUP OPEN`, which describes a snapshot of a range.
 #[derive(Deserialize)]
-pub struct Head {
-    /// The range.
+pub struct RangeHeader {
     pub range: u32,
-    /// The last entry that is in it: its term.
+    /// The term of the last log entry in the snapshot.
     pub term: u64,
-    /// And its index.
+    /// The index of the last entry in the snapshot.
     pub index: u64,
-    /// And its time.
+    /// The timestamp of the last entry in the snapshot, in Unix milliseconds.
     pub time_ms: u64,
-    /// The last entry that changed its keys, or one behind it.
-    pub changed: Changed,
+    /// The last entry that modified the range's keys, or a later one.
+    pub changed: ChangeMarker,
     keys: u64,
     keys_with_deadline: u64,
-    /// Whether the node answers RING BACKUP RDB. Those that hold only strings do not.
+    /// Whether the node supports `RING BACKUP RDB`. Versions that store only strings do not.
     #[serde(default)]
     rdb: bool,
 }
 
-impl Head {
-    /// A file that holds the same keys, as the file of this state.
-    pub fn of(&self, file: &RangeFile) -> RangeFile {
+impl RangeHeader {
+    /// Returns the manifest entry for a reused `file` with the same keys, updated to this snapshot's log position.
+    pub fn entry_for(&self, file: &RangeFile) -> RangeFile {
         RangeFile {
             term: self.term,
             index: self.index,
@@ -56,12 +55,12 @@ impl Head {
     }
 }
 
-fn silent(error: &io::Error) -> Trouble {
-    Trouble::Node(in_words(error))
+fn connection_error(error: &io::Error) -> TransferError {
+    TransferError::Node(describe_io_error(error))
 }
 
-fn refused(reply: &Reply) -> Trouble {
-    Trouble::Node(match reply {
+fn reply_error(reply: &Reply) -> TransferError {
+    TransferError::Node(match reply {
         Reply::Error(text) if text.contains("unknown subcommand") => {
             "this version of the server does not support backups".to_owned()
         }
@@ -70,152 +69,158 @@ fn refused(reply: &Reply) -> Trouble {
     })
 }
 
-/// Which state of a range is read.
+/// Selects the snapshot of a range to read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum State {
-    /// The one that it has when it is opened.
+pub enum SnapshotKind {
+    /// The range's state at the time it is opened.
     Newest,
-    /// The one that [`pin_all`] has pinned on this connection.
+    /// The snapshot that [`pin_all`] pinned on this connection.
     Pinned,
-    /// The one that the node has kept of a backup which was interrupted.
-    Kept,
+    /// The snapshot that the node retained from an interrupted backup.
+    Retained,
 }
 
-/// Has a lone node pin all ranges at one moment. False if it has peers, or is of a version that cannot.
-pub fn pin_all(client: &mut Client) -> Result<bool, Trouble> {
-    let reply = client.ask(&["RING", "BACKUP", "PIN"]);
-    match reply.map_err(|error| silent(&error))? {
+/// Pins all ranges of a single node atomically. Returns false if the node has peers, or its version lacks the command.
+pub fn pin_all(client: &mut Client) -> Result<bool, TransferError> {
+    let reply = client.request(&["RING", "BACKUP", "PIN"]);
+    match reply.map_err(|error| connection_error(&error))? {
         Reply::Int(pinned) => Ok(pinned == 1),
         reply if reply == Reply::SYNTAX => Ok(false),
-        reply => Err(refused(&reply)),
+        reply => Err(reply_error(&reply)),
     }
 }
 
-/// Begins to read a range.
-pub fn open(client: &mut Client, range: u32, state: State) -> Result<Head, Trouble> {
+/// Opens a snapshot of `range` for reading.
+pub fn open(
+    client: &mut Client,
+    range: u32,
+    snapshot: SnapshotKind,
+) -> Result<RangeHeader, TransferError> {
     let range = range.to_string();
     let mut request = vec!["RING", "BACKUP", "OPEN", &range];
-    request.extend(match state {
-        State::Newest => None,
-        State::Pinned => Some("PINNED"),
-        State::Kept => Some("KEPT"),
+    request.extend(match snapshot {
+        SnapshotKind::Newest => None,
+        SnapshotKind::Pinned => Some("PINNED"),
+        SnapshotKind::Retained => Some("KEPT"),
     });
-    let reply = client.ask(&request);
-    let reply = reply.map_err(|error| silent(&error))?;
-    let head = match &reply {
+    let reply = client.request(&request);
+    let reply = reply.map_err(|error| connection_error(&error))?;
+    let header = match &reply {
         Reply::Bulk(text) => serde_json::from_slice(text).ok(),
         _ => None,
     };
-    head.ok_or_else(|| refused(&reply))
+    header.ok_or_else(|| reply_error(&reply))
 }
 
-/// Has a node unpin it.
-pub fn close(client: &mut Client) -> Result<(), Trouble> {
+/// Releases the open snapshot on the node.
+pub fn close(client: &mut Client) -> Result<(), TransferError> {
     command(client, &["RING", "BACKUP", "CLOSE"])
 }
 
-/// Has a node continue the range that was opened at the start of a span.
-pub fn seek(client: &mut Client, boundary: &str) -> Result<(), Trouble> {
+/// Positions the open snapshot at the start boundary of a span.
+pub fn seek(client: &mut Client, boundary: &str) -> Result<(), TransferError> {
     command(client, &["RING", "BACKUP", "SEEK", boundary])
 }
 
-fn command(client: &mut Client, words: &[&str]) -> Result<(), Trouble> {
-    match client.ask(words) {
-        Ok(Reply::Error(text)) => Err(refused(&Reply::Error(text))),
+fn command(client: &mut Client, args: &[&str]) -> Result<(), TransferError> {
+    match client.request(args) {
+        Ok(Reply::Error(text)) => Err(reply_error(&Reply::Error(text))),
         Ok(_) => Ok(()),
-        Err(error) => Err(silent(&error)),
+        Err(error) => Err(connection_error(&error)),
     }
 }
 
-/// Ends a span, if one can end here, and returns its boundary.
-fn split(client: &mut Client) -> Result<Option<String>, Trouble> {
+/// Ends the current span and returns its boundary; `None` if a span cannot end at this position.
+fn split(client: &mut Client) -> Result<Option<String>, TransferError> {
     match client
-        .ask(&["RING", "BACKUP", "SPLIT"])
-        .map_err(|error| silent(&error))?
+        .request(&["RING", "BACKUP", "SPLIT"])
+        .map_err(|error| connection_error(&error))?
     {
         Reply::Bulk(boundary) => Ok(Some(String::from_utf8_lossy(&boundary).into_owned())),
         Reply::Null => Ok(None),
-        reply => Err(refused(&reply)),
+        reply => Err(reply_error(&reply)),
     }
 }
 
-/// Writes the range that was opened to a file, which is complete and synced when this returns. With a `span` and its
-/// size in bytes, the file ends at the first key after that size.
+/// Writes the open snapshot to a file, and syncs it. With a `span` and its target size in bytes, the file ends at the first
+/// key boundary after that size.
 pub fn write(
     client: &mut Client,
-    head: &Head,
-    folder: &Path,
+    header: &RangeHeader,
+    dir: &Path,
     span: Option<(Span, u64)>,
-) -> Result<RangeFile, Trouble> {
+) -> Result<RangeFile, TransferError> {
     let (span, span_bytes) = span.unzip();
     let name = match &span {
-        Some(span) => format!("{}-{}-{}.rdb", head.range, head.index, span.number),
-        None => format!("{}-{}.rdb", head.range, head.index),
+        Some(span) => format!("{}-{}-{}.rdb", header.range, header.index, span.number),
+        None => format!("{}-{}.rdb", header.range, header.index),
     };
-    let (written, end) = block_on(write_file(client, head, folder, &name, span_bytes))?;
+    let (written, end) = block_on(write_file(client, header, dir, &name, span_bytes))?;
     let mut file = RangeFile {
-        range: head.range,
+        range: header.range,
         span: span.map(|span| Span { end, ..span }),
         file: name,
-        term: head.term,
-        index: head.index,
-        time_ms: head.time_ms,
-        changed: head.changed,
+        term: header.term,
+        index: header.index,
+        time_ms: header.time_ms,
+        changed: header.changed,
         keys: written.keys,
         bytes: written.bytes,
         crc64: String::new(),
     };
-    let sum = ending(&file.path(folder));
-    file.crc64 = sum.map_err(|error| Trouble::Here(cannot_write(folder, &error)))?;
+    let checksum = read_checksum(&file.path(dir));
+    file.crc64 = checksum.map_err(|error| TransferError::Local(write_error(dir, &error)))?;
     Ok(file)
 }
 
 async fn write_file(
     client: &mut Client,
-    head: &Head,
-    folder: &Path,
+    header: &RangeHeader,
+    dir: &Path,
     name: &str,
     span_bytes: Option<u64>,
-) -> Result<(WriteSummary, Option<String>), Trouble> {
-    let here = |error: trilith::Error| {
+) -> Result<(WriteSummary, Option<String>), TransferError> {
+    let local_error = |error: trilith::Error| {
         let error = io::Error::other(error.to_string());
-        Trouble::Here(cannot_write(folder, &error))
+        TransferError::Local(write_error(dir, &error))
     };
-    // How many keys a span will have is not known.
+    // The number of keys in a span is not known in advance.
     let sizes = span_bytes.map_or(
         KeyCounts {
-            keys: head.keys,
-            keys_with_deadline: head.keys_with_deadline,
+            keys: header.keys,
+            keys_with_deadline: header.keys_with_deadline,
         },
         |_| KeyCounts::default(),
     );
-    let time_s = (head.time_ms / 1000).to_string();
-    let at = format!("{}={}", head.range, head.index);
+    let time_s = (header.time_ms / 1000).to_string();
+    let position = format!("{}={}", header.range, header.index);
     let mut aux: Vec<(&str, &[u8])> = vec![
         ("ctime", time_s.as_bytes()),
         ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
-        (POSITIONS_FIELD, at.as_bytes()),
+        (POSITIONS_FIELD, position.as_bytes()),
     ];
     aux.extend(span_bytes.map(|_| (MODE_FIELD, Mode::Standalone.name().as_bytes())));
-    let storage = Folder::new(folder.join(RANGES));
+    let storage = ArchiveDir::new(dir.join(RANGES_DIR));
     let writer = Writer::create(storage, name, EncodeOptions::default(), &aux, sizes);
-    let mut writer = writer.await.map_err(here)?;
-    let request = ["RING", "BACKUP", if head.rdb { "RDB" } else { "NEXT" }];
+    let mut writer = writer.await.map_err(local_error)?;
+    let request = ["RING", "BACKUP", if header.rdb { "RDB" } else { "NEXT" }];
     let mut bytes = 0;
     loop {
         if span_bytes.is_some_and(|span_bytes| bytes > span_bytes)
             && let Some(end) = split(client)?
         {
-            return Ok((writer.finish().await.map_err(here)?, Some(end)));
+            return Ok((writer.finish().await.map_err(local_error)?, Some(end)));
         }
-        let reply = client.ask(&request).map_err(|error| silent(&error))?;
-        let Reply::Array(words) = &reply else {
-            return Err(refused(&reply));
+        let reply = client
+            .request(&request)
+            .map_err(|error| connection_error(&error))?;
+        let Reply::Array(elements) = &reply else {
+            return Err(reply_error(&reply));
         };
-        if words.is_empty() {
-            return Ok((writer.finish().await.map_err(here)?, None));
+        if elements.is_empty() {
+            return Ok((writer.finish().await.map_err(local_error)?, None));
         }
-        for entry in words.chunks(3) {
+        for entry in elements.chunks(3) {
             let written = match entry {
                 [Reply::Int(keys), Reply::Bulk(items)] => {
                     bytes += items.len() as u64;
@@ -226,9 +231,9 @@ async fn write_file(
                     Reply::Bulk(value),
                     Reply::Int(deadline_ms),
                 ] => writer.entry(key, value, deadline_ms.unsigned_abs()).await,
-                _ => return Err(refused(&Reply::Null)),
+                _ => return Err(reply_error(&Reply::Null)),
             };
-            written.map_err(here)?;
+            written.map_err(local_error)?;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The directories of a cluster's nodes, and whether they are of one cluster.
+//! Finds the nodes' data directories, and checks that they belong to one cluster.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,45 +9,45 @@ use trilith::sorted::sort_cold;
 
 use super::super::source::Source;
 use super::Archive;
-use crate::operate::Problem;
+use crate::operate::CliError;
 
-/// The nodes' directories that are meant by `from`: each as it is, or those in it, if it has no archive of its own.
-pub fn directories(from: &[PathBuf]) -> Vec<PathBuf> {
-    let has_archive = |path: &Path| Source::all(path).is_ok_and(|sources| !sources.is_empty());
+/// Expands `from` into data directories. A path without an archive of its own stands for its subdirectories that have one.
+pub fn data_directories(from: &[PathBuf]) -> Vec<PathBuf> {
+    let has_archive = |path: &Path| Source::find_all(path).is_ok_and(|sources| !sources.is_empty());
     let mut all = Vec::new();
     for path in from {
-        let mut within = Vec::new();
+        let mut children = Vec::new();
         if !has_archive(path) {
             let entries = fs::read_dir(path).into_iter().flatten().flatten();
-            within.extend(entries.map(|entry| entry.path()));
-            within.retain(|path| path.join("META").is_file() && has_archive(path));
-            sort_cold(&mut within, Ord::cmp);
+            children.extend(entries.map(|entry| entry.path()));
+            children.retain(|path| path.join("META").is_file() && has_archive(path));
+            sort_cold(&mut children, Ord::cmp);
         }
-        match within.is_empty() {
-            // What is wrong with it is told when it is looked at.
+        match children.is_empty() {
+            // If the path is invalid, scanning it reports the error.
             true => all.push(path.clone()),
-            false => all.append(&mut within),
+            false => all.append(&mut children),
         }
     }
     all
 }
 
-/// Says which nodes of the cluster are not among those whose archives these are.
+/// Returns a warning that lists the members of the cluster for which no archive was given.
 ///
 /// # Errors
-/// They are not of one cluster.
-pub fn check_cluster(archives: &[Archive]) -> Result<Vec<String>, Problem> {
+/// The archives belong to different clusters.
+pub fn check_cluster(archives: &[Archive]) -> Result<Vec<String>, CliError> {
     let maps = archives
         .iter()
-        .filter_map(|archive| archive.origin.map.as_ref());
+        .filter_map(|archive| archive.provenance.map.as_ref());
     let Some(newest) = maps.max_by_key(|map| map.version) else {
         return Ok(Vec::new());
     };
     let is_known =
         |node: &NodeId| newest.members.contains_key(node) || newest.removed.contains(node);
     for archive in archives {
-        if let Some(node) = archive.origin.node.filter(|node| !is_known(node)) {
-            return Err(Problem::failed(
+        if let Some(node) = archive.provenance.node.filter(|node| !is_known(node)) {
+            return Err(CliError::failed(
                 format!(
                     "{} belongs to a different cluster: node {node:016x} is not in the newest cluster map",
                     archive.directory.display()
@@ -58,7 +58,7 @@ pub fn check_cluster(archives: &[Archive]) -> Result<Vec<String>, Problem> {
     }
     let given: SortedSet<NodeId> = archives
         .iter()
-        .filter_map(|archive| archive.origin.node)
+        .filter_map(|archive| archive.provenance.node)
         .collect();
     let absent = newest.members.iter();
     let absent = absent.filter(|(node, _)| !given.contains(node));

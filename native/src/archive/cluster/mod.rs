@@ -1,11 +1,11 @@
-//! A whole cluster, restored from the archives of its nodes.
+//! Restores a whole cluster from the archives of its nodes.
 //!
-//! Each node archives the ranges that it has replicas of. All archives are looked at first; then each gives the ranges
-//! that it is chosen for, and nothing else. What cannot be had ends it before anything is loaded, unless a part will
-//! do.
+//! Each node archives the ranges that it has replicas of. All archives are scanned first, and then each range is loaded
+//! from the one archive chosen for it. A missing range fails the restore before anything is loaded, unless `--partial` is
+//! given.
 
 mod find;
-mod show;
+mod report;
 
 use std::path::{Path, PathBuf};
 
@@ -17,37 +17,38 @@ use trilith::restore::{
 use trilith::ring::Mode;
 use trilith::{Error, Runtime};
 
-use super::part::Origin;
 use super::progress::Bar;
-use super::restore::{Wanted, failed};
-use super::show as words;
+use super::provenance::Provenance;
+use super::report as formatting;
+use super::restore::{LoadRequest, load_error};
 use super::source::Source;
 use crate::NativeRuntime;
-use crate::files::folder::Folder;
-use crate::operate::{Problem, name_ranges};
+use crate::files::archive_dir::ArchiveDir;
+use crate::operate::{CliError, format_range_ids};
 use crate::timestamp;
 
-pub use find::directories;
-pub use show::{json, text};
+pub use find::data_directories;
+pub use report::{json, text};
 
-/// A node's archive that was looked at.
+/// A node's archive, after it has been scanned.
 pub struct Archive {
-    /// The node's directory.
+    /// The node's data directory.
     directory: PathBuf,
-    origin: Origin,
+    provenance: Provenance,
     mode: Mode,
     source: Source,
-    log: AofDir<Folder>,
-    survey: Inventory,
-    /// How it stands at the moment that is wanted, and the files that tell of it; `None` if it says nothing of that.
-    told: Option<(Chain, RangeCoverage)>,
+    log: AofDir<ArchiveDir>,
+    inventory: Inventory,
+    /// The files that lead up to the restore point, and their coverage of each range; `None` if the archive does not reach
+    /// it.
+    restore_point: Option<(Chain, RangeCoverage)>,
 }
 
 impl Archive {
-    async fn look(directory: &Path, to: Option<u64>) -> Result<Self, Problem> {
+    async fn scan(directory: &Path, to: Option<u64>) -> Result<Self, CliError> {
         let source = Source::find(directory)?;
         let Source::Log(_) = &source else {
-            return Err(Problem::failed(
+            return Err(CliError::failed(
                 format!(
                     "cannot restore a cluster from {}: no AOF manifest found",
                     directory.display()
@@ -55,120 +56,123 @@ impl Archive {
                 "specify the data directories of the cluster's nodes; to restore a backup, pass it as the only --from",
             ));
         };
-        let fail = |error: Error| failed(&source, &error);
-        let (folder, object) = source.open()?;
-        let log = AofDir::open(folder, object).await.map_err(fail)?;
+        let fail = |error: Error| load_error(&source, &error);
+        let (dir, object) = source.open()?;
+        let log = AofDir::open(dir, object).await.map_err(fail)?;
         let bar = Bar::new(&format!("Scanning {}", directory.display()));
-        let survey = log.scan(ScanDepth::Times, to, |progress| bar.show(progress));
-        let survey = survey.await.map_err(fail)?;
+        let inventory = log.scan(ScanDepth::Times, to, |progress| bar.update(progress));
+        let inventory = inventory.await.map_err(fail)?;
         drop(bar);
         if to.is_some() {
-            words::warn_of_future_timestamps(&source, &survey);
+            formatting::warn_of_future_timestamps(&source, &inventory);
         }
         Ok(Self {
             directory: directory.to_owned(),
-            origin: Origin::of(directory),
+            provenance: Provenance::read(directory),
             mode: source.mode().await,
             source,
             log,
-            survey,
-            told: None,
+            inventory,
+            restore_point: None,
         })
     }
 
-    /// Finds out how it stands, once it is known which second is the newest that any archive tells of.
-    fn compare(&mut self, to: Option<u64>, newest: Option<u64>) {
-        let chain = self.survey.chain_at(to);
-        self.told = chain
-            .and_then(|chain| Some((chain.clone(), self.survey.range_coverage(chain, newest)?)));
+    /// Sets `restore_point`. `newest` is the latest second recorded in any of the archives.
+    fn locate_restore_point(&mut self, to: Option<u64>, newest: Option<u64>) {
+        let chain = self.inventory.chain_at(to);
+        self.restore_point = chain
+            .and_then(|chain| Some((chain.clone(), self.inventory.range_coverage(chain, newest)?)));
     }
 }
 
-/// What a cluster is to be restored from.
+/// A plan for restoring a cluster: the archive to load each range from.
 pub struct Plan {
     archives: Vec<Archive>,
-    /// The mode of the cluster that wrote them.
+    /// The mode of the cluster that wrote the archives.
     pub mode: Mode,
-    gathered: RangeSources,
-    wanted: Wanted,
-    /// What is not certain, or not there; and what was restored besides keys.
-    pub remarks: Vec<String>,
+    range_sources: RangeSources,
+    request: LoadRequest,
+    /// Report lines: warnings about missing or uncertain data, and the function libraries that were restored.
+    pub messages: Vec<String>,
 }
 
 impl Plan {
-    /// Looks at the archives of the nodes whose directories these are.
+    /// Scans the archives in the nodes' data directories, and chooses one for each range.
     ///
     /// # Errors
-    /// They cannot be read, or are of several clusters; or some ranges cannot be had, unless a part will do.
-    pub async fn of(
+    /// An archive is unreadable, the archives belong to different clusters, or ranges are missing and `partial` is not set.
+    pub async fn build(
         directories: &[PathBuf],
-        wanted: Wanted,
+        request: LoadRequest,
         partial: bool,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, CliError> {
         let mut archives = Vec::new();
         for directory in directories {
-            archives.push(Archive::look(directory, wanted.to).await?);
+            archives.push(Archive::scan(directory, request.to).await?);
         }
-        let mut remarks = find::check_cluster(&archives)?;
+        let mut messages = find::check_cluster(&archives)?;
         let last = archives
             .iter()
-            .filter_map(|archive| archive.survey.last_timestamp());
+            .filter_map(|archive| archive.inventory.last_timestamp());
         let last = last.max();
-        if let Some(to) = wanted.to
+        if let Some(to) = request.to
             && last.is_none_or(|last| last < to)
         {
-            return Err(not_covered(to, &archives));
+            return Err(not_covered_error(to, &archives));
         }
         for archive in &mut archives {
-            archive.compare(wanted.to, last);
+            archive.locate_restore_point(request.to, last);
         }
-        let standings = archives.iter().map(|archive| match &archive.told {
-            Some((_, standing)) => standing.clone(),
+        let coverages = archives.iter().map(|archive| match &archive.restore_point {
+            Some((_, coverage)) => coverage.clone(),
             None => RangeCoverage::default(),
         });
         let mode = mode_of(&archives);
-        let gathered = RangeSources::select(&standings.collect::<Vec<_>>(), mode);
-        if !gathered.missing.is_empty() {
-            let ranges = name_ranges(&gathered.missing);
+        let range_sources = RangeSources::select(&coverages.collect::<Vec<_>>(), mode);
+        if !range_sources.missing.is_empty() {
+            let ranges = format_range_ids(&range_sources.missing);
             if !partial {
-                return Err(missing(&ranges, wanted.to, &archives));
+                return Err(missing_ranges_error(&ranges, request.to, &archives));
             }
-            remarks.push(format!("MISSING: all keys of {ranges}."));
+            messages.push(format!("MISSING: all keys of {ranges}."));
         }
-        if !gathered.behind.is_empty() {
-            let entries: u64 = gathered.behind.values().sum();
-            let ranges: Vec<u32> = gathered.behind.keys().copied().collect();
-            remarks.push(format!(
+        if !range_sources.behind.is_empty() {
+            let entries: u64 = range_sources.behind.values().sum();
+            let ranges: Vec<u32> = range_sources.behind.keys().copied().collect();
+            messages.push(format!(
                 "Up to {entries} of the last writes before the restore point are missing from ranges that were \
                  moving between nodes ({}).",
-                name_ranges(&ranges)
+                format_range_ids(&ranges)
             ));
         }
         Ok(Self {
             archives,
             mode,
-            gathered,
-            wanted,
-            remarks,
+            range_sources,
+            request,
+            messages,
         })
     }
 
-    /// The libraries of functions; `None` if nothing records them. For an earlier moment they come from the archive
-    /// that comes closest to it, and otherwise from the newest `cluster.json`.
+    /// Returns the function libraries, or `None` if no file records them. A point-in-time restore takes them from the
+    /// archive closest to that time, and any other from the newest `cluster.json`.
     ///
     /// # Errors
-    /// Those of the files.
-    pub async fn libraries(&self) -> Result<Option<Libraries>, Problem> {
-        let maps = self.archives.iter().flat_map(|archive| &archive.origin.map);
+    /// An archive file cannot be read.
+    pub async fn libraries(&self) -> Result<Option<Libraries>, CliError> {
+        let maps = self
+            .archives
+            .iter()
+            .flat_map(|archive| &archive.provenance.map);
         let newest = maps.max_by_key(|map| map.version).map(Libraries::from_map);
-        if self.wanted.to.is_none() && newest.is_some() {
+        if self.request.to.is_none() && newest.is_some() {
             return Ok(newest);
         }
         let mut recorded = Vec::new();
         for archive in &self.archives {
-            if let Some((chain, _)) = &archive.told {
-                let read = archive.log.libraries(&archive.survey, chain).await;
-                recorded.push(read.map_err(|error| failed(&archive.source, &error))?);
+            if let Some((chain, _)) = &archive.restore_point {
+                let read = archive.log.libraries(&archive.inventory, chain).await;
+                recorded.push(read.map_err(|error| load_error(&archive.source, &error))?);
             }
         }
         recorded.retain(|(libraries, _)| libraries.is_recorded());
@@ -176,40 +180,44 @@ impl Plan {
         Ok(closest.map(|(libraries, _)| libraries).or(newest))
     }
 
-    /// Loads everything into a sink that is empty.
+    /// Loads all ranges into an empty sink.
     ///
     /// # Errors
-    /// Those of the files and of the sink, which then holds a part.
-    pub async fn load<K: Sink>(&self, sink: &mut K) -> Result<Report, Problem> {
+    /// An archive file cannot be read, or the sink fails. The sink may then hold partial data.
+    pub async fn load<K: Sink>(&self, sink: &mut K) -> Result<Report, CliError> {
         let options = Options {
-            skip_unsupported: self.wanted.skip_unsupported,
-            until: self.wanted.to,
+            skip_unsupported: self.request.skip_unsupported,
+            until: self.request.to,
             now_ms: NativeRuntime::new().wall_ms(),
         };
-        let mut all = Report::default();
-        for (archive, ranges) in self.archives.iter().zip(&self.gathered.by_archive) {
-            let Some((chain, standing)) = archive.told.as_ref().filter(|_| !ranges.is_empty())
+        let mut total = Report::default();
+        for (archive, ranges) in self.archives.iter().zip(&self.range_sources.by_archive) {
+            let Some((chain, coverage)) = archive
+                .restore_point
+                .as_ref()
+                .filter(|_| !ranges.is_empty())
             else {
                 continue;
             };
             let bar = Bar::new(&format!("Loading {}", archive.directory.display()));
-            let only = (self.mode == Mode::Cluster).then(|| ranges.iter().copied().collect());
+            let range_filter =
+                (self.mode == Mode::Cluster).then(|| ranges.iter().copied().collect());
             let loaded = archive.log.load_ranges(
-                &archive.survey,
-                (chain, standing),
-                only,
+                &archive.inventory,
+                (chain, coverage),
+                range_filter,
                 options,
                 sink,
-                |progress| bar.show(progress),
+                |progress| bar.update(progress),
             );
             let report = loaded
                 .await
-                .map_err(|error| failed(&archive.source, &error))?;
-            all.expired += report.expired;
-            all.last_timestamp = all.last_timestamp.max(report.last_timestamp);
-            all.files.extend(report.files);
+                .map_err(|error| load_error(&archive.source, &error))?;
+            total.expired += report.expired;
+            total.last_timestamp = total.last_timestamp.max(report.last_timestamp);
+            total.files.extend(report.files);
         }
-        Ok(all)
+        Ok(total)
     }
 }
 
@@ -221,47 +229,47 @@ fn mode_of(archives: &[Archive]) -> Mode {
         .unwrap_or_default()
 }
 
-/// The seconds that all ranges are covered in, as a remedy.
-fn covered(archives: &[Archive]) -> (Vec<TimeSpan>, String) {
-    let surveys: Vec<&Inventory> = archives.iter().map(|archive| &archive.survey).collect();
-    let covered = covered_by_all(&surveys, mode_of(archives));
-    let text = words::covered(&covered);
+/// Returns the time intervals in which all ranges are covered, and their text for an error hint.
+fn covered_intervals(archives: &[Archive]) -> (Vec<TimeSpan>, String) {
+    let inventories: Vec<&Inventory> = archives.iter().map(|archive| &archive.inventory).collect();
+    let covered = covered_by_all(&inventories, mode_of(archives));
+    let text = formatting::format_intervals(&covered);
     (covered, text)
 }
 
-fn not_covered(to: u64, archives: &[Archive]) -> Problem {
-    let (covered, text) = covered(archives);
-    let remedy = match covered.is_empty() {
+fn not_covered_error(to: u64, archives: &[Archive]) -> CliError {
+    let (covered, text) = covered_intervals(archives);
+    let hint = match covered.is_empty() {
         true => "omit --to to restore the latest state".to_owned(),
         false => format!(
             "set --to to a restorable time ({text}), or omit it to restore the latest state"
         ),
     };
-    Problem::failed(
+    CliError::failed(
         format!(
             "cannot restore to {}: all archives end before that time",
-            timestamp::show(to)
+            timestamp::format_time(to)
         ),
-        remedy,
+        hint,
     )
 }
 
-fn missing(ranges: &str, to: Option<u64>, archives: &[Archive]) -> Problem {
-    let moment = to.map_or("at the latest state".to_owned(), |to| {
-        format!("at {}", timestamp::show(to))
+fn missing_ranges_error(ranges: &str, to: Option<u64>, archives: &[Archive]) -> CliError {
+    let restore_point = to.map_or("at the latest state".to_owned(), |to| {
+        format!("at {}", timestamp::format_time(to))
     });
-    let (covered, text) = covered(archives);
-    let other = match covered.is_empty() {
+    let (covered, text) = covered_intervals(archives);
+    let alternative = match covered.is_empty() {
         true => String::new(),
         false => format!(" set --to to a time that all ranges cover ({text}),"),
     };
-    Problem::failed(
+    CliError::failed(
         format!(
-            "none of the {} archives has complete data {moment} for {ranges}; nothing was restored",
+            "none of the {} archives has complete data {restore_point} for {ranges}; nothing was restored",
             archives.len()
         ),
         format!(
-            "add a --from for every node that was in the cluster at that time,{other} or use --partial to restore \
+            "add a --from for every node that was in the cluster at that time,{alternative} or use --partial to restore \
              the other ranges"
         ),
     )

@@ -1,9 +1,9 @@
-//! Messages that were dropped on their way to a node, and the frame that reports them.
+//! Gaps of dropped Pub/Sub messages, and the frame that reports them to the receiver.
 //!
 //! ```text
 //! resume    stream u64 | number of the next message u64 | age of the newest dropped message in ms u64 |
 //!           flags u8: 1, any channel may have lost messages | channels that have
-//! channel   as a message without its text
+//! channel   encoded as a message without a body
 //! ```
 
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::{put_channel, take_channel};
 
-/// The most that the names of channels take in a gap. Beyond it the gap stands for all channels.
+/// The limit on the encoded channel names of a gap. A larger gap covers all channels.
 const MAX_NAMES_BYTES: usize = 64 << 10;
 
 const ANY_CHANNEL: u8 = 1;
@@ -22,24 +22,24 @@ const ANY_CHANNEL: u8 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gap {
     channels: BTreeSet<(Bytes, bool)>,
-    /// Their encoded size.
+    /// The encoded size of `channels`.
     bytes: usize,
-    is_any: bool,
+    covers_all: bool,
 }
 
 impl Gap {
     /// Each affected channel's name and whether it is a shard channel, or `None` if there were too many to list.
     pub fn channels(&self) -> Option<&BTreeSet<(Bytes, bool)>> {
-        (!self.is_any).then_some(&self.channels)
+        (!self.covers_all).then_some(&self.channels)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        !self.is_any && self.channels.is_empty()
+        !self.covers_all && self.channels.is_empty()
     }
 
     pub(super) fn add(&mut self, channel: &[u8], is_shard: bool) {
-        // A copy, so that the message itself is freed.
-        if !self.is_any
+        // Copy the name, so that the message's buffer can be freed.
+        if !self.covers_all
             && self
                 .channels
                 .insert((Bytes::copy_from_slice(channel), is_shard))
@@ -48,15 +48,15 @@ impl Gap {
         }
         if self.bytes > MAX_NAMES_BYTES {
             self.channels.clear();
-            self.is_any = true;
+            self.covers_all = true;
         }
     }
 }
 
-/// Says which message comes next: at the start of a connection, and after messages were dropped.
+/// The frame that announces the next message's number: at the start of a connection, and after messages were dropped.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Resume {
-    /// Distinguishes this numbering from that of an earlier process.
+    /// Distinguishes this sequence of numbers from that of an earlier process.
     pub(super) stream: u64,
     pub(super) next: u64,
     /// How long ago the newest message of the gap was published.
@@ -71,7 +71,7 @@ impl Resume {
         out.put_u64_le(self.stream);
         out.put_u64_le(self.next);
         out.put_u64_le(self.age.as_millis() as u64);
-        out.put_u8(if self.gap.is_any { ANY_CHANNEL } else { 0 });
+        out.put_u8(if self.gap.covers_all { ANY_CHANNEL } else { 0 });
         for (channel, is_shard) in &self.gap.channels {
             put_channel(&mut out, channel, *is_shard);
         }
@@ -84,7 +84,7 @@ impl Resume {
             next: payload.try_get_u64_le().ok()?,
             age: Duration::from_millis(payload.try_get_u64_le().ok()?),
             gap: Gap {
-                is_any: payload.try_get_u8().ok()? & ANY_CHANNEL != 0,
+                covers_all: payload.try_get_u8().ok()? & ANY_CHANNEL != 0,
                 ..Gap::default()
             },
         };
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_round_trips_and_stands_for_all_channels_once_it_is_large() {
+    fn a_gap_round_trips_and_covers_all_channels_once_it_is_large() {
         let mut resume = Resume {
             stream: 7,
             next: 9,

@@ -1,29 +1,29 @@
-//! The messages from one node: reassembled, delivered once each, and acknowledged.
+//! Reassembles, deduplicates and acknowledges the Pub/Sub messages from one peer.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::gap::Resume;
-use super::{Ack, Listener, cost};
-use crate::bus::frame::{Frame, Kind, PAYLOAD_BYTES_MAX};
-use crate::bus::refusal::{Broken, Refusal};
+use super::{Ack, MessageHandler, cost};
+use crate::bus::frame::{Frame, FrameKind, MAX_PAYLOAD_BYTES};
+use crate::bus::rejection::{LinkError, Rejection};
 
-/// A message's position among those that a node sends to this one.
+/// A message's position in the stream from a peer to this node.
 #[derive(Clone, Copy, Debug)]
 struct Position {
     stream: u64,
     number: u64,
 }
 
-/// The first message of a node that was not delivered yet. It outlasts connections.
+/// The position of a peer's first undelivered message, kept across connections.
 #[derive(Debug, Default)]
-pub(in crate::bus) struct Expected(Mutex<Option<Position>>);
+pub(in crate::bus) struct DeliveryCursor(Mutex<Option<Position>>);
 
 /// The receiving end of one connection.
 pub(in crate::bus) struct Incoming<'a> {
-    expected: &'a Expected,
-    listener: &'a Listener,
-    /// Of the next message. `None` with a sender of an older version, which does not number them.
+    cursor: &'a DeliveryCursor,
+    handler: &'a MessageHandler,
+    /// The position of the next message. `None` for an older sender, which does not number its messages.
     next: Option<Position>,
     parts: Vec<u8>,
     received_bytes: u64,
@@ -31,10 +31,10 @@ pub(in crate::bus) struct Incoming<'a> {
 }
 
 impl<'a> Incoming<'a> {
-    pub(in crate::bus) fn new(expected: &'a Expected, listener: &'a Listener) -> Self {
+    pub(in crate::bus) fn new(cursor: &'a DeliveryCursor, handler: &'a MessageHandler) -> Self {
         Self {
-            expected,
-            listener,
+            cursor,
+            handler,
             next: None,
             parts: Vec::new(),
             received_bytes: 0,
@@ -42,27 +42,31 @@ impl<'a> Incoming<'a> {
         }
     }
 
-    /// Processes a frame about messages.
-    pub(in crate::bus) fn receive(&mut self, Frame { kind, payload }: Frame) -> Result<(), Broken> {
-        let refuse = |detail: &str| Err(Broken::Refused(Refusal::Packet, detail.into()));
+    /// Processes a Pub/Sub frame.
+    pub(in crate::bus) fn receive(
+        &mut self,
+        Frame { kind, payload }: Frame,
+    ) -> Result<(), LinkError> {
+        let reject =
+            |detail: &str| Err(LinkError::Rejected(Rejection::InvalidPacket, detail.into()));
         self.received_bytes += cost(&payload);
         match kind {
-            Kind::Resume => match Resume::decode(payload) {
+            FrameKind::Resume => match Resume::decode(payload) {
                 Some(resume) => self.resume(&resume),
-                None => return refuse("malformed Pub/Sub resume frame"),
+                None => return reject("malformed Pub/Sub resume frame"),
             },
-            Kind::Message if self.parts.is_empty() => self.deliver(payload),
-            Kind::Message | Kind::MessagePart => {
-                if self.parts.len() + payload.len() > PAYLOAD_BYTES_MAX {
-                    return refuse("Pub/Sub message too large");
+            FrameKind::Message if self.parts.is_empty() => self.deliver(payload),
+            FrameKind::Message | FrameKind::MessagePart => {
+                if self.parts.len() + payload.len() > MAX_PAYLOAD_BYTES {
+                    return reject("Pub/Sub message too large");
                 }
                 self.parts.extend_from_slice(&payload);
-                if kind == Kind::Message {
-                    let whole = std::mem::take(&mut self.parts);
-                    self.deliver(whole.into());
+                if kind == FrameKind::Message {
+                    let message = std::mem::take(&mut self.parts);
+                    self.deliver(message.into());
                 }
             }
-            _ => return refuse("unexpected acknowledgement from the connecting side"),
+            _ => return reject("unexpected acknowledgement from the connecting side"),
         }
         Ok(())
     }
@@ -82,25 +86,25 @@ impl<'a> Incoming<'a> {
         };
         self.parts = Vec::new();
         self.next = Some(next);
-        let mut expected = self.expected.0.lock();
+        let mut expected = self.cursor.0.lock();
         // The sender may have dropped messages that arrived, but whose acknowledgement did not.
         if !expected.is_some_and(|at| at.stream == next.stream && at.number >= next.number) {
             *expected = Some(next);
-            self.listener.miss(&resume.gap, resume.age);
+            self.handler.report_gap(&resume.gap, resume.age);
         }
     }
 
     fn deliver(&mut self, message: Bytes) {
         let Some(next) = &mut self.next else {
-            return self.listener.hear(message);
+            return self.handler.deliver(message);
         };
-        let this = *next;
-        next.number = this.number.saturating_add(1);
-        // Held during delivery, as the node's previous connection may still be delivering.
-        let mut expected = self.expected.0.lock();
-        if !expected.is_some_and(|at| at.stream == this.stream && at.number > this.number) {
+        let current = *next;
+        next.number = current.number.saturating_add(1);
+        // The lock is held during delivery, as the peer's previous connection may still be delivering.
+        let mut expected = self.cursor.0.lock();
+        if !expected.is_some_and(|at| at.stream == current.stream && at.number > current.number) {
             *expected = Some(*next);
-            self.listener.hear(message);
+            self.handler.deliver(message);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! The messages for one node, kept until it acknowledges them.
+//! Queues the Pub/Sub messages for one peer until it acknowledges them.
 //!
-//! Publishers wait while the queue is long. Messages are dropped only while the node acknowledges nothing, and then the
-//! node is told on which channels.
+//! Publishers wait while the queue is long. Messages are dropped only while the peer acknowledges nothing, and the affected
+//! channels are then reported to it.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -13,17 +13,17 @@ use tokio::sync::Notify;
 
 use super::gap::{Gap, Resume};
 use super::{Ack, cost, take_channel};
-use crate::bus::frame::Kind;
-use crate::bus::refusal::{Broken, Refusal};
+use crate::bus::frame::FrameKind;
+use crate::bus::rejection::{LinkError, Rejection};
 
-/// A publisher waits until no more than this is queued up to its message. Sizes are by [`cost`].
+/// A publisher waits until at most this much is queued, up to and including its message. Sizes are measured by [`cost`].
 const MAX_QUEUED_BYTES: u64 = 8 << 20;
-/// The most that is sent and not acknowledged. It bounds what a packet of the ring may have to wait for.
+/// The limit on unacknowledged data in flight. It bounds the delay that messages add to the ring's packets.
 const WINDOW_BYTES: u64 = 512 << 10;
-/// Long messages are sent in parts of this size, between which packets pass.
+/// Long messages are sent in parts of this size, so that packets can be interleaved.
 const PART_BYTES: usize = 64 << 10;
 
-/// See the module.
+/// The send queue and flow control window of Pub/Sub messages for one peer.
 #[derive(Debug)]
 pub(in crate::bus) struct Outgoing {
     stream: u64,
@@ -35,15 +35,15 @@ pub(in crate::bus) struct Outgoing {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Encoded, each with the time at which it was published.
+    /// The encoded messages, with their publication times.
     messages: VecDeque<(Instant, Bytes)>,
-    /// The number of the first of them.
+    /// The sequence number of the first queued message.
     first: u64,
-    /// Totals since the start; their difference is queued.
+    /// Cumulative totals; their difference is the size of the queue.
     added_bytes: u64,
     removed_bytes: u64,
-    /// Since when an acknowledgement is due. Dropping messages does not reset it, so a stalled node delays publishers
-    /// once.
+    /// The start of the current wait for an acknowledgement. Dropping messages does not reset it, so a stalled peer delays
+    /// publishers only once.
     due_since: Option<Instant>,
     gap: Gap,
     newest_dropped: Option<Instant>,
@@ -51,12 +51,12 @@ struct State {
     connection: Progress,
 }
 
-/// How far the present connection has come.
+/// The send position on the current connection.
 #[derive(Debug, Default)]
 struct Progress {
     /// The number of the message to send next; `None` before the first [`Resume`].
     next: Option<u64>,
-    /// How much of that message is sent.
+    /// The number of bytes of message `next` that have been sent.
     offset: usize,
     sent_bytes: u64,
     acknowledged_bytes: u64,
@@ -91,7 +91,7 @@ impl State {
         self.due_since = (!self.messages.is_empty()).then(Instant::now);
     }
 
-    fn next_frame(&mut self, stream: u64) -> Option<(Kind, Bytes)> {
+    fn next_frame(&mut self, stream: u64) -> Option<(FrameKind, Bytes)> {
         let progress = &mut self.connection;
         let Some(next) = progress.next.filter(|&next| next >= self.first) else {
             (progress.next, progress.offset) = (Some(self.first), 0);
@@ -103,16 +103,16 @@ impl State {
                     .map_or(Duration::ZERO, |at| at.elapsed()),
                 gap: self.gap.clone(),
             };
-            return Some((Kind::Resume, resume.encode()));
+            return Some((FrameKind::Resume, resume.encode()));
         };
         let (_, message) = self.messages.get((next - self.first) as usize)?;
         let rest = message.slice(progress.offset..);
         if rest.len() > PART_BYTES {
             progress.offset += PART_BYTES;
-            return Some((Kind::MessagePart, rest.slice(..PART_BYTES)));
+            return Some((FrameKind::MessagePart, rest.slice(..PART_BYTES)));
         }
         (progress.next, progress.offset) = (Some(next + 1), 0);
-        Some((Kind::Message, rest))
+        Some((FrameKind::Message, rest))
     }
 }
 
@@ -128,7 +128,8 @@ impl Outgoing {
         }
     }
 
-    /// Queues a message. If the queue is long, returns what its publisher has to pass to [`Self::wait_for_room`].
+    /// Queues a message. If the queue is long, returns the threshold that the publisher must pass to
+    /// [`Self::wait_for_capacity`].
     pub(in crate::bus) fn push(&self, message: Bytes) -> Option<u64> {
         let now = Instant::now();
         let mut state = self.state.lock();
@@ -139,8 +140,8 @@ impl Outgoing {
         (state.queued_bytes() > MAX_QUEUED_BYTES).then(|| state.added_bytes - MAX_QUEUED_BYTES)
     }
 
-    /// Waits until so many bytes have left the queue. If the node is stalled, they are dropped.
-    pub(in crate::bus) async fn wait_for_room(&self, removed_bytes: u64) {
+    /// Waits until a total of `removed_bytes` has left the queue. If the peer is stalled, drops messages to reach it.
+    pub(in crate::bus) async fn wait_for_capacity(&self, removed_bytes: u64) {
         loop {
             let mut shrunk = pin!(self.shrunk.notified());
             shrunk.as_mut().enable();
@@ -160,13 +161,13 @@ impl Outgoing {
         }
     }
 
-    /// Starts again, on a new connection, with the oldest message that is not acknowledged.
+    /// Rewinds to the oldest unacknowledged message, for a new connection.
     pub(in crate::bus) fn rewind(&self) {
         self.state.lock().connection = Progress::default();
     }
 
-    /// The frames that the window admits now.
-    pub(in crate::bus) fn take(&self) -> Vec<(Kind, Bytes)> {
+    /// Returns the next frames that fit in the window.
+    pub(in crate::bus) fn take(&self) -> Vec<(FrameKind, Bytes)> {
         let mut state = self.state.lock();
         let mut frames = Vec::new();
         while state.connection.sent_bytes - state.connection.acknowledged_bytes < WINDOW_BYTES
@@ -178,16 +179,16 @@ impl Outgoing {
         frames
     }
 
-    /// As [`Self::take`], for a node of an older version. It acknowledges nothing and cannot be told of a gap, so a
+    /// Like [`Self::take`], for a peer of an older version. Such a peer supports neither acknowledgements nor gaps, so a
     /// message counts as delivered once the connection accepts it.
-    pub(in crate::bus) fn take_unacknowledged(&self) -> Vec<(Kind, Bytes)> {
+    pub(in crate::bus) fn take_unacknowledged(&self) -> Vec<(FrameKind, Bytes)> {
         let mut state = self.state.lock();
         let until = state.removed_bytes + WINDOW_BYTES;
         let mut frames = Vec::new();
         while state.removed_bytes < until
             && let Some((_, message)) = state.pop()
         {
-            frames.push((Kind::Message, message));
+            frames.push((FrameKind::Message, message));
         }
         state.gap = Gap::default();
         state.record_progress();
@@ -196,14 +197,14 @@ impl Outgoing {
     }
 
     /// Frees the messages that an acknowledgement covers.
-    pub(in crate::bus) fn acknowledge(&self, payload: &[u8]) -> Result<(), Broken> {
+    pub(in crate::bus) fn acknowledge(&self, payload: &[u8]) -> Result<(), LinkError> {
         let mut state = self.state.lock();
         let progress = &mut state.connection;
         let was_sent =
             |ack: &Ack| Some(ack.next) <= progress.next && ack.bytes <= progress.sent_bytes;
         let Some(ack) = Ack::decode(payload).filter(was_sent) else {
             let detail = "acknowledgement of Pub/Sub messages that were never sent";
-            return Err(Broken::Refused(Refusal::Packet, detail.into()));
+            return Err(LinkError::Rejected(Rejection::InvalidPacket, detail.into()));
         };
         progress.acknowledged_bytes = ack.bytes;
         if ack.next >= state.first {
@@ -216,7 +217,7 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Ready when there may be more to [take](Self::take).
+    /// Waits until there may be more to [take](Self::take).
     pub(in crate::bus) async fn sendable(&self) {
         self.sendable.notified().await;
     }
@@ -241,7 +242,7 @@ impl Outgoing {
         self.state.lock().messages.is_empty()
     }
 
-    /// How many messages were dropped without an acknowledgement.
+    /// The number of messages that were dropped unacknowledged.
     pub(in crate::bus) fn dropped(&self) -> u64 {
         self.state.lock().dropped
     }

@@ -1,11 +1,11 @@
-//! Both ends of a link, with the frames between them passed by the test.
+//! Tests of both ends of a link, with frames passed directly between them.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::*;
-use crate::bus::frame::{Frame, Kind};
+use crate::bus::frame::{Frame, FrameKind};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -21,8 +21,8 @@ fn message(channel: &'static str, bytes: usize) -> Bytes {
 /// A receiving node, which logs the channel of each message, and each gap.
 #[derive(Default)]
 struct Receiver {
-    expected: Expected,
-    listener: Listener,
+    cursor: DeliveryCursor,
+    handler: MessageHandler,
     log: Arc<Mutex<Vec<String>>>,
 }
 
@@ -31,7 +31,7 @@ impl Receiver {
         let this = Self::default();
         let text = |name: &Bytes| String::from_utf8_lossy(name).into_owned();
         let (messages, gaps) = (Arc::clone(&this.log), Arc::clone(&this.log));
-        this.listener.set(
+        this.handler.set(
             move |published| messages.lock().push(text(&published.channel)),
             move |gap| {
                 let names = gap.channels().unwrap().iter();
@@ -44,12 +44,12 @@ impl Receiver {
 
     fn connect(&self, sender: &Outgoing) -> Incoming<'_> {
         sender.rewind();
-        Incoming::new(&self.expected, &self.listener)
+        Incoming::new(&self.cursor, &self.handler)
     }
 }
 
-/// Passes what the window admits, and returns its size.
-fn pass(sender: &Outgoing, incoming: &mut Incoming<'_>) -> usize {
+/// Delivers one window of frames, and returns their total payload size.
+fn transfer_window(sender: &Outgoing, incoming: &mut Incoming<'_>) -> usize {
     let frames = sender.take().into_iter();
     let sizes = frames.map(|(kind, payload)| {
         let bytes = payload.len();
@@ -59,8 +59,8 @@ fn pass(sender: &Outgoing, incoming: &mut Incoming<'_>) -> usize {
     sizes.sum()
 }
 
-fn pass_all(sender: &Outgoing, incoming: &mut Incoming<'_>) {
-    while pass(sender, incoming) > 0 {
+fn transfer_all(sender: &Outgoing, incoming: &mut Incoming<'_>) {
+    while transfer_window(sender, incoming) > 0 {
         sender.acknowledge(&incoming.take_ack().unwrap()).unwrap();
     }
 }
@@ -86,7 +86,7 @@ fn messages_round_trip_and_truncated_ones_are_rejected() {
         for len in 0..8 {
             assert_eq!(decode(payload.slice(..len)), None, "{len}");
         }
-        sent.message = vec![0; PAYLOAD_BYTES_MAX].into();
+        sent.message = vec![0; MAX_PAYLOAD_BYTES].into();
         assert_eq!(encode(&sent), None);
     }
 }
@@ -95,14 +95,14 @@ fn messages_round_trip_and_truncated_ones_are_rejected() {
 async fn a_publisher_waits_for_acknowledgements_and_packets_wait_for_one_window() {
     let (sender, receiver) = (Outgoing::new(1, HOUR), Receiver::new());
     assert_eq!(sender.push(message("short", 1)), None);
-    let room = sender.push(message("long", 15 << 20)).unwrap();
+    let threshold = sender.push(message("long", 15 << 20)).unwrap();
     let mut incoming = receiver.connect(&sender);
-    assert!(pass(&sender, &mut incoming) < 1 << 20);
-    assert_eq!(pass(&sender, &mut incoming), 0);
-    assert!(!is_ready(sender.wait_for_room(room)).await);
+    assert!(transfer_window(&sender, &mut incoming) < 1 << 20);
+    assert_eq!(transfer_window(&sender, &mut incoming), 0);
+    assert!(!is_ready(sender.wait_for_capacity(threshold)).await);
     sender.acknowledge(&incoming.take_ack().unwrap()).unwrap();
-    pass_all(&sender, &mut incoming);
-    assert!(is_ready(sender.wait_for_room(room)).await);
+    transfer_all(&sender, &mut incoming);
+    assert!(is_ready(sender.wait_for_capacity(threshold)).await);
     assert_eq!(*receiver.log.lock(), ["short", "long"]);
     assert_eq!(sender.dropped(), 0);
 }
@@ -112,28 +112,28 @@ fn a_broken_connection_neither_loses_nor_repeats_messages() {
     let (sender, receiver) = (Outgoing::new(1, HOUR), Receiver::new());
     sender.push(message("unacknowledged", 1));
     sender.push(message("half sent", 1 << 20));
-    pass(&sender, &mut receiver.connect(&sender));
-    pass_all(&sender, &mut receiver.connect(&sender));
+    transfer_window(&sender, &mut receiver.connect(&sender));
+    transfer_all(&sender, &mut receiver.connect(&sender));
     let restarted = Outgoing::new(2, HOUR);
     restarted.push(message("restarted", 1));
-    pass_all(&restarted, &mut receiver.connect(&restarted));
+    transfer_all(&restarted, &mut receiver.connect(&restarted));
     let expected = ["unacknowledged", "half sent", "restarted"];
     assert_eq!(*receiver.log.lock(), expected);
 }
 
 #[tokio::test]
-async fn a_stalled_node_is_told_which_channels_lost_messages() {
+async fn a_stalled_node_is_notified_of_the_channels_that_lost_messages() {
     let (sender, receiver) = (Outgoing::new(1, Duration::ZERO), Receiver::new());
     let mut incoming = receiver.connect(&sender);
     sender.push(message("dropped", 5 << 20));
-    pass(&sender, &mut incoming);
-    let room = sender.push(message("kept", 5 << 20)).unwrap();
-    assert!(is_ready(sender.wait_for_room(room)).await);
+    transfer_window(&sender, &mut incoming);
+    let threshold = sender.push(message("kept", 5 << 20)).unwrap();
+    assert!(is_ready(sender.wait_for_capacity(threshold)).await);
     sender.acknowledge(&incoming.take_ack().unwrap()).unwrap();
     // The first report is lost with its connection.
-    assert_eq!(sender.take()[0].0, Kind::Resume);
-    pass_all(&sender, &mut receiver.connect(&sender));
-    pass_all(&sender, &mut receiver.connect(&sender));
+    assert_eq!(sender.take()[0].0, FrameKind::Resume);
+    transfer_all(&sender, &mut receiver.connect(&sender));
+    transfer_all(&sender, &mut receiver.connect(&sender));
     assert_eq!(*receiver.log.lock(), ["lost dropped", "kept"]);
     assert_eq!(sender.dropped(), 1);
 }
@@ -142,14 +142,14 @@ async fn a_stalled_node_is_told_which_channels_lost_messages() {
 fn no_gap_is_reported_for_messages_that_arrived_or_precede_the_process() {
     let (sender, receiver) = (Outgoing::new(1, HOUR), Receiver::new());
     sender.push(message("arrived", 1));
-    pass(&sender, &mut receiver.connect(&sender));
+    transfer_window(&sender, &mut receiver.connect(&sender));
     sender.clear();
-    pass_all(&sender, &mut receiver.connect(&sender));
+    transfer_all(&sender, &mut receiver.connect(&sender));
     assert_eq!(*receiver.log.lock(), ["arrived"]);
 
     let mut gap = Gap::default();
     gap.add(b"old", false);
-    receiver.listener.miss(&gap, HOUR);
+    receiver.handler.report_gap(&gap, HOUR);
     assert_eq!(*receiver.log.lock(), ["arrived"]);
 }
 
@@ -158,17 +158,17 @@ fn an_older_node_gets_whole_messages_and_needs_no_acknowledgement() {
     let (sender, receiver) = (Outgoing::new(1, HOUR), Receiver::new());
     let long = message("long", 1 << 20);
     sender.push(long.clone());
-    assert!(sender.take_unacknowledged() == [(Kind::Message, long.clone())]);
+    assert!(sender.take_unacknowledged() == [(FrameKind::Message, long.clone())]);
     assert!(sender.is_empty());
     let mut incoming = receiver.connect(&sender);
-    let (kind, payload) = (Kind::Message, long);
+    let (kind, payload) = (FrameKind::Message, long);
     incoming.receive(Frame { kind, payload }).unwrap();
     assert_eq!(incoming.take_ack(), None);
     assert_eq!(*receiver.log.lock(), ["long"]);
 }
 
 #[test]
-fn acknowledgements_of_what_was_not_sent_are_rejected() {
+fn acknowledgements_of_unsent_messages_are_rejected() {
     let sender = Outgoing::new(1, HOUR);
     sender.push(message("news", 1));
     sender.take();

@@ -1,9 +1,9 @@
-//! Buses on loopback ports, which speak to each other and to hostile clients.
+//! Tests of cluster buses on loopback ports, with each other and with hostile clients.
 
+mod discovery;
 mod hostile;
 mod links;
-mod places;
-mod private;
+mod mutual_tls;
 mod rotation;
 mod versions;
 
@@ -16,11 +16,11 @@ use trilith::ring::mux::{ForwardedRequest, PeerMessage};
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A packet that says as many things as there are sizes.
+/// Builds a packet with one message for each payload size in `sizes`.
 pub(super) fn packet(from: u64, to: u64, sizes: &[usize]) -> Packet {
-    let say = |(number, &size): (usize, &usize)| {
+    let message = |(number, &size): (usize, &usize)| {
         PeerMessage::Request(ForwardedRequest {
             request: number as u64,
             range: 0,
@@ -32,12 +32,12 @@ pub(super) fn packet(from: u64, to: u64, sizes: &[usize]) -> Packet {
         from: NodeId(from),
         to: NodeId(to),
         map_version: 0,
-        messages: sizes.iter().enumerate().map(say).collect(),
+        messages: sizes.iter().enumerate().map(message).collect(),
     }
 }
 
 /// A small packet, distinguished by its number.
-pub(super) fn packet_of(from: u64, to: u64, number: u64) -> Packet {
+pub(super) fn numbered_packet(from: u64, to: u64, number: u64) -> Packet {
     Packet {
         map_version: number,
         ..packet(from, to, &[10])
@@ -48,11 +48,11 @@ fn secret() -> Secret {
     Secret::new(b"what only the nodes know").unwrap()
 }
 
-/// As usual, but for tests that do not wait.
+/// Returns the default limits, with a short reconnect backoff.
 fn limits() -> Limits {
     Limits {
-        backoff_least: Duration::from_millis(10),
-        backoff_most: Duration::from_millis(50),
+        min_backoff: Duration::from_millis(10),
+        max_backoff: Duration::from_millis(50),
         ..Limits::default()
     }
 }
@@ -65,37 +65,37 @@ fn config(node: u64, secret: Option<Secret>) -> BusConfig {
     }
 }
 
-/// A bus, and what it has heard.
+/// A cluster bus, and the packets that it has received.
 struct TestNode {
     id: u64,
     bus: Bus,
-    heard: Arc<Mutex<Vec<Packet>>>,
+    received: Arc<Mutex<Vec<Packet>>>,
 }
 
 impl TestNode {
     fn start(config: BusConfig) -> Self {
         let id = config.node.0;
         let bus = Bus::bind(config).unwrap();
-        let heard = Arc::new(Mutex::new(Vec::new()));
-        let hearing = Arc::clone(&heard);
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let sink = Arc::clone(&received);
         bus.start(move |packets| {
-            hearing.lock().extend(packets);
+            sink.lock().extend(packets);
             std::future::ready(())
         });
-        Self { id, bus, heard }
+        Self { id, bus, received }
     }
 
     fn new(id: u64, secret: Option<Secret>) -> Self {
         Self::start(config(id, secret))
     }
 
-    /// Its clients' address.
+    /// Returns the node's client address.
     fn address(&self) -> String {
-        own_address(self.bus.local_address()).unwrap()
+        client_address(self.bus.local_address()).unwrap()
     }
 
-    fn heard(&self) -> Vec<Packet> {
-        self.heard.lock().clone()
+    fn received(&self) -> Vec<Packet> {
+        self.received.lock().clone()
     }
 
     fn link(&self, node: u64) -> Option<Link> {
@@ -108,34 +108,34 @@ impl TestNode {
         link.is_some_and(|link| link.state == LinkState::Connected)
     }
 
-    fn refused(&self, wanted: Refusal) -> u64 {
-        let mut counts = self.bus.refusals().into_iter();
+    fn rejections(&self, reason: Rejection) -> u64 {
+        let mut counts = self.bus.rejections().into_iter();
         counts
-            .find(|(refusal, _)| *refusal == wanted)
+            .find(|(rejection, _)| *rejection == reason)
             .map_or(0, |(_, count)| count)
     }
 
-    /// Passes when a packet of a well-behaved node still arrives.
-    async fn works_for_others(&self) {
+    /// Asserts that the node still receives packets from a well-behaved peer.
+    async fn assert_still_serving(&self) {
         let Identity { secret, tls, .. } = self.bus.0.shared.identity.clone();
         let other = TestNode::start(BusConfig {
             tls,
             ..config(77, secret)
         });
-        let began = Instant::now();
+        let start = Instant::now();
         while let Err(error) = other.bus.meet(&self.address()).await {
-            assert!(began.elapsed() < PATIENCE, "{error}");
+            assert!(start.elapsed() < TIMEOUT, "{error}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        other.bus.send(packet_of(77, self.id, 1));
-        let heard = || self.heard().contains(&packet_of(77, self.id, 1));
-        until("a packet of another node", heard).await;
+        other.bus.send(numbered_packet(77, self.id, 1));
+        let has_arrived = || self.received().contains(&numbered_packet(77, self.id, 1));
+        wait_for("a packet of another node", has_arrived).await;
         other.bus.close().await;
     }
 }
 
-/// A map of members by id and clients' address.
-fn map_of(members: &[(u64, &str)]) -> ClusterMap {
+/// Builds a cluster map from the IDs and client addresses of its members.
+fn cluster_map(members: &[(u64, &str)]) -> ClusterMap {
     let (id, address) = members[0];
     let mut map =
         ClusterMap::single_node(NodeId(id), address.into(), "zone".into(), Quorum::SINGLE);
@@ -146,28 +146,31 @@ fn map_of(members: &[(u64, &str)]) -> ClusterMap {
     map
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+async fn wait_for(description: &str, condition: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(
+            start.elapsed() < TIMEOUT,
+            "timed out waiting for {description}"
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 #[tokio::test]
-async fn a_bus_that_others_can_reach_wants_a_secret() {
-    let open = BusConfig {
+async fn a_non_loopback_bus_requires_a_secret() {
+    let exposed = BusConfig {
         listen: SocketAddr::from(([0, 0, 0, 0], 0)),
         ..config(1, None)
     };
-    let failure = Bus::bind(open.clone()).unwrap_err();
+    let failure = Bus::bind(exposed.clone()).unwrap_err();
     assert!(failure.remedy.contains("--secret-file"), "{failure}");
     let secret = Some(secret());
-    assert!(Bus::bind(BusConfig { secret, ..open }).is_ok());
+    assert!(Bus::bind(BusConfig { secret, ..exposed }).is_ok());
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_told_with_what_it_is_for() {
+async fn a_port_in_use_error_names_the_cluster_bus() {
     let first = TestNode::new(1, None);
     let listen = first.bus.local_address();
     let failure = Bus::bind(BusConfig {
@@ -175,11 +178,11 @@ async fn a_port_in_use_is_told_with_what_it_is_for() {
         ..config(2, None)
     })
     .unwrap_err();
-    assert!(failure.what.contains("cluster bus port"), "{failure}");
+    assert!(failure.message.contains("cluster bus port"), "{failure}");
 }
 
 #[tokio::test]
-async fn a_bus_does_not_show_its_secret() {
+async fn debug_output_hides_the_secret() {
     let node = TestNode::new(1, Some(secret()));
     assert!(!format!("{:?}", node.bus).contains("only the nodes"));
 }

@@ -1,13 +1,13 @@
-//! Nodes of the older version of the protocol, before and after their cluster is upgraded.
+//! Tests with nodes of an older protocol version, before and after the cluster is upgraded.
 
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use trilith::command::SEMANTICS;
 use trilith::ring::meta::OLDEST_SEMANTICS;
 
-use super::hostile::{LINK, connect, head, identity, is_refused};
+use super::hostile::{LINK_REQUEST, assert_rejected, connect, header, identity};
 use super::*;
-use crate::bus::frame::{Kind, Sealer};
+use crate::bus::frame::{FrameEncoder, FrameKind};
 use crate::bus::handshake::{accept, dial, linger};
 use crate::bus::version::OLDEST_PROTOCOL;
 use crate::stream::Stream;
@@ -20,39 +20,40 @@ async fn an_older_node_is_admitted_until_the_map_has_newer_semantics() {
         ..identity(9, Some(secret()))
     };
     let mut stream = connect(&node).await;
-    let session = dial(&mut stream, &older, LINK).await.unwrap();
+    let session = dial(&mut stream, &older, LINK_REQUEST).await.unwrap();
     assert_eq!(session.protocol, OLDEST_PROTOCOL);
-    until("the link", || node.link(9).is_some()).await;
+    wait_for("the link", || node.link(9).is_some()).await;
     assert_eq!(node.bus.semantics_of(NodeId(9)), OLDEST_SEMANTICS);
 
-    node.bus.on_map_change(&map_of(&[(1, &node.address())]));
+    node.bus
+        .on_map_change(&cluster_map(&[(1, &node.address())]));
     assert_eq!(node.bus.oldest_semantics(), SEMANTICS);
-    let packet = postcard::to_allocvec(&packet_of(9, 1, 1)).unwrap();
+    let packet = postcard::to_allocvec(&numbered_packet(9, 1, 1)).unwrap();
     let mut frame = Vec::new();
-    Sealer::new(session.sends).put(&mut frame, Kind::Last, &packet);
+    FrameEncoder::new(session.send_integrity).encode(&mut frame, FrameKind::Packet, &packet);
     stream.write_all(&frame).await.unwrap();
-    is_refused(&node, &mut stream, Refusal::Version).await;
-    let again = dial(&mut connect(&node).await, &older, LINK).await;
+    assert_rejected(&node, &mut stream, Rejection::Version).await;
+    let redial = dial(&mut connect(&node).await, &older, LINK_REQUEST).await;
     assert!(matches!(
-        again,
-        Err(Broken::RefusedBy(Some(Refusal::Version)))
+        redial,
+        Err(LinkError::RejectedByPeer(Some(Rejection::Version)))
     ));
 }
 
 #[tokio::test]
-async fn a_node_that_refuses_the_newest_version_is_dialled_in_the_older_one() {
+async fn dialling_falls_back_to_an_older_protocol_version() {
     let older = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = own_address(older.local_addr().unwrap()).unwrap();
-    let answering = tokio::spawn(async move {
+    let address = client_address(older.local_addr().unwrap()).unwrap();
+    let server = tokio::spawn(async move {
         for _ in OLDEST_PROTOCOL..PROTOCOL {
             let (mut newer, _) = older.accept().await.unwrap();
             newer
-                .write_all(&head(OLDEST_PROTOCOL, Refusal::Version as u8))
+                .write_all(&header(OLDEST_PROTOCOL, Rejection::Version as u8))
                 .await
                 .unwrap();
             linger(&mut newer).await;
         }
-        let mut last = Stream::Plain(older.accept().await.unwrap().0);
+        let mut last = Stream::Tcp(older.accept().await.unwrap().0);
         accept(&mut last, &identity(9, None))
             .await
             .unwrap()
@@ -60,5 +61,5 @@ async fn a_node_that_refuses_the_newest_version_is_dialled_in_the_older_one() {
     });
     let node = TestNode::new(1, None);
     assert_eq!(node.bus.meet(&address).await.unwrap(), NodeId(9));
-    assert_eq!(answering.await.unwrap(), OLDEST_PROTOCOL);
+    assert_eq!(server.await.unwrap(), OLDEST_PROTOCOL);
 }

@@ -1,4 +1,4 @@
-//! The file of users: a line each, `user NAME RULES`.
+//! The ACL file, with one `user NAME RULES` line per user.
 
 use std::fs;
 use std::io::Write;
@@ -8,38 +8,38 @@ use trilith::sorted::{SortedMap, sort_cold};
 use trilith_session::access::{DEFAULT_USER, User, is_invisible};
 
 use crate::files::durable::rename_durably;
-use crate::server::config_file::{Text, with_known_line_ends};
+use crate::server::config_file::{TextFile, normalise_line_endings};
 
-/// The users in a file, by name.
+/// Reads an ACL file, and returns each user's rules by name.
 ///
 /// # Errors
 /// The file cannot be read, or a line is invalid. The message names file and line.
 pub fn read(path: &Path) -> Result<SortedMap<String, String>, String> {
-    let shown = path.display();
-    let file = Text::read(path)
-        .map_err(|error| format!("Error loading ACLs, opening file '{shown}': {error}"))?;
-    parse(&file.text).map_err(|(line, what)| format!("{shown}:{line}: {what}"))
+    let display = path.display();
+    let file = TextFile::read(path)
+        .map_err(|error| format!("Error loading ACLs, opening file '{display}': {error}"))?;
+    parse(&file.text).map_err(|(line, message)| format!("{display}:{line}: {message}"))
 }
 
-/// The error is a line number and what is wrong there.
+/// Parses the contents of an ACL file. An error consists of the line number and a message.
 pub fn parse(text: &str) -> Result<SortedMap<String, String>, (usize, String)> {
     let mut users = SortedMap::new();
-    let mut miscased = None;
-    for (line, number) in with_known_line_ends(text).lines().zip(1..) {
+    let mut misspelt_default = None;
+    for (line, number) in normalise_line_endings(text).lines().zip(1..) {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let user = parse_line(line).map_err(|what| (number, what))?;
+        let user = parse_line(line).map_err(|message| (number, message))?;
         if resembles_default(&user.name) {
-            miscased = Some(number);
+            misspelt_default = Some(number);
         }
         if users.insert(user.name.clone(), user.describe()).is_some() {
             return Err((number, format!("user '{}' is defined twice", user.name)));
         }
     }
-    // The real default user would be left without a password.
-    match miscased.filter(|_| !users.contains_key(DEFAULT_USER)) {
+    // A misspelt `default` would leave the real default user without a password.
+    match misspelt_default.filter(|_| !users.contains_key(DEFAULT_USER)) {
         Some(line) => Err((
             line,
             format!(
@@ -50,7 +50,7 @@ pub fn parse(text: &str) -> Result<SortedMap<String, String>, (usize, String)> {
     }
 }
 
-/// Whether a name is `default`, also in another case, in quotes, or with its letters in another order.
+/// Whether `name` is `default`, ignoring case, surrounding quotes and the order of its letters.
 fn resembles_default(name: &str) -> bool {
     let letters = |name: &str| {
         let mut letters = name
@@ -64,16 +64,16 @@ fn resembles_default(name: &str) -> bool {
 }
 
 fn parse_line(line: &str) -> Result<User, String> {
-    let (keyword, rest) = first_word(line);
-    let (name, rules) = first_word(rest);
+    let (keyword, rest) = split_first_word(line);
+    let (name, rules) = split_first_word(rest);
     let user = match keyword.eq_ignore_ascii_case("user") && !name.is_empty() {
-        true => User::parse(name, rules).map_err(|mistake| mistake.to_string()),
+        true => User::parse(name, rules).map_err(|error| error.to_string()),
         false => Err("a line must begin with 'user' and a name".to_owned()),
     };
-    // An invisible character joins two words, so that a rule is lost in the name, password or pattern before it. In
-    // rules that are exactly as ACL SAVE writes them, it can only be part of a pattern.
-    let is_saved = user.as_ref().is_ok_and(|user| user.describe() == rules);
-    let checked = if is_saved { name } else { line };
+    // An invisible character used as a separator would merge a rule into the preceding name, password or pattern. In rules
+    // that are exactly as ACL SAVE writes them, such a character can only be part of a pattern.
+    let is_canonical = user.as_ref().is_ok_and(|user| user.describe() == rules);
+    let checked = if is_canonical { name } else { line };
     match checked.chars().find(|character| is_invisible(*character)) {
         Some(found) => Err(format!(
             "invisible character U+{:04X}: remove it, or replace it with a plain space",
@@ -83,22 +83,22 @@ fn parse_line(line: &str) -> Result<User, String> {
     }
 }
 
-fn first_word(text: &str) -> (&str, &str) {
-    let (word, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
-    (word, rest.trim_ascii_start())
+fn split_first_word(text: &str) -> (&str, &str) {
+    let (arg, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
+    (arg, rest.trim_ascii_start())
 }
 
-/// Replaces the file as a whole. Only its owner can read it, and a link to it stays one.
+/// Replaces the ACL file atomically, with access for its owner only. If `path` is a symbolic link, its target is replaced.
 pub fn write(path: &Path, users: &SortedMap<String, String>) -> std::io::Result<()> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let new = path.with_extension("new");
-    let mut file = crate::sys::create_private(&new)?;
-    let ordered = users.iter().filter(|(name, _)| *name != DEFAULT_USER);
-    for (name, rules) in users.get_key_value(DEFAULT_USER).into_iter().chain(ordered) {
+    let temp_path = path.with_extension("new");
+    let mut file = crate::sys::create_private(&temp_path)?;
+    let others = users.iter().filter(|(name, _)| *name != DEFAULT_USER);
+    for (name, rules) in users.get_key_value(DEFAULT_USER).into_iter().chain(others) {
         writeln!(file, "user {name} {rules}")?;
     }
     file.sync_all()?;
-    rename_durably(&new, &path)
+    rename_durably(&temp_path, &path)
 }
 
 #[cfg(test)]
@@ -106,9 +106,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_read_however_an_editor_saved_them() {
-        let wanted = parse("user default on >pw ~* +@all\nuser app off\n").unwrap();
-        assert_eq!(wanted.len(), 2);
+    fn encodings_line_endings_and_whitespace_are_accepted() {
+        let expected = parse("user default on >pw ~* +@all\nuser app off\n").unwrap();
+        assert_eq!(expected.len(), 2);
         let crlf = "\u{feff}user default on >pw ~* +@all\r\n\r\nuser app off\r\n";
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("users.acl");
@@ -119,7 +119,7 @@ mod tests {
             b"  USER\tdefault\tON  >pw AllKeys +@ALL \n\n\t# why\nUser app".to_vec(),
         ] {
             fs::write(&path, &bytes).unwrap();
-            assert_eq!(read(&path).as_ref(), Ok(&wanted), "{bytes:?}");
+            assert_eq!(read(&path).as_ref(), Ok(&expected), "{bytes:?}");
         }
     }
 
@@ -141,9 +141,12 @@ mod tests {
             ("user", "must begin with 'user'"),
             ("user app on db=1", "restricted to databases"),
         ] {
-            let (number, what) = parse(&format!("user first\r\n\n{line}\n")).unwrap_err();
+            let (number, message) = parse(&format!("user first\r\n\n{line}\n")).unwrap_err();
             assert_eq!(number, 3, "{line}");
-            assert!(what.contains(cause) && !what.contains("pw"), "{what}");
+            assert!(
+                message.contains(cause) && !message.contains("pw"),
+                "{message}"
+            );
         }
     }
 

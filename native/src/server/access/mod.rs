@@ -1,17 +1,17 @@
-//! Where users come from: the cluster's map, the ACL file and the command line.
+//! The sources of ACL users: the cluster map, the ACL file and the command line.
 //!
-//! The rules of all users are texts in the map, so they are the same on every node. [`trilith_session::access`]
+//! The cluster map stores each user's rules as text, so they are identical on every node. [`trilith_session::access`]
 //! interprets them.
 
 pub(super) mod file;
-mod follow;
+mod sync;
 
 mod reset;
 mod startup;
 
 pub(crate) use file::{read as read_users, write as write_users};
-pub use follow::{await_users, follow};
+pub use sync::{await_users, sync_users};
 
 #[cfg(feature = "operate")]
-pub(crate) use reset::request_password;
+pub(crate) use reset::request_password_reset;
 pub use startup::StartupUsers;

@@ -1,8 +1,8 @@
-//! Another password for the user `default` where the present one is lost: by a file in a node's directory.
+//! Resets a lost password of the user `default`, through a file in a node's data directory.
 //!
-//! A user who may write there has the data anyway, and users of other machines cannot. The node takes the password at
-//! once, so that it can be operated whatever has become of the others, and has the cluster take it, for all nodes. Then
-//! the file is gone.
+//! Anyone who can write there already has access to the data, and remote users cannot. The node applies the password
+//! immediately, so that it can be administered regardless of the other nodes. It then proposes the password to the cluster,
+//! and deletes the file.
 
 use std::fs;
 use std::io::{self, Write};
@@ -21,32 +21,35 @@ use crate::server::process::SystemHost;
 use crate::server::shared::Shared;
 use crate::sys;
 
-/// The file's name, which no object of a store has.
-const NAME: &str = "password.reset";
+/// The name does not collide with any object of a store.
+const RESET_FILE: &str = "password.reset";
 
-/// How often a node looks whether there is one, and how often it tries to have the cluster take it.
-const EVERY: Duration = Duration::from_secs(1);
+/// How often a node checks for the reset file, and retries proposing the password.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Random bits of a password that is made here.
+/// The entropy of a generated password.
 #[cfg(feature = "operate")]
-const BITS: usize = 128;
+const PASSWORD_BITS: usize = 128;
 
-/// What was asked for.
+/// A password reset that has been written to a data directory.
 #[cfg(feature = "operate")]
 #[derive(Debug)]
-pub(crate) struct Request {
+pub(crate) struct ResetRequest {
     /// The new password.
     pub password: String,
-    /// The file that says so.
+    /// The path of the reset file.
     pub path: PathBuf,
 }
 
-/// Asks the node whose directory this is for another password of the user `default`: this one, or a random one.
+/// Writes a reset file to the data directory `data`, with `password` or else a random one.
 ///
 /// # Errors
-/// The directory has no node's data, or nothing can be written there.
+/// `data` is not a data directory, or is not writable.
 #[cfg(feature = "operate")]
-pub(crate) fn request_password(data: &Path, password: Option<String>) -> io::Result<Request> {
+pub(crate) fn request_password_reset(
+    data: &Path,
+    password: Option<String>,
+) -> io::Result<ResetRequest> {
     if !data.join("META").exists() {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,
@@ -55,35 +58,35 @@ pub(crate) fn request_password(data: &Path, password: Option<String>) -> io::Res
     }
     let password = match password {
         Some(password) => password,
-        None => random_password(&SystemHost::new(), BITS)
+        None => random_password(&SystemHost::new(), PASSWORD_BITS)
             .ok_or_else(|| io::Error::other("the system random number generator failed"))?,
     };
-    let path = data.join(NAME);
-    let new = path.with_extension("new");
-    // Whatever has the name may be another file as well.
-    match fs::remove_file(&new) {
+    let path = data.join(RESET_FILE);
+    let temp_path = path.with_extension("new");
+    // Remove any existing temporary file, which could be a link to another file.
+    match fs::remove_file(&temp_path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let mut file = sys::create_private(&new)?;
+    let mut file = sys::create_private(&temp_path)?;
     writeln!(
         file,
         "user {DEFAULT_USER} {}",
         default_user_rules(password.as_bytes())
     )?;
-    // The node has to read it, whichever user runs this.
-    sys::give_to_owner_of(data, &file)?;
+    // The node must be able to read the file, whichever user runs this command.
+    sys::chown_to_dir_owner(data, &file)?;
     file.sync_all()?;
-    rename_durably(&new, &path)?;
-    Ok(Request { password, path })
+    rename_durably(&temp_path, &path)?;
+    Ok(ResetRequest { password, path })
 }
 
-/// Whether a node is asked to replace the password.
-pub(super) fn is_asked(data: &Path) -> bool {
-    matches!(read(&data.join(NAME)), Some(Ok(_)))
+/// Whether the data directory contains a valid reset file.
+pub(super) fn is_requested(data: &Path) -> bool {
+    matches!(read(&data.join(RESET_FILE)), Some(Ok(_)))
 }
 
-/// The rules that a file asks for; `None` if there is none.
+/// Reads the default user's rules from a reset file. Returns `None` if the file does not exist.
 fn read(path: &Path) -> Option<Result<String, String>> {
     if !path.exists() {
         return None;
@@ -95,18 +98,18 @@ fn read(path: &Path) -> Option<Result<String, String>> {
     }))
 }
 
-/// Does what such a file asks for, whenever there is one. For ever.
-pub(super) async fn follow(member: &Member, shared: &Shared) {
-    let path = shared.extension.config.data.join(NAME);
-    let mut mistake = None;
+/// Polls for the reset file, and applies it whenever it appears.
+pub(super) async fn poll(member: &Member, shared: &Shared) {
+    let path = shared.extension.config.data.join(RESET_FILE);
+    let mut last_error = None;
     loop {
         let Ok(request) = member.dir.run(|_| Ok(read(&path))) else {
-            // A file at that path is meant for another node.
+            // The data directory was removed or moved, so a file at that path belongs to another node.
             return;
         };
         match request {
             Some(Ok(rules)) => {
-                if let Err(error) = carry_out(member, shared, &path, &rules).await {
+                if let Err(error) = apply_reset(member, shared, &path, &rules).await {
                     tracing::error!(
                         path = %path.display(), %error,
                         "cannot remove the password reset file; delete it, or a restart resets the password again"
@@ -114,18 +117,19 @@ pub(super) async fn follow(member: &Member, shared: &Shared) {
                     return;
                 }
             }
-            Some(Err(what)) if mistake.as_ref() != Some(&what) => {
-                tracing::error!("cannot reset the password: {what}");
-                mistake = Some(what);
+            Some(Err(message)) if last_error.as_ref() != Some(&message) => {
+                tracing::error!("cannot reset the password: {message}");
+                last_error = Some(message);
             }
             _ => {}
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Replaces the default user's rules here, then everywhere. Fails if the file cannot be removed in the end.
-async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -> io::Result<()> {
+/// Replaces the default user's rules on this node, and then in the cluster. Fails if the reset file cannot be removed
+/// afterwards.
+async fn apply_reset(member: &Member, shared: &Shared, path: &Path, rules: &str) -> io::Result<()> {
     tracing::warn!(
         path = %path.display(),
         "resetting the default user's password: effective on this node now, and on the others once the cluster \
@@ -137,25 +141,25 @@ async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -
         .set_default_override(Some(rules.to_owned()));
     match shared.hub.access.is_loaded() {
         true => adopt_users(member, shared, UsersStatus::Cached),
-        // Of the others nothing is known yet.
+        // The other users have not been loaded yet.
         false => shared
             .hub
             .set_users(UsersStatus::Cached, 0, Default::default()),
     }
-    while !is_taken(member, rules).await {
-        tokio::time::sleep(EVERY).await;
+    while !propose_rules(member, rules).await {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     shared.hub.access.set_default_override(None);
     adopt_users(member, shared, UsersStatus::Cached);
     tracing::warn!("the default user's password was reset on all nodes");
-    match member.dir.run(|dir| dir.remove_file(NAME.as_ref())) {
+    match member.dir.run(|dir| dir.remove_file(RESET_FILE.as_ref())) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Proposes these rules for the default user to the cluster. Returns whether it has taken them.
-async fn is_taken(member: &Member, rules: &str) -> bool {
+/// Proposes `rules` for the default user. Returns whether the cluster accepted them.
+async fn propose_rules(member: &Member, rules: &str) -> bool {
     let Some(map) = member.view().map.clone() else {
         return false;
     };

@@ -1,7 +1,7 @@
 //! The users that a node is started with, by `--aclfile` and `--requirepass`, and how they combine with stored users.
 //!
-//! Stored users take precedence, as they may have been changed through any node. But a node that is told to require a
-//! password never serves without one: its settings apply here at once, and are proposed to the cluster.
+//! Stored users take precedence, because they may have been changed through any node. But a node that is configured to
+//! require a password never serves without one: its settings apply locally at once, and are proposed to the cluster.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -15,11 +15,11 @@ use crate::failure::Failure;
 use crate::permissions::advice_if_unreadable;
 use crate::server::config::AccessSettings;
 
-/// See the module.
+/// The users that `--aclfile` and `--requirepass` define.
 #[derive(Clone, Debug)]
 pub struct StartupUsers {
     settings: AccessSettings,
-    /// The contents of the ACL file; `None` if none is named or it does not exist.
+    /// The users in the ACL file; `None` if no file is configured or it does not exist.
     file: Option<Users>,
 }
 
@@ -27,7 +27,7 @@ impl StartupUsers {
     /// Reads the ACL file.
     ///
     /// # Errors
-    /// It exists, and is unreadable or invalid.
+    /// The file exists, but is unreadable or invalid.
     pub fn read(settings: &AccessSettings) -> Result<Self, Failure> {
         let exists = |path: &&Path| {
             !(path.metadata()).is_err_and(|error| error.kind() == ErrorKind::NotFound)
@@ -39,7 +39,7 @@ impl StartupUsers {
         })
     }
 
-    /// Checks that something else protects the node if the ACL file is missing.
+    /// Checks that a password or stored users protect the node if the ACL file is missing.
     ///
     /// # Errors
     /// The file is missing, and there is neither a password nor a stored user.
@@ -59,8 +59,8 @@ impl StartupUsers {
         ))
     }
 
-    /// The users that have to be added to `stored`, or replaced. `is_alone` if this node is the whole cluster.
-    pub(super) fn changes(&self, stored: &Users, is_alone: bool) -> Users {
+    /// Returns the users to add to `stored`, or to replace in it.
+    pub(super) fn changes(&self, stored: &Users, is_single_node: bool) -> Users {
         let mut changes = Users::new();
         let is_open = is_open(stored);
         if let Some(file) = &self.file
@@ -69,14 +69,18 @@ impl StartupUsers {
             changes = file.clone();
             changes.retain(|name, _| name == DEFAULT_USER || !stored.contains_key(name));
         }
-        if let Some(password) = self.settings.password().filter(|_| is_open || is_alone) {
-            // Only the password: what the user may do stays restricted.
+        if let Some(password) = self
+            .settings
+            .password()
+            .filter(|_| is_open || is_single_node)
+        {
+            // Change only the password, so that the user's permissions stay restricted.
             let rules = match default_user(&changes).or_else(|| default_user(stored)) {
                 Some(mut user) => {
                     user.set_password(password);
                     user.describe()
                 }
-                None => self.settings.of_default(),
+                None => self.settings.default_user_rules(),
             };
             changes.insert(DEFAULT_USER.to_owned(), rules);
         }
@@ -84,8 +88,8 @@ impl StartupUsers {
         changes
     }
 
-    /// Logs which settings are not in effect, given the users that are.
-    pub(super) fn warn(&self, users: &Users) {
+    /// Warns about startup settings that the effective `users` override.
+    pub(super) fn warn_if_overridden(&self, users: &Users) {
         if self.changes(users, true).contains_key(DEFAULT_USER) {
             tracing::warn!(
                 "ignoring --requirepass: the cluster already has a different password; use CONFIG SET requirepass \
@@ -99,14 +103,14 @@ impl StartupUsers {
             let is_overridden = name == DEFAULT_USER && self.settings.password().is_some();
             !is_overridden && users.get(name) != Some(rules)
         };
-        let lacks_one = |file: &Users| {
+        let lacks_a_user = |file: &Users| {
             users
                 .keys()
                 .any(|name| name != DEFAULT_USER && !file.contains_key(name))
         };
         match &self.file {
             None => tracing::warn!(%path, "ACL file does not exist; run ACL SAVE to create it"),
-            Some(file) if file.iter().any(differs) || lacks_one(file) => tracing::warn!(
+            Some(file) if file.iter().any(differs) || lacks_a_user(file) => tracing::warn!(
                 %path,
                 "ACL file differs from the stored users, which remain in effect; run ACL LOAD to apply it"
             ),
@@ -126,27 +130,27 @@ impl InitialUsers for StartupUsers {
 
 fn read_file(path: &Path) -> Result<Users, Failure> {
     let remedy = "correct the file, or check --aclfile";
-    let users = file::read(path).map_err(|what| {
+    let users = file::read(path).map_err(|message| {
         Failure::new(
-            what,
+            message,
             advice_if_unreadable(path).unwrap_or_else(|| remedy.to_owned()),
         )
     })?;
     if rules_bytes(&users) > MAX_RULES_BYTES {
         let path = path.display();
-        let what = format!("{path}: ACL rules exceed the limit of {MAX_RULES_BYTES} bytes");
-        return Err(Failure::new(what, remedy));
+        let message = format!("{path}: ACL rules exceed the limit of {MAX_RULES_BYTES} bytes");
+        return Err(Failure::new(message, remedy));
     }
     Ok(users)
 }
 
-/// Rules that cannot be read disable the user.
+/// Returns the default user, if it is defined. Invalid rules yield a disabled user.
 fn default_user(users: &Users) -> Option<User> {
     let user = User::parse(DEFAULT_USER, users.get(DEFAULT_USER)?);
     Some(user.unwrap_or_else(|_| User::new(DEFAULT_USER)))
 }
 
-/// Whether these users admit clients that have no password.
+/// Whether `users` admit clients without a password.
 fn is_open(users: &Users) -> bool {
     default_user(users).is_none_or(|user| user.is_open())
 }
@@ -159,7 +163,7 @@ mod tests {
     use crate::server::tests::config;
 
     const OPEN: &str = "default on nopass ~* &* +@all";
-    const CLOSED: &str = "default on >old ~* &* +@all";
+    const PROTECTED: &str = "default on >old ~* &* +@all";
 
     fn users(lines: &[&str]) -> Users {
         let user = |line: &&str| {
@@ -180,44 +184,45 @@ mod tests {
     }
 
     #[test]
-    fn the_file_applies_where_nothing_is_stored_or_no_password_is_required() {
-        let file = startup(&[], &[CLOSED, "app on >new"]);
+    fn the_file_applies_if_no_users_or_no_password_are_stored() {
+        let file = startup(&[], &[PROTECTED, "app on >new"]);
         for (stored, changes) in [
-            (&[][..], &[CLOSED, "app on >new"][..]),
-            (&[OPEN], &[CLOSED, "app on >new"]),
-            (&["app on >stored"], &[CLOSED]),
+            (&[][..], &[PROTECTED, "app on >new"][..]),
+            (&[OPEN], &[PROTECTED, "app on >new"]),
+            (&["app on >stored"], &[PROTECTED]),
             (&["default on >stored"], &[]),
         ] {
             let found = file.changes(&users(stored), true);
             assert_eq!(found, users(changes), "{stored:?}");
         }
         let open_file = startup(&[], &[OPEN]);
-        assert_eq!(open_file.changes(&users(&[CLOSED]), true), users(&[]));
+        assert_eq!(open_file.changes(&users(&[PROTECTED]), true), users(&[]));
     }
 
     #[test]
     fn requirepass_sets_a_password_and_grants_nothing() {
-        let (restricted, wanted) = ("default on >old ~a +get", "default on >new ~a +get");
+        let (restricted, expected) = ("default on >old ~a +get", "default on >new ~a +get");
         let options = ["--requirepass", "new"];
         let changes = startup(&options, &[restricted]).changes(&users(&[]), false);
-        assert_eq!(changes, users(&[wanted]));
-        let changes =
-            |stored, is_alone| startup(&options, &[]).changes(&users(&[stored]), is_alone);
-        assert_eq!(changes(restricted, true), users(&[wanted]));
+        assert_eq!(changes, users(&[expected]));
+        let changes = |stored, is_single_node| {
+            startup(&options, &[]).changes(&users(&[stored]), is_single_node)
+        };
+        assert_eq!(changes(restricted, true), users(&[expected]));
         assert_eq!(changes(restricted, false), users(&[]));
         assert_eq!(
             changes("default on nopass ~a +get", false),
-            users(&[wanted])
+            users(&[expected])
         );
     }
 
     #[test]
     fn an_empty_requirepass_removes_no_password() {
         let options = ["--requirepass", ""];
-        let changes = startup(&options, &[]).changes(&users(&[CLOSED]), true);
+        let changes = startup(&options, &[]).changes(&users(&[PROTECTED]), true);
         assert_eq!(changes, users(&[]));
-        let changes = startup(&options, &[CLOSED]).changes(&users(&[]), true);
-        assert_eq!(changes, users(&[CLOSED]));
+        let changes = startup(&options, &[PROTECTED]).changes(&users(&[]), true);
+        assert_eq!(changes, users(&[PROTECTED]));
     }
 
     #[test]
@@ -226,7 +231,7 @@ mod tests {
         shared
             .hub
             .access
-            .set_initial_users(Some(Box::new(startup(&[], &[CLOSED]))));
+            .set_initial_users(Some(Box::new(startup(&[], &[PROTECTED]))));
         shared.hub.set_users(UsersStatus::Cached, 1, Users::new());
         assert!(!shared.hub.access.is_open());
     }

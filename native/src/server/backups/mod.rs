@@ -1,10 +1,9 @@
 //! The backups that clients are reading from a node, and their limits.
 //!
-//! What is being read stays pinned in the store, so it must not be forgotten: it ends with its connection, and when
-//! nothing of it was asked for during a minute. All backups of a node share the rate at which the map lets replicas be
-//! copied.
+//! An open backup pins state in the store, so it must not be leaked: it ends with its connection, or after a minute without
+//! requests. All backups of a node share the cluster map's rate limit for rebalancing.
 
-mod kept;
+mod resume;
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,60 +19,61 @@ use trilith::ring::store::{Position, RangeBackup, StoreBackup};
 use trilith::{Error, ErrorKind, Result};
 
 use crate::{FileStorage, NativeRuntime};
-use kept::Kept;
+use resume::ResumeState;
 
-/// Ranges that are read on a node at a time, at most.
-pub const OPEN_MOST: usize = 16;
-/// How long one waits to be asked for more.
-const IDLE: Duration = Duration::from_secs(60);
-/// How long a request waits for the next part, however large the last one was: the client must not give up.
-const WAIT_MOST: Duration = Duration::from_secs(10);
-/// A part's keys and values, about.
+/// The maximum number of concurrently open backups on a node.
+pub const MAX_OPEN_BACKUPS: usize = 16;
+/// An open backup expires after this long without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Caps the rate limiter's delay, however large the previous part was, so that the client does not time out.
+const MAX_THROTTLE_DELAY: Duration = Duration::from_secs(10);
+/// The approximate size of the keys and values in one part.
 const PART_BYTES: usize = 256 << 10;
 
-/// The backups that are read on a node. Cloning shares it.
+/// The limits and the resume state that all backups of a node share. Clones refer to the same state.
 #[derive(Clone)]
 pub struct Backups {
-    open: Arc<Semaphore>,
-    /// When the next part may be read.
-    next: Arc<Mutex<Instant>>,
-    idle: Duration,
-    pub kept: Kept,
+    permits: Arc<Semaphore>,
+    /// The earliest time at which the rate limit allows the next part to be read.
+    next_read_at: Arc<Mutex<Instant>>,
+    idle_timeout: Duration,
+    pub resume: ResumeState,
 }
 
 impl Default for Backups {
     fn default() -> Self {
         Self {
-            open: Arc::new(Semaphore::new(OPEN_MOST)),
-            next: Arc::new(Mutex::new(Instant::now())),
-            idle: IDLE,
-            kept: Kept::default(),
+            permits: Arc::new(Semaphore::new(MAX_OPEN_BACKUPS)),
+            next_read_at: Arc::new(Mutex::new(Instant::now())),
+            idle_timeout: IDLE_TIMEOUT,
+            resume: ResumeState::default(),
         }
     }
 }
 
 impl Backups {
     #[cfg(test)]
-    pub fn with_idle_timeout(idle: Duration) -> Self {
+    pub fn with_idle_timeout(idle_timeout: Duration) -> Self {
         Self {
-            idle,
+            idle_timeout,
             ..Self::default()
         }
     }
 
-    /// Leave to read one more.
+    /// Acquires a permit to open one more backup.
     ///
     /// # Errors
-    /// There are too many.
-    pub fn permit(&self) -> Result<OwnedSemaphorePermit> {
-        let permit = Arc::clone(&self.open).try_acquire_owned();
+    /// `MAX_OPEN_BACKUPS` backups are already open.
+    pub fn try_acquire(&self) -> Result<OwnedSemaphorePermit> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned();
         permit.map_err(|_| {
-            let detail = format!("this node already has the maximum of {OPEN_MOST} backups open");
+            let detail =
+                format!("this node already has the maximum of {MAX_OPEN_BACKUPS} backups open");
             Error::new(ErrorKind::Failed, "backing up a range", detail)
         })
     }
 
-    /// One that is read from now on.
+    /// Wraps the backup of a range, and starts its idle timeout.
     pub fn open(
         &self,
         permit: impl Into<Arc<OwnedSemaphorePermit>>,
@@ -83,15 +83,15 @@ impl Backups {
         OpenBackup {
             range,
             backup,
-            next: Arc::clone(&self.next),
-            idle: self.idle,
-            until: Instant::now() + self.idle,
+            next_read_at: Arc::clone(&self.next_read_at),
+            idle_timeout: self.idle_timeout,
+            expires_at: Instant::now() + self.idle_timeout,
             _permit: permit.into(),
         }
     }
 
-    /// All ranges, held for one connection from now on.
-    pub fn hold(
+    /// Wraps a pinned state of all ranges for one connection, and starts its idle timeout.
+    pub fn pin(
         &self,
         permit: OwnedSemaphorePermit,
         backup: StoreBackup<FileStorage, NativeRuntime>,
@@ -99,17 +99,17 @@ impl Backups {
         PinnedRanges {
             backup,
             backups: self.clone(),
-            until: Instant::now() + self.idle,
+            expires_at: Instant::now() + self.idle_timeout,
             permit: Arc::new(permit),
         }
     }
 }
 
-/// All ranges at one moment, of which a connection reads one after another.
+/// A consistent snapshot of all ranges, which a connection reads one range at a time.
 pub struct PinnedRanges {
     backup: StoreBackup<FileStorage, NativeRuntime>,
     backups: Backups,
-    until: Instant,
+    expires_at: Instant,
     permit: Arc<OwnedSemaphorePermit>,
 }
 
@@ -120,14 +120,14 @@ impl fmt::Debug for PinnedRanges {
 }
 
 impl PinnedRanges {
-    /// Ready when the client has been idle for too long.
-    pub async fn lapsed(&self) {
-        sleep_until(self.until).await;
+    /// Completes when the idle timeout expires.
+    pub async fn expired(&self) {
+        sleep_until(self.expires_at).await;
     }
 
     /// Restarts the idle timeout.
     pub fn renew(&mut self) {
-        self.until = Instant::now() + self.backups.idle;
+        self.expires_at = Instant::now() + self.backups.idle_timeout;
     }
 
     /// Opens one of the pinned ranges.
@@ -137,13 +137,13 @@ impl PinnedRanges {
     }
 }
 
-/// A range that a connection reads.
+/// The backup of one range, as a connection reads it.
 pub struct OpenBackup {
     pub range: RangeId,
     pub backup: RangeBackup<FileStorage, NativeRuntime>,
-    next: Arc<Mutex<Instant>>,
-    idle: Duration,
-    until: Instant,
+    next_read_at: Arc<Mutex<Instant>>,
+    idle_timeout: Duration,
+    expires_at: Instant,
     _permit: Arc<OwnedSemaphorePermit>,
 }
 
@@ -155,45 +155,45 @@ impl fmt::Debug for OpenBackup {
     }
 }
 
-/// What OPEN answers.
+/// The reply to `RING BACKUP OPEN`.
 #[derive(Serialize)]
-struct Head {
+struct BackupHeader {
     range: RangeId,
     term: u64,
     index: u64,
     time_ms: u64,
-    changed: Changed,
+    changed: LastChange,
     keys: u64,
     keys_with_deadline: u64,
-    /// Tells a client that RDB is answered, which older nodes do not know.
+    /// Advertises `RING BACKUP RDB`, which older nodes do not support.
     rdb: bool,
 }
 
-/// The last entry that changed the keys.
+/// The last entry that changed the range's keys.
 #[derive(Serialize)]
-struct Changed {
+struct LastChange {
     term: u64,
     index: u64,
     time_ms: u64,
 }
 
 impl OpenBackup {
-    /// Ready when no client goes on with it.
-    pub async fn lapsed(&self) {
-        sleep_until(self.until).await;
+    /// Completes when the idle timeout expires.
+    pub async fn expired(&self) {
+        sleep_until(self.expires_at).await;
     }
 
-    /// The reply to OPEN.
-    pub fn head(&self) -> Reply {
+    /// Returns the reply to `RING BACKUP OPEN`.
+    pub fn header(&self) -> Reply {
         let Position { at, time_ms } = self.backup.position();
         let changed = self.backup.last_change();
         let (keys, keys_with_deadline) = self.backup.key_counts();
-        let head = Head {
+        let header = BackupHeader {
             range: self.range,
             term: at.term,
             index: at.index,
             time_ms,
-            changed: Changed {
+            changed: LastChange {
                 term: changed.at.term,
                 index: changed.at.index,
                 time_ms: changed.time_ms,
@@ -202,12 +202,13 @@ impl OpenBackup {
             keys_with_deadline,
             rdb: true,
         };
-        // Numbers under names: nothing in it can fail.
-        Reply::text(serde_json::to_string(&head).unwrap_or_default())
+        // Serialising plain numbers and flags cannot fail.
+        Reply::text(serde_json::to_string(&header).unwrap_or_default())
     }
 
-    /// The number of keys that begin in the next items of an RDB file, and those bytes.
-    async fn rdb_words(&mut self) -> Result<Vec<Reply>> {
+    /// Returns the next part in RDB format: the number of keys that start in it, and its bytes. Empty at the end of the
+    /// range.
+    async fn next_rdb_part(&mut self) -> Result<Vec<Reply>> {
         let part = self.backup.next_rdb(PART_BYTES).await?;
         Ok(match part.bytes.is_empty() {
             true => Vec::new(),
@@ -218,10 +219,10 @@ impl OpenBackup {
         })
     }
 
-    /// The next keys, each with its value and its deadline.
-    async fn string_words(&mut self) -> Result<Vec<Reply>> {
+    /// Returns the next part as a flat list of keys, values and deadlines.
+    async fn next_string_part(&mut self) -> Result<Vec<Reply>> {
         let part = self.backup.next(PART_BYTES).await?;
-        let words = part.into_iter().flat_map(|entry| {
+        let items = part.into_iter().flat_map(|entry| {
             let deadline_ms = i64::try_from(entry.deadline_ms).unwrap_or(i64::MAX);
             [
                 Reply::Bulk(entry.key),
@@ -229,31 +230,35 @@ impl OpenBackup {
                 Reply::Int(deadline_ms),
             ]
         });
-        Ok(words.collect())
+        Ok(items.collect())
     }
 
-    /// The next part, and whether it is the empty list behind the last.
-    pub async fn part(&mut self, as_rdb: bool, bytes_per_second: u64) -> Result<(Reply, bool)> {
-        let may_begin = *self.next.lock();
-        sleep_until(may_begin).await;
-        let words = match as_rdb {
-            true => self.rdb_words().await?,
-            false => self.string_words().await?,
+    /// Returns the next part, subject to the rate limit, and whether it is the empty array that marks the end.
+    pub async fn next_part(
+        &mut self,
+        as_rdb: bool,
+        bytes_per_second: u64,
+    ) -> Result<(Reply, bool)> {
+        let allowed_at = *self.next_read_at.lock();
+        sleep_until(allowed_at).await;
+        let items = match as_rdb {
+            true => self.next_rdb_part().await?,
+            false => self.next_string_part().await?,
         };
-        let len = |word: &Reply| match word {
+        let len = |item: &Reply| match item {
             Reply::Bulk(bytes) => bytes.len(),
             _ => 0,
         };
-        let bytes: usize = words.iter().map(len).sum();
-        let takes_ms = (bytes as u64).saturating_mul(1000) / bytes_per_second.max(1);
-        let takes = Duration::from_millis(takes_ms).min(WAIT_MOST);
+        let bytes: usize = items.iter().map(len).sum();
+        let delay_ms = (bytes as u64).saturating_mul(1000) / bytes_per_second.max(1);
+        let delay = Duration::from_millis(delay_ms).min(MAX_THROTTLE_DELAY);
         {
-            let mut next = self.next.lock();
+            let mut next_read_at = self.next_read_at.lock();
             let now = Instant::now();
-            *next = ((*next).max(now) + takes).min(now + WAIT_MOST);
+            *next_read_at = ((*next_read_at).max(now) + delay).min(now + MAX_THROTTLE_DELAY);
         }
-        self.until = Instant::now() + self.idle;
-        let is_last = words.is_empty();
-        Ok((Reply::Array(words), is_last))
+        self.expires_at = Instant::now() + self.idle_timeout;
+        let is_last = items.is_empty();
+        Ok((Reply::Array(items), is_last))
     }
 }

@@ -1,6 +1,7 @@
-//! RING BACKUP: a range at one index, read part by part over the connection that has asked for it.
+//! RING BACKUP: streams a range as of one log index, part by part, over the requesting connection.
 //!
-//! On a lone node transactions span ranges, so PIN holds all of them at one moment, and OPEN with PINNED reads from that.
+//! On a single node, transactions can span ranges, so PIN takes one snapshot of all ranges, and OPEN with PINNED reads from
+//! it.
 
 mod spans;
 
@@ -9,7 +10,7 @@ use trilith::Error;
 use trilith::command::Reply;
 
 use super::ClusterSession;
-use super::operate::{range, refused};
+use super::ring_command::{parse_range, rejection};
 use crate::server::Member;
 
 const NOT_OPEN: Reply = Reply::error(
@@ -17,28 +18,30 @@ const NOT_OPEN: Reply = Reply::error(
      idle)",
 );
 
-/// Answers RING BACKUP; `words` are what follows.
-pub async fn answer(
-    words: &[Bytes],
+/// Handles RING BACKUP. `args` are the arguments after BACKUP.
+pub async fn handle(
+    args: &[Bytes],
     cluster_session: &mut ClusterSession,
     member: &Member,
 ) -> Reply {
-    let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    let reply = match words {
-        [word] if is(word, "pin") => pin(cluster_session, member).await,
-        [word, name] if is(word, "open") => open(name, cluster_session, member).await,
-        [word, name, from] if is(word, "open") && is(from, "pinned") => {
-            open_pinned(name, cluster_session)
+    let is_keyword = |arg: &Bytes, keyword: &str| arg.eq_ignore_ascii_case(keyword.as_bytes());
+    let reply = match args {
+        [arg] if is_keyword(arg, "pin") => pin(cluster_session, member).await,
+        [arg, range_arg] if is_keyword(arg, "open") => {
+            open(range_arg, cluster_session, member).await
         }
-        [word, name, from] if is(word, "open") && is(from, "kept") => {
-            spans::open_kept(name, cluster_session, member)
+        [arg, range_arg, source] if is_keyword(arg, "open") && is_keyword(source, "pinned") => {
+            open_pinned(range_arg, cluster_session)
         }
-        [word] if is(word, "split") => spans::split(cluster_session, member),
-        [word, boundary] if is(word, "seek") => spans::seek(boundary, cluster_session),
-        [word] if is(word, "next") || is(word, "rdb") => {
-            next_part(is(word, "rdb"), cluster_session, member).await
+        [arg, range_arg, source] if is_keyword(arg, "open") && is_keyword(source, "kept") => {
+            spans::open_kept(range_arg, cluster_session, member)
         }
-        [word] if is(word, "close") => {
+        [arg] if is_keyword(arg, "split") => spans::split(cluster_session, member),
+        [arg, boundary] if is_keyword(arg, "seek") => spans::seek(boundary, cluster_session),
+        [arg] if is_keyword(arg, "next") || is_keyword(arg, "rdb") => {
+            next_part(is_keyword(arg, "rdb"), cluster_session, member).await
+        }
+        [arg] if is_keyword(arg, "close") => {
             cluster_session.backup = None;
             Reply::OK
         }
@@ -50,76 +53,76 @@ pub async fn answer(
     reply
 }
 
-/// Answers 1 if all ranges are pinned, and 0 if the cluster has other members.
+/// Pins all ranges and replies 1, or replies 0 if the cluster has other members.
 async fn pin(cluster_session: &mut ClusterSession, member: &Member) -> Reply {
     (cluster_session.backup, cluster_session.pinned) = (None, None);
     let pinning = async {
-        let permit = member.backups.permit()?;
+        let permit = member.backups.try_acquire()?;
         let backup = member.backup_all().await?;
-        Ok::<_, Error>(backup.map(|backup| member.backups.hold(permit, backup)))
+        Ok::<_, Error>(backup.map(|backup| member.backups.pin(permit, backup)))
     };
     match pinning.await {
         Ok(pinned) => {
             cluster_session.pinned = pinned;
             Reply::Int(cluster_session.pinned.is_some().into())
         }
-        Err(error) => refused(format!("cannot pin the ranges ({error}); try again")),
+        Err(error) => rejection(format!("cannot pin the ranges ({error}); try again")),
     }
 }
 
-async fn open(name: &Bytes, cluster_session: &mut ClusterSession, member: &Member) -> Reply {
+async fn open(range_arg: &Bytes, cluster_session: &mut ClusterSession, member: &Member) -> Reply {
     cluster_session.backup = None;
-    let range = match range(name) {
+    let range = match parse_range(range_arg) {
         Ok(range) => range,
         Err(reply) => return reply,
     };
     let opening = async {
-        let permit = member.backups.permit()?;
+        let permit = member.backups.try_acquire()?;
         let backup = member.backup(range).await?;
         Ok::<_, Error>(member.backups.open(permit, range, backup))
     };
     match opening.await {
-        Ok(open) => cluster_session.backup.insert(open).head(),
-        Err(error) => refused(format!(
+        Ok(open) => cluster_session.backup.insert(open).header(),
+        Err(error) => rejection(format!(
             "cannot read range {range} on this node ({error}); try another node that has a replica (see RING \
              RANGES)"
         )),
     }
 }
 
-fn open_pinned(name: &Bytes, cluster_session: &mut ClusterSession) -> Reply {
+fn open_pinned(range_arg: &Bytes, cluster_session: &mut ClusterSession) -> Reply {
     cluster_session.backup = None;
     let Some(pinned) = &cluster_session.pinned else {
-        return refused(
+        return rejection(
             "no ranges are pinned on this connection; run RING BACKUP PIN first (a pin expires after 60 seconds \
              idle)",
         );
     };
-    match range(name).map(|range| pinned.open(range)) {
-        Ok(Ok(open)) => cluster_session.backup.insert(open).head(),
-        Ok(Err(error)) => refused(error.to_string()),
+    match parse_range(range_arg).map(|range| pinned.open(range)) {
+        Ok(Ok(open)) => cluster_session.backup.insert(open).header(),
+        Ok(Err(error)) => rejection(error.to_string()),
         Err(reply) => reply,
     }
 }
 
 async fn next_part(as_rdb: bool, cluster_session: &mut ClusterSession, member: &Member) -> Reply {
     let view = member.view();
-    let moving = view.map.as_ref().map(|map| map.moving);
-    let rate = moving.map_or(u64::MAX, |moving| moving.bytes_per_second);
+    let rebalancing = view.map.as_ref().map(|map| map.moving);
+    let rate = rebalancing.map_or(u64::MAX, |rebalancing| rebalancing.bytes_per_second);
     let Some(open) = &mut cluster_session.backup else {
         return NOT_OPEN;
     };
-    let part = open.part(as_rdb, rate).await;
+    let part = open.next_part(as_rdb, rate).await;
     match part {
         Ok((reply, false)) => reply,
         Ok((reply, true)) => {
-            member.backups.kept.release(open.backup.position());
+            member.backups.resume.release(open.backup.position());
             cluster_session.backup = None;
             reply
         }
         Err(error) => {
             cluster_session.backup = None;
-            refused(format!("cannot continue reading the range: {error}"))
+            rejection(format!("cannot continue reading the range: {error}"))
         }
     }
 }

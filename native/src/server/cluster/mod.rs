@@ -1,15 +1,14 @@
-//! What a node of a cluster shows to Redis Cluster's clients, to operators and to monitors.
+//! The cluster as a node presents it to Redis Cluster clients, operators and monitoring.
 //!
-//! What clients are told comes from one [`View`] at a time, so that CLUSTER SLOTS, CLUSTER NODES and MOVED agree.
-//! Masters alone are announced, and every slot always has one: clients reject a map with holes, and a node holds
-//! requests for a range without a leader until there is one. Nothing here decides anything about the cluster: that is
-//! the ring's.
+//! Each reply is computed from a single [`View`], so that CLUSTER SLOTS, CLUSTER NODES and MOVED agree. Only leaders are
+//! advertised, and every slot always has one: clients reject a slot map with gaps, and a node queues requests for a
+//! leaderless range until it has a leader. This module makes no decisions about the cluster; the ring does.
 
-mod answer;
 mod backup;
-mod operate;
-mod reached;
+mod commands;
+mod host_rewriter;
 mod redirect;
+mod ring_command;
 mod status;
 #[cfg(test)]
 pub mod testing;
@@ -21,60 +20,59 @@ use trilith::ring::NodeId;
 
 use super::backups::{OpenBackup, PinnedRanges};
 
-pub use answer::answer;
-pub use reached::Reached;
+pub use commands::handle;
+pub use host_rewriter::HostRewriter;
 pub use redirect::redirect;
 pub use topology::{Endpoint, Topology};
 pub use trilith_frontend::stats::StorageFailure;
 
-/// What a connection has said about the cluster.
+/// The cluster-related state of a connection.
 #[derive(Debug, Default)]
 pub struct ClusterSession {
-    /// How it has reached this node.
-    pub reached: Reached,
-    /// It has asked for the map, so it is redirected where others are forwarded.
-    pub knows_map: bool,
-    /// READONLY: it reads from replicas here that do not lead.
-    pub reads_copies: bool,
-    /// The range that it reads for a backup.
+    /// Chooses the hosts that are advertised to this client.
+    pub rewriter: HostRewriter,
+    /// Whether the client has requested the slot map. Its commands are then redirected instead of forwarded.
+    pub is_cluster_aware: bool,
+    /// Whether the client has sent READONLY, which lets followers on this node serve its reads.
+    pub reads_replicas: bool,
+    /// The backup that the client is reading.
     backup: Option<OpenBackup>,
-    /// The ranges that it has pinned for one.
+    /// The ranges that the client has pinned for a backup.
     pinned: Option<PinnedRanges>,
 }
 
 impl ClusterSession {
-    /// Of a client that has said nothing yet.
-    pub fn new(reached: Reached) -> Self {
+    pub fn new(rewriter: HostRewriter) -> Self {
         Self {
-            reached,
+            rewriter,
             ..Self::default()
         }
     }
 
-    /// Ends a backup that was begun and that no client goes on with; never ready while there is none.
-    pub async fn lapse(&mut self) {
+    /// Waits until the connection's backup expires, and then releases it. Never completes if there is no backup.
+    pub async fn expire_backup(&mut self) {
         match (&self.pinned, &self.backup) {
-            (Some(pinned), _) => pinned.lapsed().await,
-            (None, Some(open)) => open.lapsed().await,
+            (Some(pinned), _) => pinned.expired().await,
+            (None, Some(open)) => open.expired().await,
             (None, None) => std::future::pending().await,
         }
         (self.backup, self.pinned) = (None, None);
     }
 }
 
-/// A node's id as CLUSTER has it: 40 hexadecimal digits.
+/// Formats a node ID for CLUSTER, as 40 hexadecimal digits.
 pub(super) fn long_id(node: NodeId) -> String {
     format!("{node:040x}")
 }
 
-/// A node's id as RING has it: 16 hexadecimal digits.
+/// Formats a node ID for RING, as 16 hexadecimal digits.
 fn short_id(node: NodeId) -> String {
     format!("{node:016x}")
 }
 
-/// The id in either form.
-fn parse_id(word: &[u8]) -> Option<NodeId> {
-    let text = std::str::from_utf8(word).ok()?;
+/// Parses a node ID of 16 or 40 hexadecimal digits.
+fn parse_id(arg: &[u8]) -> Option<NodeId> {
+    let text = std::str::from_utf8(arg).ok()?;
     if !matches!(text.len(), 16 | 40) || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;
     }

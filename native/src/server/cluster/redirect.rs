@@ -1,4 +1,4 @@
-//! Which commands a node does not run: those for slots of others, if the client knows where these are.
+//! Redirects cluster-aware clients to the leader of a command's slot.
 
 use std::sync::Arc;
 
@@ -12,27 +12,27 @@ use crate::server::Member;
 
 const CROSSSLOT: Reply = Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
 
-/// The reply to a command that is not to be run here. `None` for all that are: a command without keys, one
-/// whose slot is led here, and any of a client that does not know the map: for it, keys may be in any slots. In
+/// Returns the MOVED or CROSSSLOT reply for a command, or `None` if it runs here. A command runs here if it has no keys, if
+/// this node leads its slot, or if the client is not cluster-aware, in which case its keys may be in any slots. In
 /// standalone mode no client is redirected.
 ///
-/// `view` is the one that the commands before it in the batch were judged by; it is taken if need be.
+/// `view` caches the view that earlier commands of the batch were checked against, and is filled on first use.
 pub fn redirect(
     command: &Command,
     cluster_session: &ClusterSession,
     member: &Member,
     view: &mut Option<Arc<View>>,
 ) -> Option<Reply> {
-    if !cluster_session.knows_map || member.mode() == Mode::Standalone {
+    if !cluster_session.is_cluster_aware || member.mode() == Mode::Standalone {
         return None;
     }
     let view = view.get_or_insert_with(|| member.view());
-    let topology = Topology::new(view, member.address(), &cluster_session.reached);
+    let topology = Topology::new(view, member.address(), &cluster_session.rewriter);
     let leads = |range| member.leads(range);
-    moved(command, &topology, cluster_session.reads_copies, leads)
+    moved(command, &topology, cluster_session.reads_replicas, leads)
 }
 
-/// The redirection for a client that knows the map. `leads` is more current than the topology.
+/// Returns the redirection for a cluster-aware client. `leads` is more current than `topology`.
 pub(super) fn moved(
     command: &Command,
     topology: &Topology<'_>,
@@ -45,9 +45,9 @@ pub(super) fn moved(
         return Some(CROSSSLOT);
     }
     let leader = topology.leader(slot);
-    let reads_here = reads_replicas && !command.is_write() && topology.is_held_here(slot);
-    // Where the leader has just changed, two views may name each other: the node that leads serves, and one that only
-    // guesses at the leader forwards.
+    let reads_here = reads_replicas && !command.is_write() && topology.has_local_replica(slot);
+    // After a leader change, two nodes' views may point to each other. The actual leader therefore serves the command, and
+    // a node that has no confirmed leader forwards it.
     let is_elsewhere = leader != topology.me() && topology.has_leader(slot);
     if !is_elsewhere || reads_here || leads(range_of_slot(slot).into()) {
         return None;

@@ -1,4 +1,5 @@
-//! RING's answers as JSON. Ids are hexadecimal texts: a number of 64 bits does not survive every reader.
+//! The JSON replies to RING STATUS and RING RANGES. IDs are hexadecimal strings, because not every JSON parser preserves
+//! 64-bit integers.
 
 use serde::Serialize;
 use trilith::ring::driver::{RangeStatus, View};
@@ -14,7 +15,7 @@ use crate::server::{Member, diagnosis::explain};
 #[derive(Serialize)]
 struct Status {
     me: String,
-    /// The version of the map; 0 for none.
+    /// The version of the cluster map, or 0 if the node has none.
     version: u64,
     mode: Mode,
     quorum: Option<QuorumStatus>,
@@ -24,34 +25,35 @@ struct Status {
     /// The setting of RING REPLACE-AFTER; 0 if it is off.
     replace_after_s: u64,
     #[serde(flatten)]
-    findings: Findings,
+    health: NodeHealth,
     /// This node's clock, in milliseconds since the Unix epoch.
     clock_ms: u64,
 }
 
-/// What only the node that replies knows of its health.
+/// The health details that only the replying node can report.
 #[derive(Default, Serialize)]
-pub struct Findings {
-    /// The name of its [`Condition`].
+pub struct NodeHealth {
+    /// The name of the node's [`Condition`].
     condition: &'static str,
     /// The body of `/readyz`, if the node is not ready.
     not_ready: Option<String>,
-    /// What keeps this node from taking writes.
-    trouble: Option<StorageFailure>,
-    /// What soon will, unless an operator acts.
+    /// The fault that makes this node reject writes.
+    #[serde(rename = "trouble")]
+    storage_fault: Option<StorageFailure>,
+    /// A condition that will soon make this node reject writes, unless an operator acts.
     warning: Option<String>,
     /// The corruption that reads have found in this node's files.
     corruption: Option<String>,
 }
 
-impl Findings {
+impl NodeHealth {
     pub fn of(member: &Member) -> Self {
         let diagnosis = member.check_health();
         let is_ready = diagnosis.condition == Condition::Ready;
         Self {
             condition: diagnosis.condition.name(),
             not_ready: (!is_ready).then(|| explain(&diagnosis, member)),
-            trouble: member.trouble(),
+            storage_fault: member.storage_fault(),
             warning: member.warning(),
             corruption: member.corruption(),
         }
@@ -73,22 +75,23 @@ struct MemberStatus {
     weight: u32,
     state: &'static str,
     silent: bool,
-    /// The condition that it last reported; null if it is silent or runs an older version.
+    /// The condition that the member last reported; null if it is unreachable or runs an older version.
     condition: Option<&'static str>,
-    /// Whether it has failed repeatedly, and does not get its ranges back yet.
+    /// Whether the member has failed repeatedly, and does not get its ranges back yet.
     on_probation: bool,
-    /// Ranges that clients are sent to it for.
+    /// The number of ranges for which clients are directed to the member.
     #[serde(rename = "masters")]
     leaders: usize,
-    /// Replicas that the map wants on it.
-    copies: usize,
+    /// The number of replicas that the cluster map assigns to the member.
+    #[serde(rename = "copies")]
+    replicas: usize,
 }
 
-/// How far the ranges that this node leads are.
+/// The rebalancing progress of the ranges that this node leads.
 #[derive(Serialize)]
 struct ProgressStatus {
     #[serde(rename = "mastered")]
-    led: usize,
+    with_leader: usize,
     in_place: usize,
     moving: usize,
     sent_bytes: u64,
@@ -113,8 +116,8 @@ struct RangeRow<'a> {
     reads: u64,
 }
 
-/// RING STATUS.
-pub fn status(view: &View, topology: &Topology<'_>, findings: Findings) -> String {
+/// Returns the reply to RING STATUS.
+pub fn status(view: &View, topology: &Topology<'_>, health: NodeHealth) -> String {
     let map = view.map.as_ref();
     json(&Status {
         me: short_id(view.me),
@@ -124,13 +127,13 @@ pub fn status(view: &View, topology: &Topology<'_>, findings: Findings) -> Strin
         moving: map.map(|map| map.moving),
         members: map.map_or_else(Vec::new, |map| members(map, view, topology)),
         progress: ProgressStatus {
-            led: view.progress.led,
+            with_leader: view.progress.led,
             in_place: view.progress.in_place,
             moving: view.progress.moving,
             sent_bytes: view.progress.sent_bytes,
         },
         replace_after_s: map.map_or(0, |map| map.replacements.after_ms / 1000),
-        findings,
+        health,
         clock_ms: u64::try_from(unix_time_us() / 1000).unwrap_or(0),
     })
 }
@@ -150,7 +153,7 @@ fn members(map: &ClusterMap, view: &View, topology: &Topology<'_>) -> Vec<Member
             .filter(|&range| topology.leader_of_range(range) == node)
             .count()
     };
-    let copies = |node: NodeId| {
+    let replicas = |node: NodeId| {
         let ranges = map.mode.ranges();
         ranges
             .filter(|&range| map.target_placement(range).0.contains(&node))
@@ -170,12 +173,12 @@ fn members(map: &ClusterMap, view: &View, topology: &Topology<'_>) -> Vec<Member
         condition: view.conditions.get(&node).map(|condition| condition.name()),
         on_probation: view.on_probation.contains(&node),
         leaders: leaders(node),
-        copies: copies(node),
+        replicas: replicas(node),
     };
     map.members.iter().map(member).collect()
 }
 
-/// RING RANGES.
+/// Returns the reply to RING RANGES.
 pub fn ranges(ranges: &[RangeStatus]) -> String {
     let ids = |nodes: &[NodeId]| nodes.iter().copied().map(short_id).collect();
     let rows: Vec<_> = ranges
@@ -201,5 +204,5 @@ pub fn ranges(ranges: &[RangeStatus]) -> String {
 }
 
 fn json(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("texts, numbers and lists of them are JSON")
+    serde_json::to_string(value).expect("strings, numbers and arrays always serialise")
 }

@@ -1,4 +1,4 @@
-//! Views of a cluster of three, and the answers that are computed from a view alone.
+//! Test fixtures: views of a three-node cluster, and the replies that depend only on a view.
 
 use trilith::command::testing::split_args as split;
 use trilith::command::{Encoder, Protocol, Reply};
@@ -8,17 +8,17 @@ use trilith::ring::mux::MoveProgress;
 use trilith::ring::{NodeId, Quorum, RangeId};
 use trilith::slot::RANGE_COUNT;
 
-use super::answer::describe;
-use super::{Reached, Topology};
+use super::commands::describe;
+use super::{HostRewriter, Topology};
 
 pub const A: NodeId = NodeId(0xa1);
 pub const B: NodeId = NodeId(0xb2);
 pub const C: NodeId = NodeId(0xc3);
 
-/// Where A listens.
+/// The client address of node A.
 pub const ADDRESS: &str = "127.0.0.1:7000";
 
-/// The map of three nodes on ports 7000 to 7002, quorums 3 2 2.
+/// Returns a cluster map with three nodes on ports 7000 to 7002, and N=3, W=2, R=2.
 pub fn map() -> ClusterMap {
     let quorum = Quorum::new(3, 2, 2).unwrap();
     let address = |port: u16| format!("127.0.0.1:{port}");
@@ -30,7 +30,7 @@ pub fn map() -> ClusterMap {
     map
 }
 
-/// What A knows: its map, and neighbouring ranges led by different nodes.
+/// Returns a view on node A in which adjacent ranges have different leaders.
 pub fn interleaved() -> View {
     let nodes = [A, B, C];
     View {
@@ -47,21 +47,21 @@ pub fn interleaved() -> View {
     }
 }
 
-/// As [`interleaved`], with the first half of the ring led by A, then a quarter each.
-pub fn in_blocks() -> View {
-    let of = |range| match range {
+/// Like [`interleaved`], but A leads the first half of the ranges, and B and C a quarter each.
+pub fn contiguous() -> View {
+    let leader_of = |range| match range {
         0..128 => A,
         128..192 => B,
         _ => C,
     };
     View {
-        routes: (0..RANGE_COUNT).map(of).collect(),
+        routes: (0..RANGE_COUNT).map(leader_of).collect(),
         ..interleaved()
     }
 }
 
-/// A replica on A of a range that C leads.
-pub fn copy(range: RangeId, role: &str) -> RangeStatus {
+/// Returns a replica on node A. The range's leader is A if `role` is `master`, and C otherwise.
+pub fn replica(range: RangeId, role: &str) -> RangeStatus {
     RangeStatus {
         range,
         role: role.into(),
@@ -80,27 +80,27 @@ pub fn copy(range: RangeId, role: &str) -> RangeStatus {
     }
 }
 
-/// The replicas on A: it leads range 0, and follows range 2.
+/// Returns node A's replicas: the leader of range 0, and a follower of range 2.
 pub fn replicas() -> Vec<RangeStatus> {
-    vec![copy(0, "master"), copy(2, "voter")]
+    vec![replica(0, "master"), replica(2, "voter")]
 }
 
-/// A's answer to a subcommand of CLUSTER, for a client that has reached it in this way.
-pub fn cluster_as(view: &View, reached: &Reached, line: &str) -> Reply {
+/// Returns node A's reply to a CLUSTER subcommand, with hosts chosen by `rewriter`.
+pub fn cluster_with(view: &View, rewriter: &HostRewriter, line: &str) -> Reply {
     let name = line.split(' ').next().unwrap();
-    let topology = Topology::new(view, ADDRESS, reached);
+    let topology = Topology::new(view, ADDRESS, rewriter);
     describe(name, &split(line)[1..], &topology).unwrap()
 }
 
 pub fn cluster(view: &View, line: &str) -> Reply {
-    cluster_as(view, &Reached::default(), line)
+    cluster_with(view, &HostRewriter::default(), line)
 }
 
 pub fn text(reply: Reply) -> String {
     match reply {
         Reply::Bulk(text) => String::from_utf8(text.into()).unwrap(),
         Reply::Verbatim(text) => text,
-        reply => panic!("not a text: {reply:?}"),
+        reply => panic!("not a string: {reply:?}"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What clients and monitors are told by a node that is one of three.
+//! Tests of the replies and metrics of one node in a three-node cluster.
 
 mod addresses;
 mod ring;
@@ -12,43 +12,43 @@ use trilith_frontend::consistency::{self, Quorums};
 
 use super::redirect::moved;
 use super::testing::{
-    A, ADDRESS, B, C, cluster, copy, error, in_blocks, interleaved, replicas, resp2, text,
+    A, ADDRESS, B, C, cluster, contiguous, error, interleaved, replica, replicas, resp2, text,
 };
-use super::{Reached, Topology};
+use super::{HostRewriter, Topology};
 use crate::bus::{Link, LinkState};
-use crate::server::member::Figures;
-use crate::server::tests::{ask, config, expect, send, start};
+use crate::server::member::ClusterStats;
+use crate::server::tests::{config, expect, query, send, start};
 use crate::server::{Stats, metrics};
 
 const A_ID: &str = "00000000000000000000000000000000000000a1";
 const B_ID: &str = "00000000000000000000000000000000000000b2";
 const C_ID: &str = "00000000000000000000000000000000000000c3";
 
-/// What SLOTS covers, slot by slot.
-fn covered(slots: &Reply) -> Vec<(u16, String)> {
+/// Expands a reply to CLUSTER SLOTS into the address of each slot.
+fn slot_addresses(slots: &Reply) -> Vec<(u16, String)> {
     let Reply::Array(rows) = slots else {
-        panic!("not a list");
+        panic!("not an array");
     };
-    let mut covered = Vec::new();
+    let mut slot_addresses = Vec::new();
     for row in rows {
         let Reply::Array(row) = row else {
             panic!("not a row");
         };
         let [Reply::Int(first), Reply::Int(last), Reply::Array(node)] = &row[..] else {
-            panic!("not a run: {row:?}");
+            panic!("not a slot range: {row:?}");
         };
         let [Reply::Bulk(host), Reply::Int(port), Reply::Bulk(id), _] = &node[..] else {
             panic!("not a node: {node:?}");
         };
         assert_eq!(id.len(), 40);
         let address = format!("{}:{port}", String::from_utf8_lossy(host));
-        covered.extend((*first..=*last).map(|slot| (slot as u16, address.clone())));
+        slot_addresses.extend((*first..=*last).map(|slot| (slot as u16, address.clone())));
     }
-    covered
+    slot_addresses
 }
 
 #[test]
-fn the_bytes_of_slots_are_leaders_only_run_by_run() {
+fn cluster_slots_lists_only_the_leader_of_each_slot_run() {
     let reply = cluster(&interleaved(), "slots");
     let mut expected = "*256\r\n".to_owned();
     for range in 0..256 {
@@ -62,8 +62,8 @@ fn the_bytes_of_slots_are_leaders_only_run_by_run() {
 }
 
 #[test]
-fn neighbours_of_one_leader_are_one_run() {
-    let reply = cluster(&in_blocks(), "slots");
+fn adjacent_ranges_with_the_same_leader_are_merged() {
+    let reply = cluster(&contiguous(), "slots");
     let run = |first, last, port, id| {
         format!(
             "*3\r\n:{first}\r\n:{last}\r\n*4\r\n$9\r\n127.0.0.1\r\n:{port}\r\n$40\r\n{id}\r\n*0\r\n"
@@ -79,34 +79,34 @@ fn neighbours_of_one_leader_are_one_run() {
 }
 
 #[test]
-fn every_slot_is_covered_whatever_is_not_known() {
+fn every_slot_is_covered_even_with_an_incomplete_view() {
     let views = [
         interleaved(),
-        // Before the first map.
+        // The node has no cluster map yet.
         View {
             map: None,
             routes: Vec::new(),
             ..interleaved()
         },
-        // A leader that is no member any more.
+        // The leader is no longer a member.
         View {
             routes: vec![NodeId(99); 256],
             ..interleaved()
         },
-        // All other nodes are silent, and nothing is known of routes.
+        // All other nodes are unreachable, and no routes are known.
         View {
             routes: Vec::new(),
             unreachable: [B, C].into(),
             ..interleaved()
         },
-        // A node that has been taken off the map.
+        // This node has been removed from the cluster map.
         View {
             me: NodeId(7),
             ..interleaved()
         },
     ];
     for view in views {
-        let slots = covered(&cluster(&view, "slots"));
+        let slots = slot_addresses(&cluster(&view, "slots"));
         assert!((0..SLOTS).eq(slots.iter().map(|(slot, _)| *slot)));
         let addresses = ["127.0.0.1:7000", "127.0.0.1:7001", "127.0.0.1:7002"];
         assert!(
@@ -120,10 +120,10 @@ fn every_slot_is_covered_whatever_is_not_known() {
 }
 
 #[test]
-fn the_lines_of_nodes_name_slots_and_which_node_is_silent() {
+fn cluster_nodes_lists_slots_and_flags_unreachable_nodes() {
     let view = View {
         unreachable: [C].into(),
-        ..in_blocks()
+        ..contiguous()
     };
     assert_eq!(
         text(cluster(&view, "nodes")),
@@ -137,22 +137,22 @@ fn the_lines_of_nodes_name_slots_and_which_node_is_silent() {
 }
 
 #[test]
-fn shards_are_one_a_node() {
-    let reply = cluster(&in_blocks(), "shards");
-    let shown = resp2(&reply);
+fn cluster_shards_has_one_shard_per_node() {
+    let reply = cluster(&contiguous(), "shards");
+    let encoded = resp2(&reply);
     let first = format!(
         "*3\r\n*4\r\n$5\r\nslots\r\n*2\r\n:0\r\n:8191\r\n$5\r\nnodes\r\n*1\r\n*14\r\n$2\r\nid\r\n$40\r\n{A_ID}\r\n\
          $4\r\nport\r\n:7000\r\n$2\r\nip\r\n$9\r\n127.0.0.1\r\n$8\r\nendpoint\r\n$9\r\n127.0.0.1\r\n\
          $4\r\nrole\r\n$6\r\nmaster\r\n$18\r\nreplication-offset\r\n:0\r\n$6\r\nhealth\r\n$6\r\nonline\r\n"
     );
-    assert!(shown.starts_with(&first), "{shown}");
+    assert!(encoded.starts_with(&first), "{encoded}");
 }
 
 #[test]
-fn the_state_is_ok_even_with_a_silent_leader() {
+fn cluster_state_is_ok_even_with_an_unreachable_leader() {
     let view = View {
         unreachable: [C].into(),
-        ..in_blocks()
+        ..contiguous()
     };
     let info = text(cluster(&view, "info"));
     assert!(info.starts_with("cluster_state:ok\r\n"), "{info}");
@@ -168,11 +168,11 @@ fn the_state_is_ok_even_with_a_silent_leader() {
 }
 
 #[test]
-fn moved_says_for_every_slot_what_slots_says() {
-    for view in [interleaved(), in_blocks()] {
-        let reached = Reached::default();
-        let topology = Topology::new(&view, "127.0.0.1:7000", &reached);
-        let slots = covered(&cluster(&view, "slots"));
+fn moved_agrees_with_cluster_slots_for_every_slot() {
+    for view in [interleaved(), contiguous()] {
+        let rewriter = HostRewriter::default();
+        let topology = Topology::new(&view, "127.0.0.1:7000", &rewriter);
+        let slots = slot_addresses(&cluster(&view, "slots"));
         for (slot, address) in slots {
             let endpoint = topology.endpoint(topology.leader(slot));
             assert_eq!(endpoint.to_string(), address);
@@ -180,27 +180,27 @@ fn moved_says_for_every_slot_what_slots_says() {
     }
 }
 
-/// A key of a slot that the node leads by this view.
-fn key_of(node: NodeId, view: &View) -> String {
-    let reached = Reached::default();
-    let topology = Topology::new(view, "", &reached);
+/// Returns a key in a slot that `node` leads according to `view`.
+fn key_led_by(node: NodeId, view: &View) -> String {
+    let rewriter = HostRewriter::default();
+    let topology = Topology::new(view, "", &rewriter);
     let mut keys = (0..).map(|number| format!("key{number}"));
     keys.find(|key| topology.leader(slot_of(key.as_bytes())) == node)
         .unwrap()
 }
 
-/// What A answers in place of running a command, to a client that knows the map.
+/// Returns the redirection that node A sends to a cluster-aware client for a command, if any.
 fn redirection(view: &View, line: &str, reads_replicas: bool, leads: &[RangeId]) -> Option<String> {
-    let reached = Reached::default();
-    let topology = Topology::new(view, ADDRESS, &reached);
+    let rewriter = HostRewriter::default();
+    let topology = Topology::new(view, ADDRESS, &rewriter);
     let leads = |range| leads.contains(&range);
     moved(&parse(line).unwrap(), &topology, reads_replicas, leads).map(error)
 }
 
 #[test]
-fn keys_that_another_node_leads_are_moved() {
+fn keys_led_by_another_node_are_redirected() {
     let view = interleaved();
-    let (own, other) = (key_of(A, &view), key_of(B, &view));
+    let (own, other) = (key_led_by(A, &view), key_led_by(B, &view));
     let to_b = format!("MOVED {} 127.0.0.1:7001", slot_of(other.as_bytes()));
     let crossslot = "CROSSSLOT Keys in request don't hash to the same slot";
     for (line, expected) in [
@@ -216,43 +216,43 @@ fn keys_that_another_node_leads_are_moved() {
 }
 
 #[test]
-fn a_node_that_has_just_taken_the_lead_serves_whatever_the_view_says() {
+fn a_new_leader_serves_despite_a_stale_view() {
     let view = interleaved();
-    let other = key_of(B, &view);
+    let other = key_led_by(B, &view);
     let range = range_of_slot(slot_of(other.as_bytes())).into();
     let set = format!("SET {other} 1");
     assert_eq!(redirection(&view, &set, false, &[range]), None);
 }
 
 #[test]
-fn a_node_that_only_guesses_at_the_leader_forwards() {
+fn a_command_is_forwarded_if_the_leader_is_unconfirmed() {
     let mut view = interleaved();
-    let other = key_of(B, &view);
+    let other = key_led_by(B, &view);
     view.has_leader[usize::from(range_of_slot(slot_of(other.as_bytes())))] = false;
     let set = format!("SET {other} 1");
     assert_eq!(redirection(&view, &set, false, &[]), None);
 }
 
 #[test]
-fn readonly_lets_a_replica_answer_reads_and_moves_writes() {
+fn readonly_serves_reads_from_a_follower_and_redirects_writes() {
     let view = interleaved();
-    let other = key_of(C, &view);
+    let other = key_led_by(C, &view);
     assert_eq!(redirection(&view, &format!("GET {other}"), true, &[]), None);
     assert!(redirection(&view, &format!("SET {other} 1"), true, &[]).is_some());
 }
 
 #[tokio::test]
-async fn keys_of_several_slots_are_refused_to_clients_that_know_of_slots() {
+async fn cross_slot_commands_are_rejected_for_cluster_aware_clients() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
-    // To ask about the cluster is not to know the map.
+    // CLUSTER KEYSLOT does not make a client cluster-aware.
     send(&mut client, b"CLUSTER KEYSLOT a\r\nMSET a 1 b 2\r\n").await;
     expect(&mut client, ":15495\r\n+OK\r\n").await;
-    let refused = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
+    let crossslot = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
     for subcommand in ["SLOTS", "SHARDS", "NODES"] {
-        ask(&mut client, &format!("CLUSTER {subcommand}")).await;
+        query(&mut client, &format!("CLUSTER {subcommand}")).await;
         send(&mut client, b"MSET {t}a 1 {t}b 2\r\nMSET a 1 b 2\r\n").await;
-        expect(&mut client, &format!("+OK\r\n{refused}")).await;
+        expect(&mut client, &format!("+OK\r\n{crossslot}")).await;
         send(&mut client, b"RESET\r\nMSET a 1 b 2\r\n").await;
         expect(&mut client, "+RESET\r\n+OK\r\n").await;
     }
@@ -262,34 +262,34 @@ async fn keys_of_several_slots_are_refused_to_clients_that_know_of_slots() {
 async fn the_keys_of_a_slot_are_counted_and_listed() {
     let server = start(&[]).await;
     let client = &mut server.connect().await;
-    assert_eq!(ask(client, "MSET {a}1 x {a}2 y b z").await, Reply::OK);
-    let count = ask(client, "CLUSTER COUNTKEYSINSLOT 15495").await;
+    assert_eq!(query(client, "MSET {a}1 x {a}2 y b z").await, Reply::OK);
+    let count = query(client, "CLUSTER COUNTKEYSINSLOT 15495").await;
     assert_eq!(count, Reply::Int(2));
-    let count = ask(client, "CLUSTER COUNTKEYSINSLOT 15494").await;
+    let count = query(client, "CLUSTER COUNTKEYSINSLOT 15494").await;
     assert_eq!(count, Reply::Int(0));
-    let keys = resp2(&ask(client, "CLUSTER GETKEYSINSLOT 15495 1").await);
+    let keys = resp2(&query(client, "CLUSTER GETKEYSINSLOT 15495 1").await);
     assert!(keys.starts_with("*1\r\n$4\r\n{a}"), "{keys}");
     for line in ["CLUSTER COUNTKEYSINSLOT 16384", "CLUSTER COUNTKEYSINSLOT x"] {
-        assert_eq!(error(ask(client, line).await), "ERR Invalid slot");
+        assert_eq!(error(query(client, line).await), "ERR Invalid slot");
     }
 }
 
 #[test]
-fn links_say_where_they_lead() {
+fn cluster_links_lists_connected_peers() {
     let link = |node, state| Link {
         node,
         state,
         ..Link::default()
     };
     let links = [link(B, LinkState::Connected), link(C, LinkState::default())];
-    let shown = resp2(&super::answer::links(&links));
+    let encoded = resp2(&super::commands::links(&links));
     let expected =
         format!("*1\r\n*12\r\n$9\r\ndirection\r\n$2\r\nto\r\n$4\r\nnode\r\n$40\r\n{B_ID}\r\n");
-    assert!(shown.starts_with(&expected), "{shown}");
+    assert!(encoded.starts_with(&expected), "{encoded}");
 }
 
 #[tokio::test]
-async fn what_redis_cluster_is_operated_by_is_refused_with_what_to_do() {
+async fn redis_cluster_admin_commands_are_rejected_with_a_remedy() {
     let server = start(&[]).await;
     let client = &mut server.connect().await;
     for (line, hint) in [
@@ -302,16 +302,19 @@ async fn what_redis_cluster_is_operated_by_is_refused_with_what_to_do() {
         ("CLUSTER REPLICAS nobody", "Unknown node"),
         ("ASKING", "without ASKING"),
     ] {
-        let text = error(ask(client, line).await);
+        let text = error(query(client, line).await);
         assert!(text.contains(hint), "{line}: {text}");
     }
-    let none = cluster(&interleaved(), &format!("replicas {B_ID}"));
-    assert_eq!(none, Reply::Array(Vec::new()));
-    assert!(matches!(ask(client, "CLUSTER HELP").await, Reply::Array(_)));
+    let no_replicas = cluster(&interleaved(), &format!("replicas {B_ID}"));
+    assert_eq!(no_replicas, Reply::Array(Vec::new()));
+    assert!(matches!(
+        query(client, "CLUSTER HELP").await,
+        Reply::Array(_)
+    ));
 }
 
 #[tokio::test]
-async fn hello_tells_of_the_cluster() {
+async fn hello_and_info_report_cluster_mode() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"HELLO 2\r\n").await;
@@ -321,7 +324,7 @@ async fn hello_tells_of_the_cluster() {
          $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n",
     )
     .await;
-    let info = text(ask(&mut client, "INFO replication cluster").await);
+    let info = text(query(&mut client, "INFO replication cluster").await);
     let replication =
         "# Replication\r\nrole:master\r\nconnected_slaves:0\r\nmaster_repl_offset:0\r\nquorum_n:";
     assert!(info.starts_with(replication), "{info}");
@@ -333,9 +336,9 @@ async fn hello_tells_of_the_cluster() {
 
 #[test]
 fn info_and_the_metrics_count_members_and_replicas() {
-    let replicas = [replicas(), vec![copy(META, "master")]].concat();
-    let figures = Figures::of(&interleaved(), &replicas, &[]);
-    let fields = [figures.replication(), figures.cluster()].concat();
+    let replicas = [replicas(), vec![replica(META, "master")]].concat();
+    let stats = ClusterStats::new(&interleaved(), &replicas, &[]);
+    let fields = [stats.replication(), stats.cluster()].concat();
     let fields = fields.iter().map(|(name, value)| format!("{name}:{value}"));
     assert_eq!(
         fields.collect::<Vec<_>>().join(" "),
@@ -344,7 +347,7 @@ fn info_and_the_metrics_count_members_and_replicas() {
          semantics:5 members:3 members_silent:0 ranges_in_place:0 ranges_moving:0 snapshot_sent_bytes:0 links:0"
     );
     let shared = crate::server::shared::new_shared(config(&[]), 0);
-    let page = metrics::metrics(&shared, &Stats::default(), &figures);
+    let page = metrics::metrics(&shared, &Stats::default(), &stats);
     for line in [
         "trilith_members 3",
         "trilith_ranges_mastered 1",
@@ -359,7 +362,7 @@ fn consistency(arguments: &str, quorums: &mut Quorums) -> Reply {
 }
 
 #[test]
-fn a_connection_may_ask_for_more_copies_but_not_for_fewer() {
+fn a_connection_can_raise_its_quorums_but_not_lower_them() {
     let quorums = &mut Quorums::default();
     for line in ["R 2 W 3", "W 3"] {
         assert_eq!(consistency(line, quorums), Reply::OK, "{line}");
@@ -373,19 +376,19 @@ fn a_connection_may_ask_for_more_copies_but_not_for_fewer() {
     for line in ["W 1", "W 4", "R 0", "R", "W x", "R 3 WEAK", "DEFAULT W 2"] {
         assert!(consistency(line, quorums).is_error(), "{line}");
     }
-    // What was refused has changed nothing.
+    // The rejected requests have changed nothing.
     assert!(quorums.consistency.weak);
     assert_eq!(consistency("DEFAULT", quorums), Reply::OK);
     assert_eq!(quorums.consistency, Consistency::default());
 }
 
 #[test]
-fn wait_answers_how_many_others_are_sure_to_have_what_was_written() {
+fn wait_counts_the_followers_guaranteed_to_have_the_writes() {
     let (session, mut replicas) = (&mut Quorums::default(), replicas());
     let followers =
         |session: &_, replicas: &_| consistency::followers(session, &interleaved(), replicas);
     assert_eq!(followers(session, &replicas[..]), 1);
-    // A range that is still to be replicated acknowledges by itself.
+    // A range that is not replicated yet acknowledges writes without any follower.
     replicas[1].w = 1;
     assert_eq!(followers(session, &replicas), 0);
     assert_eq!(consistency("W 3", session), Reply::OK);

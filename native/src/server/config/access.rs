@@ -39,7 +39,7 @@ pub struct Password(Zeroizing<String>);
 
 impl Password {
     /// Converts a password sent by a client. Invalid UTF-8 becomes U+FFFD.
-    pub fn of_bytes(bytes: &[u8]) -> Self {
+    pub fn from_bytes(bytes: &[u8]) -> Self {
         Self(Zeroizing::new(String::from_utf8_lossy(bytes).into()))
     }
 
@@ -80,8 +80,8 @@ impl AccessSettings {
         self.requirepass.is_some() && self.password().is_none()
     }
 
-    /// The rules of the user `default` as long as no command has changed them.
-    pub(in crate::server) fn of_default(&self) -> String {
+    /// Returns the initial ACL rules of the user `default`.
+    pub(in crate::server) fn default_user_rules(&self) -> String {
         default_user_rules(self.password().unwrap_or_default())
     }
 }

@@ -1,4 +1,4 @@
-//! The options of `serve` that are about the archive.
+//! The options of `serve` for the archive.
 
 use std::time::Duration;
 
@@ -26,8 +26,8 @@ pub struct ArchiveSettings {
     )]
     pub archive_fsync: ArchiveFsync,
     /// Maximum age and total size of the old files kept after an AOF rewrite, for point-in-time restore. 0 keeps none.
-    #[arg(long, value_name = "TIME,SIZE", default_value = "24h,1gb", value_parser = Retain::parse, env = "TRILITH_ARCHIVE_RETAIN")]
-    pub archive_retain: Retain,
+    #[arg(long, value_name = "TIME,SIZE", default_value = "24h,1gb", value_parser = Retention::parse, env = "TRILITH_ARCHIVE_RETAIN")]
+    pub archive_retain: Retention,
     /// Rewrite the AOF when it has grown by this percentage since the last rewrite. 0 disables automatic rewrites.
     #[arg(
         long,
@@ -86,30 +86,30 @@ pub enum Switch {
 
 /// The maximum age and total size of archive files that a rewrite has replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retain {
-    time: Duration,
-    bytes: u64,
+pub struct Retention {
+    max_age: Duration,
+    max_bytes: u64,
 }
 
-impl Retain {
+impl Retention {
     fn parse(text: &str) -> Result<Self, String> {
-        const HOW: &str = "expected a duration and a size, such as 24h,1gb, or 0";
+        const FORMAT_ERROR: &str = "expected a duration and a size, such as 24h,1gb, or 0";
         if text.trim() == "0" {
             return Ok(Self {
-                time: Duration::ZERO,
-                bytes: 0,
+                max_age: Duration::ZERO,
+                max_bytes: 0,
             });
         }
-        let (time, size) = text.split_once([',', ' ']).ok_or(HOW)?;
+        let (time, size) = text.split_once([',', ' ']).ok_or(FORMAT_ERROR)?;
         Ok(Self {
-            time: Duration::from_secs(parse_time_with_unit(time)?),
-            bytes: parse_size(size)?,
+            max_age: Duration::from_secs(parse_time_with_unit(time)?),
+            max_bytes: parse_size(size)?,
         })
     }
 }
 
 impl ArchiveSettings {
-    /// As the engine takes them.
+    /// Converts the settings to the engine's options.
     pub(in crate::server) fn options(&self) -> ArchiveOptions {
         ArchiveOptions {
             aof: self.appendonly == Switch::Yes,
@@ -120,27 +120,30 @@ impl ArchiveSettings {
             },
             rewrite_percent: self.auto_aof_rewrite_percentage,
             rewrite_least_bytes: self.auto_aof_rewrite_min_size,
-            retain: self.archive_retain.time,
-            retain_bytes: self.archive_retain.bytes,
-            // The store hears of all points once it is open.
+            retain: self.archive_retain.max_age,
+            retain_bytes: self.archive_retain.max_bytes,
+            // The store receives all save points once it is open.
             save_every: self.save.longest(),
             ..ArchiveOptions::default()
         }
     }
 
-    /// As CONFIG GET answers them.
+    /// Returns the settings as CONFIG GET reports them.
     pub(in crate::server) fn settings(&self) -> Vec<(&'static str, String)> {
         let switch = match self.appendonly {
             Switch::Yes => "yes",
             Switch::No => "no",
         };
-        let Retain { time, bytes } = self.archive_retain;
+        let Retention { max_age, max_bytes } = self.archive_retain;
         vec![
             ("appenddirname", "appendonlydir".to_owned()),
             ("appendfilename", "appendonly.aof".to_owned()),
             ("appendonly", switch.to_owned()),
             ("archive-fsync", self.archive_fsync.name().to_owned()),
-            ("archive-retain", format!("{}s,{bytes}b", time.as_secs())),
+            (
+                "archive-retain",
+                format!("{}s,{max_bytes}b", max_age.as_secs()),
+            ),
             (
                 "auto-aof-rewrite-min-size",
                 self.auto_aof_rewrite_min_size.to_string(),
@@ -161,13 +164,13 @@ mod tests {
     use super::*;
     use crate::cli::Cli;
 
-    fn archive(words: &[&str]) -> Result<ArchiveSettings, clap::Error> {
-        let words = ["trilith"].iter().chain(words);
-        Ok(Cli::try_parse_from(words)?.serve.archive)
+    fn archive(args: &[&str]) -> Result<ArchiveSettings, clap::Error> {
+        let args = ["trilith"].iter().chain(args);
+        Ok(Cli::try_parse_from(args)?.serve.archive)
     }
 
     #[test]
-    fn both_are_on_and_go_off_by_one_setting_each() {
+    fn aof_and_snapshots_are_on_by_default_and_can_be_disabled() {
         let on = archive(&[]).unwrap().options();
         assert!(on.aof);
         assert_eq!(on.save_every, Some(Duration::from_secs(300)));
@@ -179,17 +182,17 @@ mod tests {
     }
 
     #[test]
-    fn times_and_sizes_are_read() {
-        let kept = |text: &str| {
+    fn archive_retain_parses_durations_and_sizes() {
+        let retention = |text: &str| {
             let options = archive(&["--archive-retain", text]).ok()?.options();
             Some((options.retain.as_secs(), options.retain_bytes))
         };
-        assert_eq!(kept("90m,5mb"), Some((5400, 5 << 20)));
-        assert_eq!(kept("2d 1k"), Some((172_800, 1000)));
-        assert_eq!(kept("86400s,1073741824b"), Some((86_400, 1 << 30)));
-        assert_eq!(kept("0"), Some((0, 0)));
+        assert_eq!(retention("90m,5mb"), Some((5400, 5 << 20)));
+        assert_eq!(retention("2d 1k"), Some((172_800, 1000)));
+        assert_eq!(retention("86400s,1073741824b"), Some((86_400, 1 << 30)));
+        assert_eq!(retention("0"), Some((0, 0)));
         for text in ["", "24h", "1gb", "1gb,24h", "1y,1gb"] {
-            assert_eq!(kept(text), None, "{text:?}");
+            assert_eq!(retention(text), None, "{text:?}");
         }
     }
 }

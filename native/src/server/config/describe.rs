@@ -21,8 +21,8 @@ pub fn default_of(arg: &Arg) -> Option<String> {
 pub fn value_list(arg: &Arg) -> Option<String> {
     let values = arg.get_possible_values();
     let names: Vec<&str> = values.iter().map(|value| value.get_name()).collect();
-    let is_evident = matches!(names[..], [] | ["yes", "no"] | ["true", "false"]);
-    (!is_evident && described_values(arg).is_empty()).then(|| names.join(", "))
+    let is_trivial = matches!(names[..], [] | ["yes", "no"] | ["true", "false"]);
+    (!is_trivial && described_values(arg).is_empty()).then(|| names.join(", "))
 }
 
 /// The possible values of an option that have a description, each with that description.
@@ -37,7 +37,7 @@ pub fn described_values(arg: &Arg) -> Vec<(String, String)> {
         .collect()
 }
 
-/// [`described_values`] as an indented table of at most `width` columns.
+/// Formats [`described_values`] as an indented table of at most `width` columns.
 pub fn value_lines(arg: &Arg, width: usize) -> Vec<String> {
     let values = described_values(arg);
     let longest = values.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
@@ -55,13 +55,13 @@ pub fn value_lines(arg: &Arg, width: usize) -> Vec<String> {
 /// Breaks ASCII text into lines of at most `width` columns.
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
+    for arg in text.split_whitespace() {
         match lines.last_mut() {
-            Some(line) if line.len() + 1 + word.len() <= width => {
+            Some(line) if line.len() + 1 + arg.len() <= width => {
                 line.push(' ');
-                line.push_str(word);
+                line.push_str(arg);
             }
-            _ => lines.push(word.to_owned()),
+            _ => lines.push(arg.to_owned()),
         }
     }
     lines

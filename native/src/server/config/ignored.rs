@@ -1,4 +1,4 @@
-//! Flags and environment variables for [Redis's settings without effect](IGNORED). `--help` lists only their names.
+//! Flags and environment variables for [Redis settings that have no effect](IGNORED). `--help` lists only their names.
 
 use std::sync::LazyLock;
 
@@ -8,16 +8,16 @@ use trilith_frontend::live_settings::{IGNORED, IgnoredSetting};
 
 use super::archive::Switch;
 
-/// The variable and the default of each setting. clap borrows them for as long as the program runs.
-static TEXTS: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
-    let texts = |setting: &IgnoredSetting| {
+/// The environment variable name and default value of each setting. Static because clap borrows them for `'static`.
+static ENV_AND_DEFAULT: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
+    let env_and_default = |setting: &IgnoredSetting| {
         let name = setting.name.to_ascii_uppercase().replace('-', "_");
         [format!("TRILITH_{name}"), setting.format(setting.default)]
     };
-    IGNORED.iter().map(texts).collect()
+    IGNORED.iter().map(env_and_default).collect()
 });
 
-/// Their values, in the order of [`IGNORED`].
+/// The values of the ignored settings, in the order of [`IGNORED`].
 #[derive(Clone, Debug)]
 pub struct IgnoredSettings(pub(in crate::server) Vec<i64>);
 
@@ -43,7 +43,7 @@ impl Args for IgnoredSettings {
                 .help("Accepted for compatibility with Redis, without effect")
                 .hide(true)
         };
-        command.args(IGNORED.iter().zip(&*TEXTS).map(arg))
+        command.args(IGNORED.iter().zip(&*ENV_AND_DEFAULT).map(arg))
     }
 
     fn augment_args_for_update(command: Command) -> Command {

@@ -1,4 +1,4 @@
-//! The options of `serve` for what may change later.
+//! The `serve` options that can be changed at runtime.
 
 use clap::Args;
 
@@ -95,7 +95,7 @@ pub struct LimitSettings {
 /// Settings of the slow log, latency monitor, ACL log and keyspace notifications.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Logging and monitoring")]
-pub struct WatchSettings {
+pub struct MonitoringSettings {
     /// Record commands slower than this in the slow log (SLOWLOG). 0 records every command; -1 disables the slow log.
     #[arg(
         long,
@@ -154,8 +154,8 @@ pub struct WatchSettings {
 }
 
 impl LimitSettings {
-    /// `pubsub-buffer-limit` at startup. If both options are given it has precedence, as nearly every redis.conf has
-    /// the other.
+    /// Returns `pubsub-buffer-limit` at startup. It takes precedence over `client-output-buffer-limit`, which nearly every
+    /// redis.conf sets.
     pub(in crate::server) fn initial_pubsub_limit(&self) -> i64 {
         match parse_size(DEFAULT_PUBSUB_LIMIT) == Ok(self.pubsub_buffer_limit) {
             true => self.client_output_buffer_limit.pubsub_buffer_limit(),

@@ -1,4 +1,4 @@
-//! The options that make a node one of a cluster.
+//! The `serve` options for cluster membership.
 
 use std::path::{Path, PathBuf};
 
@@ -110,13 +110,13 @@ pub struct Membership {
 
 /// Parses the value of `--mode`.
 pub(crate) fn mode_parser() -> impl TypedValueParser<Value = Mode> {
-    let values = Mode::ALL.map(|mode| PossibleValue::new(mode.name()).help(meaning(mode)));
+    let values = Mode::ALL.map(|mode| PossibleValue::new(mode.name()).help(mode_help(mode)));
     PossibleValuesParser::new(values)
         .map(|name| Mode::from_name(name.as_bytes()).unwrap_or_default())
 }
 
-/// What a mode means for clients.
-fn meaning(mode: Mode) -> &'static str {
+/// Returns the help text of a mode.
+fn mode_help(mode: Mode) -> &'static str {
     match mode {
         Mode::Cluster => {
             "Keys are sharded over the nodes, as in Redis Cluster. With several nodes, the keys of a transaction or \
@@ -129,8 +129,8 @@ fn meaning(mode: Mode) -> &'static str {
 }
 
 impl Membership {
-    /// The mode of a cluster that this node founds.
-    pub fn founding_mode(&self) -> Mode {
+    /// Returns the mode of a cluster that this node bootstraps.
+    pub fn bootstrap_mode(&self) -> Mode {
         self.mode.unwrap_or(match self.cluster_enabled {
             Some(Switch::No) => Mode::Standalone,
             Some(Switch::Yes) | None => Mode::Cluster,
@@ -138,10 +138,10 @@ impl Membership {
     }
 
     /// The addresses given with `--join`.
-    pub fn contacts(&self) -> Vec<String> {
-        let named = self.join.iter().flat_map(|named| named.split(','));
-        let named = named.map(|contact| contact.trim().to_owned());
-        named.filter(|contact| !contact.is_empty()).collect()
+    pub fn seeds(&self) -> Vec<String> {
+        let addresses = self.join.iter().flat_map(|addresses| addresses.split(','));
+        let addresses = addresses.map(|address| address.trim().to_owned());
+        addresses.filter(|address| !address.is_empty()).collect()
     }
 
     /// Whether the cluster bus has neither a secret nor a certificate.
@@ -152,9 +152,9 @@ impl Membership {
     /// The certificate, key and CA files for the cluster bus, if all three are set.
     pub fn bus_tls(&self) -> Option<[&Path; 3]> {
         let files = [&self.bus_tls_cert, &self.bus_tls_key, &self.bus_tls_ca];
-        let [Some(certificate), Some(key), Some(authority)] = files else {
+        let [Some(certificate), Some(key), Some(ca)] = files else {
             return None;
         };
-        Some([certificate, key, authority])
+        Some([certificate, key, ca])
     }
 }

@@ -21,7 +21,7 @@ use trilith_frontend::units::{parse_nonzero_size, parse_seconds, parse_size};
 use super::tls::TlsSettings;
 use eviction::EvictionSettings;
 use ignored::IgnoredSettings;
-use limits::{LimitSettings, WatchSettings};
+use limits::{LimitSettings, MonitoringSettings};
 use sentinel::SentinelSettings;
 
 pub use access::{AccessSettings, Password};
@@ -224,7 +224,7 @@ pub struct Config {
     pub log_format: LogFormat,
     /// Slow log, latency monitor, ACL log and keyspace notifications.
     #[command(flatten)]
-    pub watch: WatchSettings,
+    pub watch: MonitoringSettings,
     /// Redis's settings that are accepted for compatibility.
     #[command(flatten)]
     pub ignored: IgnoredSettings,
@@ -266,7 +266,7 @@ impl AppendFsync {
 
 /// The minimum severity of log messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the variants are self-explanatory")]
 pub enum LogLevel {
     #[value(alias = "nothing")]
     Error,
@@ -307,7 +307,7 @@ fn parse_stall_timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Permissions of a file, such as 770.
+/// Parses octal file permissions, such as 770.
 #[cfg(unix)]
 fn parse_mode(text: &str) -> Result<u32, String> {
     let mode = u32::from_str_radix(text, 8).ok();
@@ -315,8 +315,8 @@ fn parse_mode(text: &str) -> Result<u32, String> {
         .ok_or_else(|| "expected octal permissions, such as 770".to_owned())
 }
 
-/// How many processors this process may use.
-pub(crate) fn processors() -> usize {
+/// Returns the number of CPUs that this process may use.
+pub(crate) fn cpu_count() -> usize {
     std::thread::available_parallelism().map_or(1, |count| count.get())
 }
 
@@ -329,8 +329,8 @@ impl Config {
     /// The number of threads that serve clients and other nodes.
     pub fn thread_count(&self) -> usize {
         match self.threads {
-            // One is left to syncs, flushes and compactions.
-            0 => (processors() - 1).max(1),
+            // Leave one CPU for syncs, flushes and compactions.
+            0 => (cpu_count() - 1).max(1),
             threads => threads.into(),
         }
     }
@@ -378,7 +378,7 @@ mod tests {
     use crate::cli::{Action, Cli};
 
     #[test]
-    fn options_stand_with_and_without_the_subcommand() {
+    fn options_are_accepted_with_and_without_the_subcommand() {
         let cli = Cli::try_parse_from(["trilith", "--port", "7000"]).unwrap();
         assert!(cli.action.is_none());
         assert_eq!(cli.serve.port, 7000);
@@ -409,14 +409,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_has_as_many_threads_as_it_is_told_or_a_thread_for_each_processor() {
-        let served = |threads| Cli::try_parse_from(["trilith", "--threads", threads]);
-        assert_eq!(served("3").unwrap().serve.thread_count(), 3);
+    fn the_thread_count_defaults_to_one_less_than_the_cpus() {
+        let parse = |threads| Cli::try_parse_from(["trilith", "--threads", threads]);
+        assert_eq!(parse("3").unwrap().serve.thread_count(), 3);
         assert_eq!(
-            served("0").unwrap().serve.thread_count(),
-            processors().max(2) - 1
+            parse("0").unwrap().serve.thread_count(),
+            cpu_count().max(2) - 1
         );
-        assert!(served("1025").is_err());
+        assert!(parse("1025").is_err());
     }
 
     #[test]
@@ -430,18 +430,21 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_has_to_be_asked_for() {
-        let asked = |words: &[&str]| {
-            let words = ["trilith", "serve"].iter().chain(words);
-            match Cli::try_parse_from(words).unwrap().action {
+    fn recovery_from_the_archive_is_opt_in() {
+        let recover_when = |args: &[&str]| {
+            let args = ["trilith", "serve"].iter().chain(args);
+            match Cli::try_parse_from(args).unwrap().action {
                 Some(Action::Serve(config)) => config.recover_from_archive,
                 _ => panic!("not serve"),
             }
         };
-        assert_eq!(asked(&[]), None);
-        assert_eq!(asked(&["--recover-from-archive"]), Some(RecoverWhen::Open));
+        assert_eq!(recover_when(&[]), None);
         assert_eq!(
-            asked(&["--recover-from-archive=verify", "--port", "1"]),
+            recover_when(&["--recover-from-archive"]),
+            Some(RecoverWhen::Open)
+        );
+        assert_eq!(
+            recover_when(&["--recover-from-archive=verify", "--port", "1"]),
             Some(RecoverWhen::Verify)
         );
     }

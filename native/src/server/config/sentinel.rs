@@ -29,7 +29,7 @@ pub struct SentinelSettings {
     pub sentinel_name: String,
 }
 
-/// Events separate their fields with spaces, and INFO with commas.
+/// Parses `--sentinel-name`. Spaces and commas are invalid: they separate the fields of Sentinel events and of INFO.
 fn parse_name(text: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte);
     if text.is_empty() || !text.bytes().all(is_allowed) {
@@ -39,12 +39,12 @@ fn parse_name(text: &str) -> Result<String, String> {
 }
 
 impl SentinelSettings {
-    /// The Sentinel port, if there is one.
+    /// The Sentinel port, or `None` if it is disabled.
     pub fn port(&self) -> Option<u16> {
         Some(self.sentinel_port).filter(|&port| port != 0)
     }
 
-    /// Fails if Sentinel would send clients that use TLS to a plaintext port.
+    /// Fails if Sentinel would direct TLS clients to a plaintext port.
     pub(crate) fn check_tls(&self, port: u16, tls_port: Option<u16>) -> Result<(), Failure> {
         if self.port().is_none() || tls_port.is_none_or(|tls_port| tls_port == port) {
             return Ok(());
@@ -56,7 +56,7 @@ impl SentinelSettings {
         ))
     }
 
-    /// Fails if the cluster has no single leader to name.
+    /// Fails if Sentinel is enabled in cluster mode, which has no single leader to report.
     pub(crate) fn check_mode(&self, mode: Mode) -> Result<(), Failure> {
         if self.port().is_none() || mode == Mode::Standalone {
             return Ok(());
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_break_the_fields_of_an_event() {
+    fn names_with_field_separators_are_rejected() {
         assert!(parse_name("jobs-eu_1.prod").is_ok());
         for name in ["", "two words", "a,b", "a\r\n"] {
             assert!(parse_name(name).is_err(), "{name:?}");

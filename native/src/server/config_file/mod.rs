@@ -1,13 +1,13 @@
-//! The file of settings: the options of `trilith serve` by their long names, in TOML or as in a `redis.conf`. Options
-//! and variables count before what it says, and so does what CONFIG REWRITE has written beside the store because it
-//! could not write that file.
+//! The configuration file: the long options of `trilith serve`, in TOML or `redis.conf` format. Flags and environment
+//! variables override it. So does the file that CONFIG REWRITE creates in the data directory if the configuration file is
+//! read-only.
 
-mod counterparts;
-mod own_form;
-mod redis_form;
+mod redis_compat;
+mod redis_format;
 mod security;
 mod template;
 mod text;
+mod toml_format;
 
 use std::error::Error;
 use std::fmt;
@@ -22,55 +22,55 @@ use super::config::Config;
 use crate::failure::Failure;
 use crate::permissions::advice_if_unreadable;
 
-pub use security::{check_password_is_kept, check_variables};
+pub use security::{check_env_vars, check_password_is_kept};
 pub use template::template;
-pub use text::Text;
+pub use text::TextFile;
 
-/// Settings that make no sense in the file.
-const NOT_IN_FILE: [&str; 3] = ["config", "help", "version"];
+/// Options that are not valid in a configuration file.
+const CLI_ONLY: [&str; 3] = ["config", "help", "version"];
 
-/// Where CONFIG REWRITE writes if the file of settings cannot be written: services often may only read it.
-pub fn rewritten_in(data: &Path) -> PathBuf {
-    data.join("settings.toml")
+/// Returns the file that CONFIG REWRITE writes if the configuration file is read-only, as is common for services.
+pub fn override_path(data_dir: &Path) -> PathBuf {
+    data_dir.join("settings.toml")
 }
 
-/// What a file says of one setting.
+/// One setting in a configuration file.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// As the option has it, without the dashes before it.
+    /// The long option name, without the leading dashes.
     pub name: String,
     pub value: String,
-    /// From 1 on.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// Where the value is in the text.
-    pub at: Range<usize>,
-    /// Where it is set before that, in a `redis.conf`: a later line replaces an earlier one, or adds to it.
-    pub earlier: Vec<Range<usize>>,
+    /// The byte range of the value in the text.
+    pub span: Range<usize>,
+    /// The spans of the setting's earlier values in a `redis.conf`, where a later line replaces or extends an earlier one.
+    pub earlier_spans: Vec<Range<usize>>,
 }
 
-/// What is wrong with a file, and in which line.
+/// An error in a configuration file, with its line number.
 #[derive(Debug)]
-pub struct Wrong {
-    what: String,
+pub struct ParseError {
+    message: String,
     line: usize,
 }
 
-/// The settings of a file.
+/// A parsed configuration file.
 #[derive(Debug)]
-pub struct Content {
+pub struct ParsedConfig {
     pub entries: Vec<Entry>,
-    /// Whether it is written as a `redis.conf`.
+    /// Whether the file is in `redis.conf` format.
     pub is_redis: bool,
-    /// What it says and is not applied.
-    left_out: Vec<String>,
+    /// Descriptions of the directives that are not applied.
+    ignored: Vec<String>,
 }
 
-impl Wrong {
-    fn at(line: usize, what: String) -> Self {
-        Self { what, line }
+impl ParseError {
+    fn new(line: usize, message: String) -> Self {
+        Self { message, line }
     }
 
-    fn failure(&self, path: &Path) -> Failure {
+    fn to_failure(&self, path: &Path) -> Failure {
         Failure::new(
             format!("{}, {self}", path.display()),
             "run `trilith config` to list all settings and their defaults",
@@ -78,15 +78,18 @@ impl Wrong {
     }
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.what)
+        write!(f, "line {}: {}", self.line, self.message)
     }
 }
 
-/// The command with a file's settings as its defaults, and what is to be said of the file.
-pub fn with_file(command: Command, path: &Path) -> Result<(Command, Vec<String>), Failure> {
-    let text = Text::read(path).map_err(|error| {
+/// Returns `command` with the file's settings as its defaults, and warnings about the file.
+pub fn with_file_defaults(
+    command: Command,
+    path: &Path,
+) -> Result<(Command, Vec<String>), Failure> {
+    let file = TextFile::read(path).map_err(|error| {
         Failure::new(
             format!("cannot read configuration file {}: {error}", path.display()),
             advice_if_unreadable(path)
@@ -94,123 +97,123 @@ pub fn with_file(command: Command, path: &Path) -> Result<(Command, Vec<String>)
         )
     })?;
     let args: Vec<Arg> = settings_of(&command).cloned().collect();
-    let content = read(&text.text).map_err(|wrong| wrong.failure(path))?;
+    let parsed = parse(&file.text).map_err(|error| error.to_failure(path))?;
     let mut defaults = Vec::new();
-    for entry in &content.entries {
-        let value =
-            check(entry, &args).map_err(|what| Wrong::at(entry.line, what).failure(path))?;
+    for entry in &parsed.entries {
+        let value = validate_entry(entry, &args)
+            .map_err(|message| ParseError::new(entry.line, message).to_failure(path))?;
         defaults.extend(value.map(|(arg, value)| (arg.get_id().clone(), value)));
     }
     let with_defaults = |command: Command| {
         defaults.iter().fold(command, |command, (id, value)| {
-            // clap keeps defaults for as long as the program runs; this is done once.
+            // clap needs `'static` defaults. The leak happens only once.
             let value: &'static str = Box::leak(value.to_string().into_boxed_str());
             command.mut_arg(id, |arg| arg.default_value(value))
         })
     };
-    let mut notes = Vec::new();
-    if !content.left_out.is_empty() {
-        let left_out = content.left_out.join("; ");
-        notes.push(format!(
-            "ignoring unsupported directives in {}: {left_out}",
+    let mut warnings = Vec::new();
+    if !parsed.ignored.is_empty() {
+        let ignored = parsed.ignored.join("; ");
+        warnings.push(format!(
+            "ignoring unsupported directives in {}: {ignored}",
             path.display()
         ));
     }
     Ok((
         with_defaults(command).mut_subcommand("serve", with_defaults),
-        notes,
+        warnings,
     ))
 }
 
-/// What a text says, in either form.
-pub fn read(text: &str) -> Result<Content, Wrong> {
-    let text = &with_known_line_ends(text);
-    if redis_form::is_used(text) {
+/// Parses the text of a configuration file, in either format.
+pub fn parse(text: &str) -> Result<ParsedConfig, ParseError> {
+    let text = &normalise_line_endings(text);
+    if redis_format::is_redis_conf(text) {
         let command = Config::command();
         let known: Vec<&str> = settings_of(&command).filter_map(Arg::get_long).collect();
-        let counterparts::Translated {
-            entries, left_out, ..
-        } = counterparts::translate(&redis_form::read(text)?, &known)?;
-        return Ok(Content {
+        let redis_compat::Translation {
+            entries, ignored, ..
+        } = redis_compat::translate(&redis_format::parse(text)?, &known)?;
+        return Ok(ParsedConfig {
             entries,
             is_redis: true,
-            left_out,
+            ignored,
         });
     }
-    let entries = own_form::read(text)?;
-    for (place, entry) in entries.iter().enumerate() {
-        if let Some(first) = entries[..place]
+    let entries = toml_format::parse(text)?;
+    for (index, entry) in entries.iter().enumerate() {
+        if let Some(first) = entries[..index]
             .iter()
             .find(|first| first.name == entry.name)
         {
-            let what = format!("`{}` is already set on line {}", entry.name, first.line);
-            return Err(Wrong::at(entry.line, what));
+            let message = format!("`{}` is already set on line {}", entry.name, first.line);
+            return Err(ParseError::new(entry.line, message));
         }
     }
-    Ok(Content {
+    Ok(ParsedConfig {
         entries,
         is_redis: false,
-        left_out: Vec::new(),
+        ignored: Vec::new(),
     })
 }
 
-/// The text with line ends of old Macs, a single `\r`, made `\n`. Places stay.
-pub(super) fn with_known_line_ends(text: &str) -> String {
+/// Replaces each `\r` that no `\n` follows (classic Mac OS) with `\n`. Byte offsets are preserved.
+pub(super) fn normalise_line_endings(text: &str) -> String {
     let next = text.chars().skip(1).map(Some).chain([None]);
     let pairs = text.chars().zip(next);
     pairs
         .map(|pair| match pair {
             ('\r', next) if next != Some('\n') => '\n',
-            (push, _) => push,
+            (c, _) => c,
         })
         .collect()
 }
 
-/// The error for a name that is no setting, with the setting that is one typo away, if there is one.
-fn unknown(name: &str, args: &[Arg]) -> String {
+/// Returns the error message for an unknown setting. Suggests a setting that is one typo away, if any.
+fn unknown_setting_message(name: &str, args: &[Arg]) -> String {
     let mut known = args.iter().filter_map(Arg::get_long);
-    match known.find(|known| counterparts::is_slip(name.as_bytes(), known.as_bytes())) {
-        Some(meant) => format!("unknown setting `{name}`; did you mean `{meant}`?"),
+    match known.find(|known| redis_compat::is_typo(name.as_bytes(), known.as_bytes())) {
+        Some(suggestion) => format!("unknown setting `{name}`; did you mean `{suggestion}`?"),
         None => format!("unknown setting `{name}`"),
     }
 }
 
-/// The option that an entry sets, and to what; none if it says that there is no value, as the page with all settings
-/// does.
-pub(super) fn check<'a>(
+/// Validates an entry, and returns its option and value. Returns `None` for the empty value of an option without a default,
+/// as in the template.
+pub(super) fn validate_entry<'a>(
     entry: &'a Entry,
     args: &'a [Arg],
 ) -> Result<Option<(&'a Arg, &'a str)>, String> {
     let Entry { name, value, .. } = entry;
     let arg = args.iter().find(|arg| arg.get_long() == Some(name));
-    let arg = arg.ok_or_else(|| unknown(name, args))?;
-    // An empty password is checked like an empty flag: it is often a variable that was not set.
+    let arg = arg.ok_or_else(|| unknown_setting_message(name, args))?;
+    // An empty password is validated like an empty flag: it often comes from an unset variable.
     if value.is_empty() && arg.get_default_values().is_empty() && name != "requirepass" {
         return Ok(None);
     }
-    // Such as the tab in "C:\temp".
+    // Catches unintended escapes, such as the tab in "C:\temp".
     if value.contains(char::is_control) {
         return Err(format!(
             "`{name}` contains a control character; use single quotes for paths with backslashes"
         ));
     }
-    // The option by itself, so that nothing else can be what is wrong.
-    let alone = arg
+    // Parse the option in isolation, so that any error is about this value.
+    let isolated = arg
         .clone()
         .env(Resettable::<OsStr>::Reset)
         .requires(Resettable::<Id>::Reset);
-    let command = Command::new("setting").no_binary_name(true).arg(alone);
+    let command = Command::new("setting").no_binary_name(true).arg(isolated);
     match command.try_get_matches_from([format!("--{name}={value}")]) {
         Ok(_) => Ok(Some((arg, value))),
         Err(error) => Err(format!(
             "invalid value `{value}` for `{name}`: {}",
-            reason(&error)
+            rejection_reason(&error)
         )),
     }
 }
 
-/// Why clap refuses a value.
-fn reason(error: &clap::Error) -> String {
+/// Returns the reason why clap rejected a value.
+fn rejection_reason(error: &clap::Error) -> String {
     match (error.get(ContextKind::ValidValue), error.source()) {
         (Some(ContextValue::Strings(values)), _) if !values.is_empty() => {
             format!("expected one of {}", values.join(", "))
@@ -220,8 +223,8 @@ fn reason(error: &clap::Error) -> String {
     }
 }
 
-/// A setting's name as its option spells it: in lower case, with dashes.
-fn plain_name(name: &str) -> String {
+/// Converts a setting's name to its option's spelling: lower case, with dashes.
+fn normalise_name(name: &str) -> String {
     match name.to_ascii_lowercase().replace('_', "-") {
         name if name == "loglevel" => "log-level".to_owned(),
         name => name,
@@ -231,7 +234,7 @@ fn plain_name(name: &str) -> String {
 pub(super) fn settings_of(command: &Command) -> impl Iterator<Item = &Arg> {
     let is_setting = |arg: &&Arg| {
         let name = arg.get_long();
-        name.is_some_and(|name| !NOT_IN_FILE.contains(&name))
+        name.is_some_and(|name| !CLI_ONLY.contains(&name))
     };
     command.get_arguments().filter(is_setting)
 }
@@ -241,26 +244,26 @@ mod tests {
     use clap::{CommandFactory, FromArgMatches};
 
     use super::*;
-    use crate::cli::{Cli, in_any_case};
+    use crate::cli::{Cli, case_insensitive};
     use crate::server::config::Switch;
 
-    pub(super) fn served(text: &str, words: &[&str]) -> Result<Config, String> {
+    pub(super) fn parse_config(text: &str, args: &[&str]) -> Result<Config, String> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("settings");
         std::fs::write(&path, text).unwrap();
-        let read = with_file(in_any_case(Cli::command()), &path);
-        let (command, notes) = read.map_err(|failure| failure.what)?;
-        let words = ["trilith", "serve"].iter().chain(words);
-        let matches = command.try_get_matches_from(words);
+        let result = with_file_defaults(case_insensitive(Cli::command()), &path);
+        let (command, warnings) = result.map_err(|failure| failure.message)?;
+        let args = ["trilith", "serve"].iter().chain(args);
+        let matches = command.try_get_matches_from(args);
         let mut cli = Cli::from_arg_matches(&matches.map_err(|error| error.to_string())?).unwrap();
-        let config = cli.served().unwrap();
-        config.notes = notes;
+        let config = cli.server_config().unwrap();
+        config.notes = warnings;
         Ok(config.clone())
     }
 
     #[test]
-    fn options_count_before_the_file() {
-        let config = served(
+    fn flags_override_the_file() {
+        let config = parse_config(
             "port = 7000\nmemory = \"64mb\"\nappendonly = false\n",
             &["--port", "1"],
         );
@@ -270,14 +273,14 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_read_as_people_type_them() {
+    fn case_units_and_line_endings_are_parsed_leniently() {
         for text in [
             "appendonly = \"NO\"\ntimeout = \"5m\"\nmemory = \"64 MB\"\njoin = \"\"\n",
             "\u{feff}AppendOnly = no\r\ntimeout = 300s\r\nmemory = 64MiB\r\n",
             "appendonly = off\rtimeout = 300\rmemory = 64mb",
             "# From Redis.\nAPPENDONLY No\r\ntimeout 5m\r\nmaxmemory \"64mb\"\r\n",
         ] {
-            let config = served(text, &[]).unwrap();
+            let config = parse_config(text, &[]).unwrap();
             let found = (
                 config.archive.appendonly,
                 config.limits.timeout,
@@ -289,8 +292,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_with_its_file_and_line() {
-        for (text, what) in [
+    fn errors_include_the_file_and_line() {
+        for (text, expected) in [
             ("\nprot = 1", "settings, line 2: unknown setting `prot`"),
             ("memroy = 1", "`memroy`; did you mean `memory`?"),
             ("config = \"x\"", ", line 1: unknown setting `config`"),
@@ -331,27 +334,27 @@ mod tests {
                 ", line 2: invalid value `many` for `port`",
             ),
         ] {
-            let failure = served(text, &[]).unwrap_err();
-            assert!(failure.contains(what), "{failure}");
+            let failure = parse_config(text, &[]).unwrap_err();
+            assert!(failure.contains(expected), "{failure}");
         }
     }
 
     #[test]
-    fn what_a_redis_conf_has_and_a_node_has_not_is_listed() {
-        let config = served(
+    fn unsupported_redis_directives_are_listed_in_a_warning() {
+        let config = parse_config(
             "port 7000\nmaxmemory-samples 100\ndaemonize yes\nhz 10\n",
             &[],
         )
         .unwrap();
         assert_eq!(config.port, 7000);
-        let [note] = &config.notes[..] else {
+        let [warning] = &config.notes[..] else {
             panic!("{:?}", config.notes);
         };
         assert!(
-            note.starts_with("ignoring unsupported directives")
-                && note.ends_with("settings: maxmemory-samples (line 2); daemonize (line 3)"),
-            "{note}"
+            warning.starts_with("ignoring unsupported directives")
+                && warning.ends_with("settings: maxmemory-samples (line 2); daemonize (line 3)"),
+            "{warning}"
         );
-        assert!(served("port = 1", &[]).unwrap().notes.is_empty());
+        assert!(parse_config("port = 1", &[]).unwrap().notes.is_empty());
     }
 }

@@ -5,52 +5,62 @@ use std::path::Path;
 
 use clap::Command;
 
-use super::plain_name;
-use super::redis_form::Directive;
+use super::normalise_name;
+use super::redis_format::Directive;
 use crate::failure::Failure;
 use crate::server::config::Config;
 
-/// An unknown directive with one of these words in its name is probably meant to protect the node.
+/// An unknown directive with one of these words in its name is probably a security setting.
 const KEYWORDS: &str = "acl auth bind cert pass protected secret ssl tls user users";
 
-/// So is one with a word that begins like this.
-const STEMS: [&str; 3] = ["aclfile", "passw", "requirepass"];
+/// Word prefixes that also mark an unknown directive as a security setting.
+const KEYWORD_PREFIXES: [&str; 3] = ["aclfile", "passw", "requirepass"];
 
-/// Directives of Redis and Valkey that have such a word, and without which a node is no less protected.
-const HARMLESS: &str = "
+/// Redis and Valkey directives that contain one of the `KEYWORDS`, but are safe to ignore.
+const SAFE_TO_IGNORE: &str = "
     acl-pubsub-default bind-source-addr cluster-announce-client-tls-port cluster-announce-tls-port
     enable-protected-configs hide-user-data-from-log
     rdma-bind tls-auto-reload-interval tls-ca-cert-dir tls-ciphers tls-ciphersuites
     tls-client-cert-file tls-client-key-file tls-client-key-file-pass tls-dh-params-file tls-key-file-pass
     tls-prefer-server-ciphers tls-session-cache-size tls-session-cache-timeout tls-session-caching";
 
-/// Why a directive that is not among the `known` settings prevents the start, if it does.
-pub(super) fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) -> Option<String> {
+/// Returns an error message if a directive that is not among the `known` settings must prevent startup.
+pub(super) fn rejection(
+    directive: &Directive,
+    directives: &[Directive],
+    known: &[&str],
+) -> Option<String> {
     let name = directive.name.as_str();
-    let has = |list: &str, word: &str| list.split_ascii_whitespace().any(|one| one == word);
-    let is = |value: &str| matches!(&directive.words[..], [one] if one.eq_ignore_ascii_case(value));
-    let has_bus_tls = all
+    let has = |list: &str, word: &str| list.split_ascii_whitespace().any(|item| item == word);
+    let has_value =
+        |value: &str| matches!(&directive.args[..], [arg] if arg.eq_ignore_ascii_case(value));
+    let has_bus_tls = directives
         .iter()
-        .any(|one| one.name == "bus-tls-cert" && one.words.iter().any(|word| !word.is_empty()));
-    let plain = plain_name(name);
+        .any(|line| line.name == "bus-tls-cert" && line.args.iter().any(|arg| !arg.is_empty()));
+    let normalised = normalise_name(name);
     let remedy = match name {
         "rename-command" => {
             "deny the command in an ACL file instead, as in `user default on >PASSWORD ~* &* +@all -flushall`"
         }
-        "tls-cluster" | "tls-replication" if is("no") || has_bus_tls => return None,
+        "tls-cluster" | "tls-replication" if has_value("no") || has_bus_tls => return None,
         "tls-cluster" | "tls-replication" => {
             "encrypt traffic between nodes with `bus-tls-cert`, `bus-tls-key` and `bus-tls-ca`"
         }
-        "tls-auth-clients-user" if is("off") => return None,
+        "tls-auth-clients-user" if has_value("off") => return None,
         "tls-auth-clients-user" => "certificates do not select a user, so clients must send AUTH",
         "unixsocketgroup" => "the socket is owned by the group of the node's process",
-        _ if has(HARMLESS, name) => return None,
-        _ if known.contains(&plain.as_str()) => {
-            return Some(format!("unknown setting `{name}`; did you mean `{plain}`?"));
+        _ if has(SAFE_TO_IGNORE, name) => return None,
+        _ if known.contains(&normalised.as_str()) => {
+            return Some(format!(
+                "unknown setting `{name}`; did you mean `{normalised}`?"
+            ));
         }
-        _ if plain
-            .split('-')
-            .any(|word| has(KEYWORDS, word) || STEMS.iter().any(|stem| word.starts_with(stem))) =>
+        _ if normalised.split('-').any(|word| {
+            has(KEYWORDS, word)
+                || KEYWORD_PREFIXES
+                    .iter()
+                    .any(|prefix| word.starts_with(prefix))
+        }) =>
         {
             "it looks like a security setting and cannot be ignored; correct or remove it"
         }
@@ -84,8 +94,8 @@ pub fn check_password_is_kept(
     ))
 }
 
-/// Checks that no variable of the environment is a misspelling of one that would protect the node.
-pub fn check_variables(
+/// Fails if an environment variable is a misspelling of a security setting that is not otherwise set.
+pub fn check_env_vars(
     names: impl Iterator<Item = OsString>,
     config: &Config,
 ) -> Result<(), Failure> {
@@ -97,13 +107,13 @@ pub fn check_variables(
             config.membership.secret_file.is_some(),
         ),
     ];
-    let letters = |name: &str| name.to_ascii_uppercase().replace(['_', '-'], "");
+    let normalise = |name: &str| name.to_ascii_uppercase().replace(['_', '-'], "");
     for name in names {
         let name = name.to_string_lossy();
-        let is_meant = |(known, is_set): &&(&str, bool)| {
-            !is_set && name != *known && letters(&name).starts_with(&letters(known))
+        let is_misspelt = |(known, is_set): &&(&str, bool)| {
+            !is_set && name != *known && normalise(&name).starts_with(&normalise(known))
         };
-        if let Some((known, _)) = settings.iter().find(is_meant) {
+        if let Some((known, _)) = settings.iter().find(is_misspelt) {
             return Err(Failure::new(
                 format!("unknown environment variable {name}; did you mean {known}?"),
                 "rename or unset it",
@@ -115,10 +125,10 @@ pub fn check_variables(
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::served;
+    use super::super::tests::parse_config;
 
     #[test]
-    fn unsupported_security_directives_prevent_the_start() {
+    fn unsupported_security_directives_prevent_startup() {
         for (line, cause) in [
             ("rename-command FLUSHALL \"\"", "ACL file"),
             ("tls-cluster yes", "`bus-tls-cert`"),
@@ -132,22 +142,26 @@ mod tests {
             ("tls-cluster yes\nbus-tls-cert \"\"", "`bus-tls-cert`"),
             ("requirepass-file secret", "security setting"),
         ] {
-            let failure = served(&format!("port 7000\n{line}\n"), &[]).unwrap_err();
-            let is_named = failure.contains("line 2") && failure.contains(cause);
-            assert!(is_named && !failure.contains("river"), "{failure}");
+            let failure = parse_config(&format!("port 7000\n{line}\n"), &[]).unwrap_err();
+            let has_line_and_cause = failure.contains("line 2") && failure.contains(cause);
+            assert!(
+                has_line_and_cause && !failure.contains("river"),
+                "{failure}"
+            );
         }
     }
 
     #[test]
     fn an_empty_password_in_the_file_does_not_open_the_node_to_other_machines() {
-        let config = served("requirepass \"\"\nbind 0.0.0.0\nprotected-mode no\n", &[]).unwrap();
+        let config =
+            parse_config("requirepass \"\"\nbind 0.0.0.0\nprotected-mode no\n", &[]).unwrap();
         assert!(config.check().is_err());
     }
 
     #[test]
-    fn a_misspelt_variable_prevents_the_start_unless_its_setting_is_given() {
+    fn a_misspelt_variable_prevents_startup_unless_its_setting_is_given() {
         let check = |name: &str, text| {
-            super::check_variables([name.into()].into_iter(), &served(text, &[]).unwrap())
+            super::check_env_vars([name.into()].into_iter(), &parse_config(text, &[]).unwrap())
         };
         for name in [
             "TRILITH_REQUIRE_PASS",
@@ -162,17 +176,17 @@ mod tests {
     }
 
     #[test]
-    fn directives_that_weaken_nothing_are_only_listed() {
+    fn directives_that_are_safe_to_ignore_only_warn() {
         let text = "tls-cluster no\nmasterauth x\nlazyfree-lazy-user-del no\nacl-pubsub-default resetchannels\n\
                     tls-port 0\ntls-cert-file node.crt\nuser default on nopass sanitize-payload ~* &* alldbs +@all\n";
-        let config = served(text, &[]).unwrap();
+        let config = parse_config(text, &[]).unwrap();
         assert!(config.notes[0].contains("tls-cert-file (line 6)"));
         assert!(config.check().is_ok());
     }
 
     #[test]
-    fn a_last_port_0_closes_the_plain_port() {
-        let config = served("tls-port 6390\nport 6379\nport 0\n", &[]).unwrap();
+    fn a_final_port_0_disables_the_plaintext_port() {
+        let config = parse_config("tls-port 6390\nport 6379\nport 0\n", &[]).unwrap();
         assert_eq!((config.port, config.tls.tls_port), (6390, Some(6390)));
     }
 }

@@ -1,11 +1,10 @@
-//! The console's way to its node: a WebSocket that carries what other clients send over TCP.
+//! The console's WebSocket endpoint, which carries the RESP stream that other clients send over TCP.
 //!
-//! A page that connects is a client like them, under the same limits, and has to show the same password. But a browser
-//! connects on behalf of any page that it shows, and is on the node's own machine where protected mode lets every
-//! client in. So the page has to be one that this node has served.
+//! A WebSocket client has the same limits and authentication as any other. But any web page can make a browser connect, and
+//! protected mode accepts all clients on the node's own machine. So only pages that this node served may connect.
 //!
-//! It can ask for another node of the cluster, to show them all: what it sends is passed on as it is, so that each node
-//! answers for itself, and only clients that it lets in.
+//! To show the whole cluster, the console can request another node. Its bytes are then proxied unchanged, so each node
+//! authenticates and serves the client itself.
 
 use std::io;
 use std::net::IpAddr;
@@ -28,72 +27,75 @@ use trilith::ring::NodeId;
 use trilith_frontend::Connection;
 use trilith_session::clients::{ClientEntry, Origin};
 
-use super::text;
+use super::text_response;
 use crate::server::Member;
-use crate::server::listen::{self, Arrival};
+use crate::server::listen::{self, AcceptedSocket};
 use crate::server::shared::Shared;
 use crate::stream::Stream;
 use crate::task::boxed;
 
-/// Where it is; behind it may stand the id of another node.
+/// The endpoint's path, optionally followed by `/` and the ID of another node.
 pub const PATH: &str = "/resp";
 
-/// How long another node may take to be reached.
+/// The timeout for connecting to another node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Whether a path is the console's.
-pub fn is_at(path: &str) -> bool {
+/// Whether `path` belongs to the WebSocket endpoint.
+pub fn is_endpoint(path: &str) -> bool {
     let rest = path.strip_prefix(PATH);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// What a page asks for that is let in.
+/// An accepted WebSocket upgrade request.
 struct Handshake {
-    /// The key that the answer is derived from, by which the browser knows that the server speaks its protocol.
-    key: HeaderValue,
-    /// Where the other node is that the page wants to speak to, if it is not this one.
-    other: Option<String>,
+    /// The value of the `Sec-WebSocket-Accept` response header.
+    accept_key: HeaderValue,
+    /// The address of the node to proxy to, or `None` for this node.
+    proxy_target: Option<String>,
 }
 
-/// Takes a page in as a client, or says why not.
-pub fn open(
+/// Upgrades the request to a WebSocket client connection, or responds with the reason for rejecting it.
+pub fn upgrade(
     request: Request<Incoming>,
     origin: &Origin,
     member: &Member,
     shared: &Arc<Shared>,
 ) -> Response<Full<Bytes>> {
-    let Handshake { key, other } = match admit(&request, member, shared) {
+    let Handshake {
+        accept_key,
+        proxy_target,
+    } = match validate_upgrade(&request, member, shared) {
         Ok(handshake) => handshake,
-        Err((status, why)) => {
-            tracing::debug!(from = %origin, why, "rejected console connection");
-            return text(status, format!("{why}\n"));
+        Err((status, reason)) => {
+            tracing::debug!(from = %origin, why = reason, "rejected console connection");
+            return text_response(status, format!("{reason}\n"));
         }
     };
-    let arrival = Arrival::Page(hyper::upgrade::on(request));
-    let (member, for_client) = (member.clone(), Arc::clone(shared));
+    let accepted = AcceptedSocket::WebSocket(hyper::upgrade::on(request));
+    let (member, client_shared) = (member.clone(), Arc::clone(shared));
     let serve = |stream, entry: Arc<ClientEntry>| async move {
-        match other {
-            Some(address) => pass_on(stream, &entry, &address, &for_client).await,
+        match proxy_target {
+            Some(address) => proxy(stream, &entry, &address, &client_shared).await,
             None => {
-                let connection = Connection::new(stream, entry, member, for_client);
+                let connection = Connection::new(stream, entry, member, client_shared);
                 connection.run().await
             }
         }
     };
-    let received = listen::receive(arrival, origin.clone(), Arc::clone(shared), serve);
-    // The browser becomes a WebSocket's other end by this answer.
-    tokio::spawn(boxed(received));
+    let task = listen::serve_or_reject(accepted, origin.clone(), Arc::clone(shared), serve);
+    // The upgrade completes only after the response below is sent.
+    tokio::spawn(boxed(task));
 
     let mut response = Response::new(Full::default());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
-    headers.insert(SEC_WEBSOCKET_ACCEPT, key);
+    headers.insert(SEC_WEBSOCKET_ACCEPT, accept_key);
     response
 }
 
-fn admit(
+fn validate_upgrade(
     request: &Request<Incoming>,
     member: &Member,
     shared: &Shared,
@@ -112,23 +114,27 @@ fn admit(
         ));
     }
     let headers = request.headers();
-    check_page(headers, shared.hub.access.is_open()).map_err(|why| (StatusCode::FORBIDDEN, why))?;
+    check_origin(headers, shared.hub.access.is_open())
+        .map_err(|reason| (StatusCode::FORBIDDEN, reason))?;
     let rest = request.uri().path().strip_prefix(PATH);
-    let other = match rest.and_then(|rest| rest.strip_prefix('/')) {
+    let proxy_target = match rest.and_then(|rest| rest.strip_prefix('/')) {
         Some(id) => Some(address_of(id, member).ok_or((
             StatusCode::NOT_FOUND,
             "unknown node ID; RING STATUS lists the nodes of this cluster",
         ))?),
         None => None,
     };
-    let key = key(headers).ok_or((
+    let accept_key = websocket_accept_key(headers).ok_or((
         StatusCode::UPGRADE_REQUIRED,
         "this is the console's WebSocket endpoint; open / in a browser",
     ))?;
-    Ok(Handshake { key, other })
+    Ok(Handshake {
+        accept_key,
+        proxy_target,
+    })
 }
 
-/// Where clients reach another node of the cluster.
+/// Returns the client address of the node with the hexadecimal `id`.
 fn address_of(id: &str, member: &Member) -> Option<String> {
     let id = u64::from_str_radix(id, 16).ok()?;
     let view = member.view();
@@ -136,9 +142,9 @@ fn address_of(id: &str, member: &Member) -> Option<String> {
     Some(member.address.clone())
 }
 
-/// Lets a page speak to another node, until one of the three ends it.
-async fn pass_on(
-    mut page: Stream,
+/// Proxies the WebSocket to another node until either side closes, the client is killed or the server stops.
+async fn proxy(
+    mut browser: Stream,
     entry: &ClientEntry,
     address: &str,
     shared: &Shared,
@@ -146,35 +152,37 @@ async fn pass_on(
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
     let mut node = match connected {
         Ok(Ok(node)) => node,
-        Ok(Err(error)) => return unreached(&mut page, address, &error.to_string()).await,
-        Err(_) => return unreached(&mut page, address, "connection timed out").await,
+        Ok(Err(error)) => {
+            return send_connect_error(&mut browser, address, &error.to_string()).await;
+        }
+        Err(_) => return send_connect_error(&mut browser, address, "connection timed out").await,
     };
     node.set_nodelay(true)?;
     tokio::select! {
-        passed = copy_bidirectional(&mut page, &mut node) => passed.map(drop),
+        result = copy_bidirectional(&mut browser, &mut node) => result.map(drop),
         () = entry.outbox.closed() => Ok(()),
         () = shared.stopped() => Ok(()),
     }
 }
 
-async fn unreached(page: &mut Stream, address: &str, why: &str) -> io::Result<()> {
-    let reply = format!("-ERR cannot connect to the node at {address}: {why}\r\n");
-    page.write_all(reply.as_bytes()).await?;
-    page.flush().await
+async fn send_connect_error(browser: &mut Stream, address: &str, reason: &str) -> io::Result<()> {
+    let reply = format!("-ERR cannot connect to the node at {address}: {reason}\r\n");
+    browser.write_all(reply.as_bytes()).await?;
+    browser.flush().await
 }
 
-/// What a request for a WebSocket is answered with, if it is one.
-fn key(headers: &HeaderMap) -> Option<HeaderValue> {
-    let names = |name: HeaderName, word: &str| {
-        let words = header(headers, name).unwrap_or_default().split(',');
-        words
+/// Returns the `Sec-WebSocket-Accept` value, or `None` if the headers are not those of a WebSocket upgrade.
+fn websocket_accept_key(headers: &HeaderMap) -> Option<HeaderValue> {
+    let has_token = |name: HeaderName, expected: &str| {
+        let tokens = header(headers, name).unwrap_or_default().split(',');
+        tokens
             .map(str::trim)
-            .any(|said| said.eq_ignore_ascii_case(word))
+            .any(|token| token.eq_ignore_ascii_case(expected))
     };
-    let is_asked = names(CONNECTION, "upgrade")
-        && names(UPGRADE, "websocket")
-        && names(SEC_WEBSOCKET_VERSION, "13");
-    let key = headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_asked)?;
+    let is_upgrade = has_token(CONNECTION, "upgrade")
+        && has_token(UPGRADE, "websocket")
+        && has_token(SEC_WEBSOCKET_VERSION, "13");
+    let key = headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_upgrade)?;
     HeaderValue::from_str(&derive_accept_key(key.as_bytes())).ok()
 }
 
@@ -182,23 +190,25 @@ fn header(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Whether the page, if it is one that asks, is this node's own.
+/// Rejects requests from web pages that this node did not serve.
 ///
-/// Another site's says so in `Origin`. One whose name has been made to lead here says the same name in both headers;
-/// where there is a password it does not know it, and where there is none only an address will do, which no site can
-/// have for a name.
-fn check_page(headers: &HeaderMap, is_open: bool) -> Result<(), &'static str> {
+/// A cross-site page is detected by its `Origin` header. With DNS rebinding, `Origin` matches `Host`, but the attacker
+/// lacks the password. If there is no password (`is_open`), `Host` must be an IP address or `localhost`, which cannot be
+/// rebound.
+fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), &'static str> {
     let host = header(headers, HOST).unwrap_or_default();
-    let site = headers.get(ORIGIN).map(|origin| {
+    let origin_host = headers.get(ORIGIN).map(|origin| {
         let origin = origin.to_str().unwrap_or_default();
-        origin.split_once("://").map_or("", |(_, site)| site)
+        origin
+            .split_once("://")
+            .map_or("", |(_, origin_host)| origin_host)
     });
-    if site.is_some_and(|site| !site.eq_ignore_ascii_case(host)) {
+    if origin_host.is_some_and(|origin_host| !origin_host.eq_ignore_ascii_case(host)) {
         return Err(
             "cross-origin connections are not allowed; open the console that this node serves",
         );
     }
-    if is_open && !is_address(host) {
+    if is_open && !is_ip_or_localhost(host) {
         return Err(
             "the console cannot be opened by host name unless the node has a password; use its IP address or \
              localhost, or set a password",
@@ -207,8 +217,8 @@ fn check_page(headers: &HeaderMap, is_open: bool) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Whether this is an IP address or `localhost`, with or without a port.
-fn is_address(host: &str) -> bool {
+/// Whether `host` is an IP address or `localhost`, with or without a port.
+fn is_ip_or_localhost(host: &str) -> bool {
     let Ok(authority) = host.parse::<Authority>() else {
         return false;
     };
@@ -220,35 +230,45 @@ fn is_address(host: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn check(host: &'static str, origin: Option<&'static str>, is_open: bool) -> bool {
+    fn is_allowed(host: &'static str, origin: Option<&'static str>, is_open: bool) -> bool {
         let mut headers = HeaderMap::new();
         headers.insert(HOST, HeaderValue::from_static(host));
         if let Some(origin) = origin {
             headers.insert(ORIGIN, HeaderValue::from_static(origin));
         }
-        check_page(&headers, is_open).is_ok()
+        check_origin(&headers, is_open).is_ok()
     }
 
     #[test]
-    fn only_the_nodes_own_page_is_let_in() {
+    fn cross_origin_requests_are_rejected() {
         for host in ["127.0.0.1:6380", "[::1]:6380", "localhost:6380"] {
-            assert!(check(host, None, true), "{host}: a program");
-            assert!(!check(host, Some("https://example.com"), true), "{host}");
+            assert!(is_allowed(host, None, true), "{host}: not a browser");
             assert!(
-                !check(host, Some("null"), false),
-                "{host}: a page of no site"
+                !is_allowed(host, Some("https://example.com"), true),
+                "{host}"
             );
-            assert!(!check(host, Some("http://127.0.0.1:8080"), true), "{host}");
+            assert!(
+                !is_allowed(host, Some("null"), false),
+                "{host}: an opaque origin"
+            );
+            assert!(
+                !is_allowed(host, Some("http://127.0.0.1:8080"), true),
+                "{host}"
+            );
         }
-        assert!(check("127.0.0.1:6380", Some("http://127.0.0.1:6380"), true));
-        assert!(check("[::1]:6380", Some("http://[::1]:6380"), true));
+        assert!(is_allowed(
+            "127.0.0.1:6380",
+            Some("http://127.0.0.1:6380"),
+            true
+        ));
+        assert!(is_allowed("[::1]:6380", Some("http://[::1]:6380"), true));
     }
 
     #[test]
-    fn a_name_needs_a_password() {
+    fn access_by_host_name_requires_a_password() {
         let (host, origin) = ("db.example.com", Some("https://db.example.com"));
-        assert!(check(host, origin, false));
-        assert!(!check(host, origin, true));
-        assert!(!check("127.0.0.1.example.com", None, true));
+        assert!(is_allowed(host, origin, false));
+        assert!(!is_allowed(host, origin, true));
+        assert!(!is_allowed("127.0.0.1.example.com", None, true));
     }
 }

@@ -25,15 +25,15 @@ describe that node only, so scrape every node. Counters start at zero when the n
 struct Section {
     title: &'static str,
     note: &'static str,
-    /// Each of these starts a run of consecutive metrics on the page that belong to this section.
-    starts: &'static [&'static str],
+    /// The first metric of each run of consecutive metrics in `/metrics` that belongs to this section.
+    first_metrics: &'static [&'static str],
 }
 
 const SECTIONS: [Section; 10] = [
     Section {
         title: "Server and clients",
         note: "`CONFIG RESETSTAT` resets the connection, command, error and network byte counters.",
-        starts: &[
+        first_metrics: &[
             "trilith_uptime_seconds",
             "trilith_client_output_buffer_limit_disconnections_total",
         ],
@@ -44,38 +44,38 @@ const SECTIONS: [Section; 10] = [
                series until it is first used. Commands that arrive in one pipeline share its duration equally, and\n\
                time spent waiting in a blocking command is excluded. Histogram buckets grow by a factor of four,\n\
                from about 1 microsecond to 17 seconds. `CONFIG RESETSTAT` resets these metrics.",
-        starts: &["trilith_command_calls_total"],
+        first_metrics: &["trilith_command_calls_total"],
     },
     Section {
         title: "Keyspace",
         note: "Every replica counts its keys, so a sum over nodes counts each key once per replica.",
-        starts: &["trilith_keys"],
+        first_metrics: &["trilith_keys"],
     },
     Section {
         title: "Memory and disk",
         note: "`trilith_resident_bytes` is available only on Linux, and `trilith_disk_free_bytes` only on Unix.",
-        starts: &["trilith_memory_bytes", "trilith_disk_free_bytes"],
+        first_metrics: &["trilith_memory_bytes", "trilith_disk_free_bytes"],
     },
     Section {
         title: "Storage engine",
         note: "",
-        starts: &["trilith_log_written_bytes_total"],
+        first_metrics: &["trilith_log_written_bytes_total"],
     },
     Section {
         title: "RDB snapshots and recovery",
         note: "",
-        starts: &["trilith_snapshots_total", "trilith_recovered_from_archive"],
+        first_metrics: &["trilith_snapshots_total", "trilith_recovered_from_archive"],
     },
     Section {
         title: "AOF",
         note: "Present only when the AOF is enabled (`--appendonly yes`).",
-        starts: &["trilith_aof_bytes"],
+        first_metrics: &["trilith_aof_bytes"],
     },
     Section {
         title: "Cluster and replication",
         note: "A single node is a cluster of one and also reports these metrics. Keys are divided among 256 data\n\
                ranges, or kept in one in standalone mode; one more range, the meta range, stores the cluster map.",
-        starts: &[
+        first_metrics: &[
             "trilith_elections_total",
             "trilith_snapshots_sent_total",
             "trilith_snapshot_sent_bytes_total",
@@ -84,7 +84,7 @@ const SECTIONS: [Section; 10] = [
     Section {
         title: "Cluster bus",
         note: "",
-        starts: &[
+        first_metrics: &[
             "trilith_bus_refused_total",
             "trilith_links",
             "trilith_bus_out_bytes_total",
@@ -94,12 +94,12 @@ const SECTIONS: [Section; 10] = [
         title: "TLS",
         note: "Present only when a certificate is configured. The `setting` label is `tls-cert-file`,\n\
                `tls-ca-cert-file`, `bus-tls-cert` or `bus-tls-ca`.",
-        starts: &["trilith_certificate_expiry_time_seconds"],
+        first_metrics: &["trilith_certificate_expiry_time_seconds"],
     },
 ];
 
-/// The page of a node with the AOF enabled, a certificate, and one executed command.
-async fn complete_page() -> String {
+/// Returns `/metrics` of a node with the AOF enabled, a certificate, and one executed command.
+async fn all_metrics() -> String {
     let server = start(&["--appendonly", "yes"]).await;
 
     let directory = tempfile::tempdir().unwrap();
@@ -112,10 +112,10 @@ async fn complete_page() -> String {
     config.tls.tls_cert_file = Some(file);
     let shared = Arc::new(crate::server::shared::new_shared(config, 0));
 
-    let words = [Bytes::from_static(b"get")];
+    let args = [Bytes::from_static(b"get")];
     let mut round = PipelineStats::default();
     round.begin(Duration::ZERO);
-    round.begin_command(Some(CommandId::new(find(b"get").unwrap(), &words)));
+    round.begin_command(Some(CommandId::new(find(b"get").unwrap(), &args)));
     round.end(&shared.command_stats, Duration::ZERO);
 
     // Metrics that are read from files are omitted while the disk is slow.
@@ -153,13 +153,13 @@ fn markdown(page: &str) -> String {
     let mut current = 0;
     for (name, line) in page.split("# HELP ").skip(1).map(row) {
         assert!(names.insert(name), "{name} is exposed twice");
-        let starts = |section: &Section| section.starts.contains(&name);
+        let starts = |section: &Section| section.first_metrics.contains(&name);
         current = SECTIONS.iter().position(starts).unwrap_or(current);
         tables[current].push_str(&line);
     }
     let mut text = INTRODUCTION.to_owned();
     for (section, table) in SECTIONS.iter().zip(tables) {
-        for name in section.starts {
+        for name in section.first_metrics {
             assert!(names.contains(name), "{name} is not exposed");
         }
         writeln!(text, "\n## {}\n", section.title).unwrap();
@@ -175,7 +175,7 @@ fn markdown(page: &str) -> String {
 #[tokio::test]
 async fn metrics_reference_is_current() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
-    let generated = markdown(&complete_page().await);
+    let generated = markdown(&all_metrics().await);
     if std::env::var_os("TRILITH_WRITE_DOCS").is_some() {
         std::fs::write(path, &generated).unwrap();
     }

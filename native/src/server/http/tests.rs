@@ -1,4 +1,4 @@
-//! The HTTP port, spoken to as Prometheus and browsers do.
+//! Tests of the HTTP port, acting as Prometheus and as a browser.
 
 use futures_util::{SinkExt, StreamExt};
 use tokio::io::AsyncReadExt;
@@ -8,13 +8,12 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use super::*;
-use crate::server::tests::{Running, ask, config, send, start_with};
+use crate::server::tests::{TestServer, config, query, send, start_with};
 use crate::server::{Config, Server};
 
-/// A server with an HTTP port, until the runtime ends.
-async fn start(options: &[&str]) -> (Running, u16) {
-    // The port is chosen by the system and free again at once: no other test here takes it
-    // meanwhile.
+/// Starts a server with an HTTP port. It runs until the runtime shuts down.
+async fn start(options: &[&str]) -> (TestServer, u16) {
+    // Let the OS pick a port, and release it. No other test here takes it in the meantime.
     let free = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let http_port = free.local_addr().unwrap().port();
     drop(free);
@@ -23,15 +22,15 @@ async fn start(options: &[&str]) -> (Running, u16) {
         ..config(options)
     };
     let server = start_with(config).await;
-    // Clients are served once the users are known, which the console and readiness wait for too.
-    ask(&mut server.connect().await, "PING").await;
+    // PING succeeds once the ACL users are loaded, which the console and `/readyz` also require.
+    query(&mut server.connect().await, "PING").await;
     (server, http_port)
 }
 
 #[tokio::test]
-async fn the_pages_answer() {
+async fn every_endpoint_responds() {
     let (_server, port) = start(&[]).await;
-    for (path, wanted) in [
+    for (path, expected) in [
         ("/healthz", "200 OK"),
         ("/readyz", "ready"),
         ("/metrics", "trilith_commands_total "),
@@ -43,8 +42,8 @@ async fn the_pages_answer() {
         ("/resp", "426"),
         ("/../Cargo.toml", "404"),
     ] {
-        let page = get(port, path).await;
-        assert!(page.contains(wanted), "{path}: {page}");
+        let response = get(port, path).await;
+        assert!(response.contains(expected), "{path}: {response}");
     }
 }
 
@@ -53,18 +52,18 @@ async fn get(port: u16, path: &str) -> String {
     let request =
         format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n");
     send(&mut stream, request.as_bytes()).await;
-    let mut page = String::new();
-    stream.read_to_string(&mut page).await.unwrap();
-    page
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
 }
 
 #[tokio::test]
-async fn probes_are_answered_while_a_node_waits_to_join() {
-    // It holds its ports, but never opens its bus.
-    let silent = Server::bind(config(&[])).await.unwrap();
-    let contact = format!("127.0.0.1:{}", silent.port());
+async fn probes_are_served_while_a_node_waits_to_join() {
+    // This server binds its ports, but never starts its cluster bus.
+    let unresponsive = Server::bind(config(&[])).await.unwrap();
+    let seed = format!("127.0.0.1:{}", unresponsive.port());
     let data = tempfile::tempdir().unwrap();
-    let mut config = config(&["--join", &contact, "--founder", "yes"]);
+    let mut config = config(&["--join", &seed, "--founder", "yes"]);
     config.data = data.path().join("data");
     let mut server = Server::bind(config).await.unwrap();
     let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -72,16 +71,16 @@ async fn probes_are_answered_while_a_node_waits_to_join() {
     server.http = Some(Arc::new(http));
     let probes = async { (get(port, "/healthz").await, get(port, "/readyz").await) };
     let (health, ready) = tokio::select! {
-        opened = server.open() => panic!("it did not wait: {:?}", opened.err()),
-        pages = tokio::time::timeout(Duration::from_secs(20), probes) => pages.unwrap(),
+        opened = server.open() => panic!("open did not wait for the seed: {:?}", opened.err()),
+        responses = tokio::time::timeout(Duration::from_secs(20), probes) => responses.unwrap(),
     };
     assert!(health.starts_with("HTTP/1.1 200"), "{health}");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
     assert!(ready.ends_with("\r\n\r\njoining\n"), "{ready}");
 }
 
-/// As a browser connects for a page of `site`.
-async fn visit(port: u16, site: &str) -> Result<WebSocketStream<TcpStream>, Error> {
+/// Opens the console's WebSocket as a browser does for a page from `site`.
+async fn connect_from(port: u16, site: &str) -> Result<WebSocketStream<TcpStream>, Error> {
     let mut request = format!("ws://127.0.0.1:{port}{}", console::PATH).into_client_request()?;
     let origin = HeaderValue::from_str(site).unwrap();
     request.headers_mut().insert(hyper::header::ORIGIN, origin);
@@ -91,45 +90,45 @@ async fn visit(port: u16, site: &str) -> Result<WebSocketStream<TcpStream>, Erro
         .map(|(socket, _)| socket)
 }
 
-/// Sends commands and reads as much as is wanted; replies may come in several messages.
-async fn expect(socket: &mut WebSocketStream<TcpStream>, commands: &str, wanted: &str) {
+/// Sends `commands`, and asserts that the replies are `expected`. They may span several WebSocket messages.
+async fn assert_replies(socket: &mut WebSocketStream<TcpStream>, commands: &str, expected: &str) {
     let message = Message::Binary(Bytes::copy_from_slice(commands.as_bytes()));
     socket.send(message).await.unwrap();
-    let mut said = Vec::new();
-    while said.len() < wanted.len() {
-        said.extend(socket.next().await.unwrap().unwrap().into_data());
+    let mut received = Vec::new();
+    while received.len() < expected.len() {
+        received.extend(socket.next().await.unwrap().unwrap().into_data());
     }
-    assert_eq!(String::from_utf8_lossy(&said), wanted);
+    assert_eq!(String::from_utf8_lossy(&received), expected);
 }
 
 #[tokio::test]
-async fn the_console_is_a_client_like_others() {
+async fn the_console_is_an_ordinary_client() {
     let (_server, port) = start(&["--requirepass", "pw"]).await;
-    let own = format!("http://127.0.0.1:{port}");
-    let mut socket = visit(port, &own).await.unwrap();
-    expect(
+    let same_origin = format!("http://127.0.0.1:{port}");
+    let mut socket = connect_from(port, &same_origin).await.unwrap();
+    assert_replies(
         &mut socket,
         "GET k\r\n",
         "-NOAUTH Authentication required.\r\n",
     )
     .await;
-    // A command may be cut anywhere.
-    expect(&mut socket, "AUTH pw\r\nSET k v\r\nGE", "+OK\r\n+OK\r\n").await;
-    expect(&mut socket, "T k\r\n", "$1\r\nv\r\n").await;
+    // A command may be split across messages at any byte.
+    assert_replies(&mut socket, "AUTH pw\r\nSET k v\r\nGE", "+OK\r\n+OK\r\n").await;
+    assert_replies(&mut socket, "T k\r\n", "$1\r\nv\r\n").await;
     let long = "v".repeat(50_000);
     let commands = format!("SET a {long}\r\n");
-    expect(&mut socket, &commands, "+OK\r\n").await;
-    let wanted = format!("$50000\r\n{long}\r\n").repeat(10);
-    expect(&mut socket, &"GET a\r\n".repeat(10), &wanted).await;
-    expect(&mut socket, "QUIT\r\n", "+OK\r\n").await;
+    assert_replies(&mut socket, &commands, "+OK\r\n").await;
+    let expected = format!("$50000\r\n{long}\r\n").repeat(10);
+    assert_replies(&mut socket, &"GET a\r\n".repeat(10), &expected).await;
+    assert_replies(&mut socket, "QUIT\r\n", "+OK\r\n").await;
 }
 
 #[tokio::test]
-async fn a_page_of_another_site_is_refused() {
+async fn a_cross_origin_page_is_rejected() {
     let (_server, port) = start(&[]).await;
-    let refused = visit(port, "https://example.com").await;
-    let Err(Error::Http(response)) = refused else {
-        panic!("it was let in");
+    let result = connect_from(port, "https://example.com").await;
+    let Err(Error::Http(response)) = result else {
+        panic!("the connection was accepted");
     };
     assert_eq!(response.status(), StatusCode::FORBIDDEN);
 }

@@ -5,40 +5,36 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// INFO and the metrics wait no longer for a disk that does not respond.
+/// The maximum time that INFO and the metrics wait for an unresponsive disk.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Bytes that the files of a directory take on the disk.
-pub async fn taken_bytes(data: &Path) -> Option<u64> {
-    let data = data.to_owned();
-    let counted = tokio::task::spawn_blocking(move || taken(&data));
-    tokio::time::timeout(TIMEOUT, counted)
-        .await
-        .ok()?
-        .ok()?
-        .ok()
+/// Returns the bytes allocated on disk for the files under a directory.
+pub async fn used_bytes(directory: &Path) -> Option<u64> {
+    let directory = directory.to_owned();
+    let task = tokio::task::spawn_blocking(move || directory_size(&directory));
+    tokio::time::timeout(TIMEOUT, task).await.ok()?.ok()?.ok()
 }
 
-/// A file that goes while it is counted counts as none.
-fn taken(folder: &Path) -> io::Result<u64> {
+/// Sums file sizes recursively. A file that is deleted during the scan counts as zero.
+fn directory_size(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
-    for entry in std::fs::read_dir(folder)?.flatten() {
+    for entry in std::fs::read_dir(directory)?.flatten() {
         // Links are not followed.
         let Ok(metadata) = entry.metadata() else {
             continue;
         };
         bytes += match metadata.is_dir() {
-            true => taken(&entry.path()).unwrap_or(0),
+            true => directory_size(&entry.path()).unwrap_or(0),
             false => size_of(&metadata),
         };
     }
     Ok(bytes)
 }
 
-/// What a file takes, including room that was set aside for it.
+/// Returns a file's size on disk, including preallocated space.
 #[cfg(unix)]
 fn size_of(metadata: &Metadata) -> u64 {
-    /// The unit of `blocks`, whatever the file system's is.
+    /// The unit of `blocks`, regardless of the file system's block size.
     const BLOCK_BYTES: u64 = 512;
     std::os::unix::fs::MetadataExt::blocks(metadata) * BLOCK_BYTES
 }
@@ -53,17 +49,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_in_folders_count_as_taken() {
+    fn files_in_subdirectories_are_counted() {
         let directory = tempfile::tempdir().unwrap();
-        let folder = directory.path().join("archive");
-        std::fs::create_dir(&folder).unwrap();
-        for path in [directory.path().join("1.log"), folder.join("1.aof")] {
+        let subdirectory = directory.path().join("archive");
+        std::fs::create_dir(&subdirectory).unwrap();
+        for path in [directory.path().join("1.log"), subdirectory.join("1.aof")] {
             let mut file = std::fs::File::create(path).unwrap();
             io::Write::write_all(&mut file, &[1; 1 << 20]).unwrap();
             file.sync_all().unwrap();
         }
-        let bytes = taken(directory.path()).unwrap();
+        let bytes = directory_size(directory.path()).unwrap();
         assert!((2 << 20..3 << 20).contains(&bytes), "{bytes}");
-        assert!(taken(&directory.path().join("missing")).is_err());
+        assert!(directory_size(&directory.path().join("missing")).is_err());
     }
 }

@@ -1,5 +1,5 @@
-//! Stores the lineage of a node's data directory and its sightings of other members, and lets the bus consult them (ring
-//! rule 18).
+//! Persists the lineage of a node's data directory and its sightings of other members, and makes them available to the
+//! cluster bus (ring rule 18).
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -19,28 +19,28 @@ use crate::failure::Failure;
 use crate::files::{DataDir, failure};
 use crate::{FileStorage, NativeRuntime, node_files};
 
-const LINEAGE: &str = "lineage";
-const SIGHTINGS: &str = "sightings";
+const LINEAGE_FILE: &str = "lineage";
+const SIGHTINGS_FILE: &str = "sightings";
 
-/// The other members' positions change all the time. They are saved this often, and not synced: an older sighting only
-/// detects less.
+/// The interval between saves of the sightings, which change constantly. They are not synced: a stale sighting only makes
+/// detection less sensitive.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub type Sightings = SortedMap<NodeId, LastSeenRun>;
 
-/// The contents of a file, with the node that wrote it. One that is left from another store does not count.
+/// A file's contents, tagged with the node that wrote it, so that a file left by another store can be ignored.
 #[derive(Serialize, Deserialize)]
-struct Owned<T> {
+struct NodeTagged<T> {
     node: NodeId,
     contents: T,
 }
 
-/// The two files of a running node.
+/// The lineage and sightings files of a running node.
 pub struct LineageFiles {
     dir: Arc<DataDir>,
     node: NodeId,
     pub lineage: Lineage,
-    /// The sightings that were saved last. Locked while their file is written.
+    /// The last saved sightings. Locked while their file is written.
     saved: Mutex<Sightings>,
 }
 
@@ -48,25 +48,30 @@ impl LineageFiles {
     /// Reads the files, and records this start durably.
     ///
     /// # Errors
-    /// If the start cannot be recorded. The node must not run then: the other members would remember a start that its
-    /// directory lacks, and take that for an older copy next time.
+    /// Fails if the start cannot be recorded. The node must not run then: the other members would remember a start that its
+    /// directory lacks, and would later mistake the directory for an older copy.
     pub fn open(
         dir: Arc<DataDir>,
         store: &OpenedStore<FileStorage, NativeRuntime>,
     ) -> Result<Self, Failure> {
         let (data, node) = (dir.path(), store.id());
-        let mut lineage = own(
+        let mut lineage = contents_if_own(
             node,
-            node_files::read(data, LINEAGE, "the lineage of the data directory"),
+            node_files::read(data, LINEAGE_FILE, "the lineage of the data directory"),
         );
-        let sightings = own(
+        let sightings = contents_if_own(
             node,
-            node_files::read(data, SIGHTINGS, "the sightings of other members"),
+            node_files::read(data, SIGHTINGS_FILE, "the sightings of other members"),
         );
         store.record_start(&mut lineage);
         let contents = &lineage;
-        node_files::write(&dir, LINEAGE, &Owned { node, contents }, Durability::Synced)
-            .map_err(|error| Failure::of_open(&failure("recording this start", &error), data))?;
+        node_files::write(
+            &dir,
+            LINEAGE_FILE,
+            &NodeTagged { node, contents },
+            Durability::Synced,
+        )
+        .map_err(|error| Failure::from_open(&failure("recording this start", &error), data))?;
         Ok(Self {
             dir,
             node,
@@ -75,7 +80,7 @@ impl LineageFiles {
         })
     }
 
-    /// The sightings that were saved last.
+    /// Returns the last saved sightings.
     pub fn sightings(&self) -> Sightings {
         self.saved.lock().clone()
     }
@@ -87,8 +92,8 @@ impl LineageFiles {
             let contents = &sightings;
             node_files::write(
                 &self.dir,
-                SIGHTINGS,
-                &Owned { node, contents },
+                SIGHTINGS_FILE,
+                &NodeTagged { node, contents },
                 Durability::Written,
             )?;
             *saved = sightings;
@@ -106,7 +111,7 @@ impl LineageFiles {
     }
 
     /// Keeps the sightings up to date until the node stops.
-    pub async fn follow(self: Arc<Self>, driver: Node) {
+    pub async fn save_periodically(self: Arc<Self>, driver: Node) {
         while driver.is_running() {
             self.update(&driver).await;
             tokio::time::sleep(SAVE_INTERVAL).await;
@@ -114,20 +119,20 @@ impl LineageFiles {
     }
 }
 
-fn own<T: Default>(node: NodeId, file: Option<Owned<T>>) -> T {
+fn contents_if_own<T: Default>(node: NodeId, file: Option<NodeTagged<T>>) -> T {
     let own = file.filter(|file| file.node == node);
     own.map(|file| file.contents).unwrap_or_default()
 }
 
-/// The bus's way to the driver, which is started after it.
-pub struct Gate {
+/// The cluster bus's handle to the driver, which starts after the bus. Decides which peers are admitted.
+pub struct DriverGatekeeper {
     pub driver: OnceLock<Node>,
     pub lineage: Lineage,
-    /// Whether the store belongs to a cluster already. A new one has seen no process, and admits any.
+    /// Whether the store already belongs to a cluster. A new store has no sightings, and admits any peer.
     pub is_member: bool,
 }
 
-impl Gatekeeper for Gate {
+impl Gatekeeper for DriverGatekeeper {
     fn claim(&self) -> Claim {
         let unflagged = || Claim {
             lineage: self.lineage.clone(),
@@ -136,7 +141,7 @@ impl Gatekeeper for Gate {
         self.driver.get().map_or_else(unflagged, Node::claim)
     }
 
-    fn judge(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
+    fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
         match self.driver.get() {
             Some(driver) => driver.verify_peer(node, address, claim),
             None if self.is_member => Verdict::Undecided,
@@ -144,35 +149,35 @@ impl Gatekeeper for Gate {
         }
     }
 
-    fn obey(&self, witness: NodeId, verdict: Verdict) {
+    fn on_verdict(&self, witness: NodeId, verdict: Verdict) {
         if let Some(driver) = self.driver.get() {
             driver.apply_verdict(witness, verdict);
         }
     }
 }
 
-impl fmt::Debug for Gate {
+impl fmt::Debug for DriverGatekeeper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Gate({:?})", self.lineage.current())
     }
 }
 
-/// Explains the verdict that has stopped a node.
+/// Returns the error that explains why the other members expelled a node.
 pub fn expulsion(verdict: &Verdict, node: NodeId, dir: &DataDir) -> Failure {
-    let (data, empty) = (
+    let (data, empty_dir_advice) = (
         dir.path().display(),
         "start this node with an empty data directory",
     );
-    let clone = "to clone a cluster, use `trilith backup` and `trilith restore`";
-    let (what, remedy) = match verdict {
-        Verdict::Duplicate(home) => (
-            format!("is a copy of node {node:016x}, which is running at {home}"),
-            format!("{empty}; {clone}"),
+    let clone_advice = "to clone a cluster, use `trilith backup` and `trilith restore`";
+    let (problem, remedy) = match verdict {
+        Verdict::Duplicate(address) => (
+            format!("is a copy of node {node:016x}, which is running at {address}"),
+            format!("{empty_dir_advice}; {clone_advice}"),
         ),
-        Verdict::Copy(home) => (
-            format!("is an older copy of node {node:016x}, whose address is {home}"),
+        Verdict::Copy(address) => (
+            format!("is an older copy of node {node:016x}, whose address is {address}"),
             format!(
-                "{empty} or, if that node's own directory is lost, with this one at {home}; {clone}"
+                "{empty_dir_advice} or, if that node's own directory is lost, with this one at {address}; {clone_advice}"
             ),
         ),
         Verdict::RolledBack => (
@@ -180,16 +185,16 @@ pub fn expulsion(verdict: &Verdict, node: NodeId, dir: &DataDir) -> Failure {
                 "is an older copy of node {node:016x}, from a time when that was the only voter of a range, and would \
                  overwrite newer data"
             ),
-            format!("restore the node's latest directory, or {empty} to replace it"),
+            format!("restore the node's latest directory, or {empty_dir_advice} to replace it"),
         ),
         _ => (
             format!(
                 "belongs to node {node:016x}, which was replaced while it was unreachable, and so removed from its cluster"
             ),
             format!(
-                "{empty} to add it as a new member; this directory keeps its data until you delete it"
+                "{empty_dir_advice} to add it as a new member; this directory keeps its data until you delete it"
             ),
         ),
     };
-    Failure::new(format!("the data directory \"{data}\" {what}"), remedy)
+    Failure::new(format!("the data directory \"{data}\" {problem}"), remedy)
 }

@@ -1,7 +1,7 @@
-//! A node of a cluster behind a server: the ring's driver over files and the bus.
+//! A server's cluster node: the ring's driver, running on file storage and the cluster bus.
 
+mod cluster_stats;
 mod disk_usage;
-mod figures;
 mod lineage;
 mod stats;
 
@@ -21,20 +21,20 @@ use trilith_frontend::eviction;
 
 use super::backups::Backups;
 use super::config::{Config, Switch};
-use super::recovery::{self, Ready};
-use super::room::Room;
+use super::disk_space::FreeSpaceMonitor;
+use super::recovery::{self, NodeStore};
 use super::store::store_options;
-use super::{joining, mode};
+use super::{bootstrap, mode};
 use crate::alone::Node;
-use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
+use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, strip_wildcard_host};
 use crate::failure::Failure;
 use crate::files::DataDir;
 use crate::last_map::LastMap;
 use crate::task::boxed;
 use crate::{FileStorage, NativeRuntime};
 
-pub use figures::Figures;
-use lineage::{Gate, LineageFiles};
+pub use cluster_stats::ClusterStats;
+use lineage::{DriverGatekeeper, LineageFiles};
 
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -45,12 +45,12 @@ pub struct Member {
     pub(super) bus: Bus,
     address: Arc<str>,
     pub(super) dir: Arc<DataDir>,
-    recovered: Option<Arc<str>>,
+    recovery_report: Option<Arc<str>>,
     pub(super) backups: Backups,
     last_map: Arc<LastMap>,
     lineage: Arc<LineageFiles>,
     remembers_map: bool,
-    room: Arc<Room>,
+    free_space: Arc<FreeSpaceMonitor>,
     pub(super) tokio: Handle,
 }
 
@@ -95,12 +95,12 @@ impl Member {
             Some(address) => address.clone(),
             None => SocketAddr::new(config.bind, port).to_string(),
         };
-        let address = without_any(&address);
-        let founding = DriverOptions {
+        let address = strip_wildcard_host(&address);
+        let bootstrap_options = DriverOptions {
             store: store_options(config),
             zone: membership.zone.clone(),
             weight: membership.weight,
-            mode: membership.founding_mode(),
+            mode: membership.bootstrap_mode(),
             shards: config.thread_count(),
             wal_retention: config.wal_retention,
             health: HealthOptions {
@@ -110,18 +110,18 @@ impl Member {
             },
             ..DriverOptions::new(address, StartMode::Bootstrap { quorum })
         };
-        let ready = recovery::open(config, &founding).await?;
-        let mut this = Self::start(config, port, bus, &founding, ready).await?;
-        // What the log holds has been applied by now, which reads from tables.
+        let opened = recovery::open(config, &bootstrap_options).await?;
+        let mut this = Self::start(config, port, bus, &bootstrap_options, opened).await?;
+        // The log has been applied by now, which reads SSTables and may have found corruption.
         if let Some(error) = this.driver.failure()
-            && recovery::is_due(config, &error).await
+            && recovery::should_recover(config, &error).await
         {
             if let Err(error) = this.close().await {
                 tracing::debug!(%error, "cannot close the corrupt store cleanly");
             }
             drop(this);
-            let ready = recovery::instead(config, &founding, error).await?;
-            this = Self::start(config, port, None, &founding, ready).await?;
+            let opened = recovery::recover_and_open(config, &bootstrap_options, error).await?;
+            this = Self::start(config, port, None, &bootstrap_options, opened).await?;
         }
         this.set_data_limit(eviction::data_limit(
             config.eviction.max_data,
@@ -129,69 +129,72 @@ impl Member {
             &config.archive.options(),
         ));
         let db = this.driver.store().db();
-        // A store without an archive has none to write.
+        // Save points have no effect on a store without an archive.
         this.driver
             .store()
             .archiver()
             .set_save_points(config.archive.save.points(), config.archive.save.is_auto);
-        let unwritten = db.clone();
-        let unwritten = move || unwritten.unflushed_bytes() as u64;
+        let db_handle = db.clone();
+        let unflushed_bytes = move || db_handle.unflushed_bytes() as u64;
         tokio::spawn(boxed(
-            Arc::clone(&this.room).follow(Arc::clone(&this.dir), unwritten),
+            Arc::clone(&this.free_space).run(Arc::clone(&this.dir), unflushed_bytes),
         ));
-        tokio::spawn(boxed(Arc::clone(&this.lineage).follow(this.driver.clone())));
-        let known = this.driver.clone();
         tokio::spawn(boxed(
-            Arc::clone(&this.last_map).follow(move || known.view()),
+            Arc::clone(&this.lineage).save_periodically(this.driver.clone()),
+        ));
+        let driver = this.driver.clone();
+        tokio::spawn(boxed(
+            Arc::clone(&this.last_map).keep_updated(move || driver.view()),
         ));
         Ok(this)
     }
 
-    /// Starts the node of a store that is open.
+    /// Starts a node on an open store.
     async fn start(
         config: &Config,
         port: u16,
         bus: Option<TcpListener>,
-        founding: &DriverOptions,
-        ready: Ready,
+        bootstrap_options: &DriverOptions,
+        opened: NodeStore,
     ) -> Result<Self, Failure> {
-        let Ready {
+        let NodeStore {
             store,
             dir,
-            recovered,
-        } = ready;
-        let address = founding.address.clone();
-        let (last_map, remembered) = LastMap::open(Arc::clone(&dir), store.id());
+            recovery_report,
+        } = opened;
+        let address = bootstrap_options.address.clone();
+        let (last_map, saved_map) = LastMap::open(Arc::clone(&dir), store.id());
         let last_map = Arc::new(last_map);
-        let of_store = store.mode().or(remembered.as_ref().map(|map| map.mode));
-        let choose =
-            |of_cluster| mode::choose(&config.membership, &config.data, of_store, of_cluster);
-        let lineage = match choose(None).and_then(|_| LineageFiles::open(Arc::clone(&dir), &store))
-        {
-            Ok(lineage) => Arc::new(lineage),
-            Err(failure) => {
-                if let Err(error) = store.close().await {
-                    tracing::warn!(%error, "cannot close the store cleanly");
+        let store_mode = store.mode().or(saved_map.as_ref().map(|map| map.mode));
+        let choose_mode =
+            |cluster_mode| mode::choose(&config.membership, &config.data, store_mode, cluster_mode);
+        let lineage =
+            match choose_mode(None).and_then(|_| LineageFiles::open(Arc::clone(&dir), &store)) {
+                Ok(lineage) => Arc::new(lineage),
+                Err(failure) => {
+                    if let Err(error) = store.close().await {
+                        tracing::warn!(%error, "cannot close the store cleanly");
+                    }
+                    return Err(failure);
                 }
-                return Err(failure);
-            }
-        };
-        let gate = Arc::new(Gate {
+            };
+        let gatekeeper = Arc::new(DriverGatekeeper {
             driver: OnceLock::new(),
             lineage: lineage.lineage.clone(),
             is_member: store.is_member(),
         });
-        let bus = open_bus(config, port, bus, &store, &address, &last_map, &gate)?;
-        if let Some(map) = &remembered {
+        let bus = open_bus(config, port, bus, &store, &address, &last_map, &gatekeeper)?;
+        if let Some(map) = &saved_map {
             bus.on_map_change(map);
         }
-        // What the store has of the map may be older than what this node has heard.
-        let remembers_map = remembered.is_some() || !store.is_member();
-        // Nodes that look for a cluster, or for its members, are answered before this one has found its own.
+        // The cluster map in the store may be older than the last one that this node received.
+        let remembers_map = saved_map.is_some() || !store.is_member();
+        // Start the bus first, to respond to nodes that search for a cluster or its members while this node is still
+        // joining.
         bus.start({
-            let gate = Arc::clone(&gate);
+            let gatekeeper = Arc::clone(&gatekeeper);
             move |packets| {
-                let driver = gate.driver.get().cloned();
+                let driver = gatekeeper.driver.get().cloned();
                 async move {
                     if let Some(driver) = driver {
                         driver.receive(packets).await;
@@ -199,49 +202,51 @@ impl Member {
                 }
             }
         });
-        let (start, of_cluster) = match store.is_member() {
-            true => (founding.start.clone(), None),
-            false => joining::begin(&bus, &config.membership, &founding.start).await?,
+        let (start, cluster_mode) = match store.is_member() {
+            true => (bootstrap_options.start.clone(), None),
+            false => {
+                bootstrap::choose_start(&bus, &config.membership, &bootstrap_options.start).await?
+            }
         };
-        let mode = choose(of_cluster)?;
+        let mode = choose_mode(cluster_mode)?;
         config.sentinel.check_mode(mode)?;
-        of_cluster.into_iter().for_each(mode::explain_join);
+        cluster_mode.into_iter().for_each(mode::warn_on_join);
         let options = DriverOptions {
             start,
             mode,
             health: HealthOptions {
                 lineage: lineage.lineage.clone(),
                 sightings: lineage.sightings(),
-                ..founding.health.clone()
+                ..bootstrap_options.health.clone()
             },
-            ..founding.clone()
+            ..bootstrap_options.clone()
         };
         let driver = Driver::start(store, Arc::new(bus.clone()), options).await;
-        let driver = driver.map_err(|error| Failure::of_open(&error, &config.data))?;
-        if let Some(map) = &remembered {
+        let driver = driver.map_err(|error| Failure::from_open(&error, &config.data))?;
+        if let Some(map) = &saved_map {
             driver.restore_map(map);
         }
-        let _first = gate.driver.set(driver.clone());
-        bus.seek(config.membership.contacts());
+        let _already_set = gatekeeper.driver.set(driver.clone());
+        bus.start_discovery(config.membership.seeds());
         driver.catch_up().await;
         Ok(Self {
             driver,
             bus,
             address: address.into(),
             dir,
-            recovered: recovered.map(Into::into),
+            recovery_report: recovery_report.map(Into::into),
             backups: Backups::default(),
             last_map,
             lineage,
             remembers_map,
-            room: Arc::default(),
+            free_space: Arc::default(),
             tokio: Handle::current(),
         })
     }
 
     /// The recovery report, if the store was recovered from its archive at startup.
     pub fn recovered(&self) -> Option<&str> {
-        self.recovered.as_deref()
+        self.recovery_report.as_deref()
     }
 
     /// The client address of this node, as `host:port`. The host is empty if the node listens on all interfaces.
@@ -255,7 +260,7 @@ impl Member {
         self.remembers_map
     }
 
-    /// Why the other members have stopped this node, if they have.
+    /// The reason why the other members have expelled this node, if they have.
     pub fn expulsion(&self) -> Option<Failure> {
         Some(lineage::expulsion(
             self.driver.expulsion()?,
@@ -267,7 +272,7 @@ impl Member {
     /// Syncs and closes the store, then closes the cluster bus.
     ///
     /// # Errors
-    /// See [`Driver::close`]. If the disk stalls, this gives up. What was written then survives as after a crash.
+    /// See [`Driver::close`]. Also fails if the disk stalls. Written data then survives as it would after a crash.
     pub async fn close(&self) -> Result<()> {
         let closing = async {
             self.lineage.update(&self.driver).await;
@@ -289,7 +294,7 @@ impl Member {
     async fn await_stall(&self) -> trilith::Error {
         loop {
             tokio::time::sleep(STALL_CHECK_INTERVAL).await;
-            // A closed driver no longer checks by itself.
+            // A closed driver no longer runs its own health checks.
             self.driver.check_health();
             if let Some(error) = self.driver.stall() {
                 return error;
@@ -298,8 +303,8 @@ impl Member {
     }
 }
 
-/// Where the bus of a node listens whose clients' port is `port`. A node without credentials that founds a cluster
-/// keeps it to loopback, wherever clients reach it: no node from elsewhere could be known to be of the cluster.
+/// Returns the cluster bus address for client port `port`. A node with no credentials and no `--join` binds the bus to
+/// loopback, regardless of `--bind`, because it could not authenticate remote nodes.
 pub(super) fn bus_address(config: &Config, port: u16) -> Result<SocketAddr, Failure> {
     let Some(bus_port) = port.checked_add(PORT_OFFSET) else {
         return Err(Failure::new(
@@ -310,10 +315,10 @@ pub(super) fn bus_address(config: &Config, port: u16) -> Result<SocketAddr, Fail
         ));
     };
     let membership = &config.membership;
-    let is_alone = membership.has_no_credentials() && membership.contacts().is_empty();
+    let is_loopback_only = membership.has_no_credentials() && membership.seeds().is_empty();
     let ip = match config.bind {
-        IpAddr::V4(ip) if is_alone && !ip.is_loopback() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if is_alone && !ip.to_canonical().is_loopback() => {
+        IpAddr::V4(ip) if is_loopback_only && !ip.is_loopback() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if is_loopback_only && !ip.to_canonical().is_loopback() => {
             Ipv6Addr::LOCALHOST.into()
         }
         ip => ip,
@@ -328,7 +333,7 @@ fn open_bus(
     store: &OpenedStore<FileStorage, NativeRuntime>,
     address: &str,
     last_map: &Arc<LastMap>,
-    gate: &Arc<Gate>,
+    gatekeeper: &Arc<DriverGatekeeper>,
 ) -> Result<Bus, Failure> {
     let listen = bus_address(config, port)?;
     let secret = config.membership.secret_file.as_deref();
@@ -337,15 +342,15 @@ fn open_bus(
         announce: Some(address.into()),
         member_of: store.mode().filter(|_| store.is_member()),
         last_map: Some(Arc::clone(last_map)),
-        gatekeeper: Some(Arc::clone(gate) as _),
+        gatekeeper: Some(Arc::clone(gatekeeper) as _),
         secret: secret.map(Secret::read).transpose()?,
         tls: tls
-            .map(|[certificate, key, authority]| Tls::read(certificate, key, authority))
+            .map(|[certificate, key, ca]| Tls::read(certificate, key, ca))
             .transpose()?,
         ..BusConfig::new(store.id(), listen)
     };
     match listener {
-        Some(listener) => Bus::on(listener, bus),
+        Some(listener) => Bus::from_listener(listener, bus),
         None => Bus::bind(bus),
     }
 }
@@ -357,20 +362,26 @@ mod tests {
     use super::*;
     use crate::cli::Cli;
 
-    fn bus_of(options: &str) -> String {
-        let words = ["trilith"].into_iter().chain(options.split_whitespace());
-        let config = Cli::try_parse_from(words).unwrap().serve;
+    fn bus_address_for(options: &str) -> String {
+        let args = ["trilith"].into_iter().chain(options.split_whitespace());
+        let config = Cli::try_parse_from(args).unwrap().serve;
         bus_address(&config, 7000).unwrap().to_string()
     }
 
     #[test]
-    fn nobody_from_elsewhere_reaches_the_bus_of_a_node_that_knows_nobody() {
-        assert_eq!(bus_of(""), "127.0.0.1:17000");
-        assert_eq!(bus_of("--bind 0.0.0.0"), "127.0.0.1:17000");
-        assert_eq!(bus_of("--bind ::"), "[::1]:17000");
-        assert_eq!(bus_of("--bind 127.0.0.7"), "127.0.0.7:17000");
-        assert_eq!(bus_of("--bind 10.0.0.1 --secret-file s"), "10.0.0.1:17000");
-        // Which the bus refuses, and says why.
-        assert_eq!(bus_of("--bind 10.0.0.1 --join a:1"), "10.0.0.1:17000");
+    fn bus_binds_to_loopback_without_credentials_or_seeds() {
+        assert_eq!(bus_address_for(""), "127.0.0.1:17000");
+        assert_eq!(bus_address_for("--bind 0.0.0.0"), "127.0.0.1:17000");
+        assert_eq!(bus_address_for("--bind ::"), "[::1]:17000");
+        assert_eq!(bus_address_for("--bind 127.0.0.7"), "127.0.0.7:17000");
+        assert_eq!(
+            bus_address_for("--bind 10.0.0.1 --secret-file s"),
+            "10.0.0.1:17000"
+        );
+        // The bus later rejects this address, with an explanation.
+        assert_eq!(
+            bus_address_for("--bind 10.0.0.1 --join a:1"),
+            "10.0.0.1:17000"
+        );
     }
 }

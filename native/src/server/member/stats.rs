@@ -4,8 +4,8 @@ use trilith::ring::driver::DriverStats;
 use trilith::ring::health::Condition;
 use trilith_frontend::stats::{Metric, Stats, StorageFailure, describe_corruption, metrics};
 
-use super::{Figures, Member, disk_usage};
-use crate::server::room;
+use super::{ClusterStats, Member, disk_usage};
+use crate::server::disk_space;
 
 impl Member {
     /// Collects the statistics reported by `INFO` and `/metrics`.
@@ -15,45 +15,47 @@ impl Member {
         stats
     }
 
-    /// Adds those of the file system and the cluster.
+    /// Adds the file system and cluster statistics.
     pub(in crate::server) async fn add_stats(&self, stats: &mut Stats) {
         stats.warning = self.warning();
         stats.disk_full |= stats.warning.is_some();
-        // A stalled disk would delay the metrics that report it, and keep a thread for each request.
+        // A stalled disk would delay the metrics that report the stall, and block one thread per request.
         if self.stall().is_none() {
             self.add_disk_usage(stats).await;
         }
-        stats.metrics.extend(self.metrics(&self.driver.stats()));
+        stats
+            .metrics
+            .extend(self.replication_metrics(&self.driver.stats()));
         stats.metrics.extend(self.health_metrics());
     }
 
     async fn add_disk_usage(&self, stats: &mut Stats) {
-        // With the log and the archive, where the file system tells.
-        if let Some(bytes) = disk_usage::taken_bytes(self.dir.path()).await {
+        // Includes the WAL and the archive, if the file system reports sizes.
+        if let Some(bytes) = disk_usage::used_bytes(self.dir.path()).await {
             stats.disk_bytes = bytes;
         }
-        stats.space.archived = disk_usage::taken_bytes(&self.dir.path().join("archive"))
+        stats.space.archived = disk_usage::used_bytes(&self.dir.path().join("archive"))
             .await
             .unwrap_or(0);
     }
 
     fn health_metrics(&self) -> Vec<Metric> {
         let (condition, view) = (self.driver.check_health().condition, self.view());
-        let is = |wanted| u64::from(condition == wanted);
+        let flag = |wanted| u64::from(condition == wanted);
         let replaced = (view.map.as_ref()).map_or(0, |map| map.replacements.replaced.len());
         Vec::from(metrics! {
             /// 1 if `/readyz` returns 200.
-            gauge ready = is(Condition::Ready),
+            gauge ready = flag(Condition::Ready),
             /// 1 if a disk operation has exceeded `stall-timeout`.
             gauge disk_stalled = self.stall().is_some().into(),
             /// 1 if this node's clock is too far from those of the other members for it to lead ranges.
-            gauge clock_skewed = is(Condition::ClockSkewed),
+            gauge clock_skewed = flag(Condition::ClockSkewed),
             /// 1 if this node does not reach a leader that other members reach.
-            gauge cut_off = is(Condition::CutOff),
+            gauge cut_off = flag(Condition::CutOff),
             /// 1 if this node is being drained, or has been.
-            gauge drained = is(Condition::Drained),
+            gauge drained = flag(Condition::Drained),
             /// 1 if the member that had this node's address before still has votes.
-            gauge replacing = is(Condition::Replacing),
+            gauge replacing = flag(Condition::Replacing),
             /// 1 if this process was started on an older copy of the node's data directory.
             gauge rolled_back = self.is_rolled_back().into(),
             /// Members that have failed repeatedly, and do not get their ranges back yet.
@@ -63,48 +65,48 @@ impl Member {
         })
     }
 
-    fn metrics(&self, driven: &DriverStats) -> Vec<Metric> {
-        let refused = self.bus.refusals().into_iter();
-        let refused = refused.map(|(_, count)| count).sum();
+    fn replication_metrics(&self, driver_stats: &DriverStats) -> Vec<Metric> {
+        let rejections = self.bus.rejections().into_iter();
+        let rejections = rejections.map(|(_, count)| count).sum();
         Vec::from(metrics! {
             /// 1 if the store was recovered from its archive at startup.
-            gauge recovered_from_archive = self.recovered.is_some().into(),
+            gauge recovered_from_archive = self.recovery_report.is_some().into(),
             /// Times this node became the leader of a range.
-            counter elections = driven.elections,
+            counter elections = driver_stats.elections,
             /// Appends to range logs. One append can contain many records.
-            counter range_appends = driven.appends,
+            counter range_appends = driver_stats.appends,
             /// Retries because a range had no leader or too few reachable replicas.
-            counter quorum_waits = driven.quorum_waits,
+            counter quorum_waits = driver_stats.quorum_waits,
             /// Requests forwarded to other nodes.
-            counter forwards = driven.forwards,
+            counter forwards = driver_stats.forwards,
             /// Writes rejected without being applied, for example with NOREPLICAS or TRYAGAIN.
-            counter refused_writes = driven.rejected,
+            counter refused_writes = driver_stats.rejected,
             /// Writes that returned UNKNOWN and may or may not have been applied.
-            counter unknown_writes = driven.unknown,
+            counter unknown_writes = driver_stats.unknown,
             /// Cluster bus connections that this node rejected or dropped. The log gives the reason.
-            counter bus_refused = refused,
+            counter bus_refused = rejections,
             /// Pub/Sub messages dropped because the receiving node was stalled or unreachable.
             counter bus_dropped_messages = self.bus.dropped_messages(),
             /// Range snapshot transfers started to other nodes.
-            counter snapshots_sent = driven.snapshots,
+            counter snapshots_sent = driver_stats.snapshots,
             /// Bytes of old WAL segments that are kept for replicas that lag (`wal-retention`).
-            gauge retained_wal_bytes = driven.retained_wal_bytes,
+            gauge retained_wal_bytes = driver_stats.retained_wal_bytes,
             /// Replicas of ranges led by this node that diverged from the majority and were rebuilt.
-            counter replaced_copies = driven.replaced_replicas,
+            counter replaced_copies = driver_stats.replaced_replicas,
             /// Consistency checks in which replicas diverged with no majority, so none was rebuilt.
-            counter undecided_ranges = driven.undecided_ranges,
+            counter undecided_ranges = driver_stats.undecided_ranges,
             /// Writes accepted by this node and later discarded. See archive/lost-writes.txt.
-            counter lost_writes = driven.lost_writes,
+            counter lost_writes = driver_stats.lost_writes,
         })
     }
 
     /// Cluster statistics, as seen from this node.
-    pub fn figures(&self) -> Figures {
-        Figures::of(&self.view(), &self.ranges(), &self.bus.links())
+    pub fn cluster_stats(&self) -> ClusterStats {
+        ClusterStats::new(&self.view(), &self.ranges(), &self.bus.links())
     }
 
     /// The storage error that makes this node reject writes, if any.
-    pub fn trouble(&self) -> Option<StorageFailure> {
+    pub fn storage_fault(&self) -> Option<StorageFailure> {
         StorageFailure::of_node(&self.driver)
     }
 
@@ -113,14 +115,15 @@ impl Member {
         describe_corruption(&self.driver.store().db().corruption())
     }
 
-    /// Whether the disk has no room for the unflushed data. The archive needs more, but writes go on without it.
+    /// Whether the disk lacks space for the unflushed data. Ignores the archive, without which writes continue.
     pub fn is_low_on_space(&self) -> bool {
-        self.room.warning().is_some()
+        self.free_space.warning().is_some()
     }
 
     /// A warning that the unflushed data or the AOF lacks disk space.
     pub fn warning(&self) -> Option<String> {
-        let of_archive = || room::of_archive(&self.driver.store().archiver().stats());
-        self.room.warning().or_else(of_archive)
+        let archive_warning =
+            || disk_space::archive_warning(&self.driver.store().archiver().stats());
+        self.free_space.warning().or_else(archive_warning)
     }
 }

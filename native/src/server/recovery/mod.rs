@@ -1,7 +1,7 @@
-//! Opening a node's store, and recovering it from its archive where it is lost or damaged, if that is wanted.
+//! Opens a node's store. If the store is missing or corrupt, recovers it from its archive on request.
 
-mod alone;
 mod report;
+mod single_node;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,100 +15,101 @@ use trilith::ring::meta::{ClusterMap, Proposal, UserChange};
 use trilith::{Error, ErrorKind, Object, Options, Reader as _, Runtime, Storage as _};
 
 use super::config::{Config, RecoverWhen};
-use crate::alone::{self as node, to_be_loaded};
+use crate::alone::{self as node, bulk_load_options};
 use crate::failure::{CHECK_DISK, Failure, diagnose};
-use crate::files::folder::Folder;
-use crate::files::{DataDir, Exchange, go_on};
+use crate::files::archive_dir::ArchiveDir;
+use crate::files::{DataDir, StoreSwap, resume_swap};
 use crate::last_map;
 use crate::timestamp;
 use crate::{FileStorage, NativeRuntime};
 
-/// Where a store's archive lies in its directory.
-const ARCHIVE: &str = "archive";
-/// What the folders are called, before the time, that hold what was laid aside.
-const ASIDE: &str = "condemned";
-/// How often it is said how far it is.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+/// The archive's subdirectory in the data directory.
+const ARCHIVE_DIR: &str = "archive";
+/// The name prefix of the directories that hold the files replaced by a recovery. A timestamp follows it.
+const QUARANTINE_PREFIX: &str = "condemned";
+const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A store that is open.
-pub(super) struct Ready {
+/// An open store, with its data directory.
+pub(super) struct NodeStore {
     pub store: OpenedStore<FileStorage, NativeRuntime>,
     pub dir: Arc<DataDir>,
-    /// What is to be said if it was recovered.
-    pub recovered: Option<String>,
+    /// The recovery report, if the store was recovered from its archive.
+    pub recovery_report: Option<String>,
 }
 
-/// Opens the store that `config` names. `founding` is what a node begins with whose store is recovered: it founds a
-/// cluster of its own.
+/// Opens the store in `config.data`. A recovered store bootstraps a new cluster with `bootstrap_options`.
 ///
 /// # Errors
-/// Why it cannot be opened; if there is an archive, what it has and how the store is recovered from it.
-pub(super) async fn open(config: &Config, founding: &DriverOptions) -> Result<Ready, Failure> {
-    let of_open = |error: Error| Failure::of_open(&error, &config.data);
-    if go_on(&config.data).map_err(of_open)? {
+/// Fails if the store cannot be opened. If there is an archive, the error says how recent it is and how to recover.
+pub(super) async fn open(
+    config: &Config,
+    bootstrap_options: &DriverOptions,
+) -> Result<NodeStore, Failure> {
+    let open_failure = |error: Error| Failure::from_open(&error, &config.data);
+    if resume_swap(&config.data).map_err(open_failure)? {
         tracing::warn!("completed an interrupted recovery from the archive");
     }
-    match try_to_open(config, &founding.store).await {
-        Ok(ready) => Ok(ready),
-        Err(error) => instead(config, founding, error).await,
+    match try_open(config, &bootstrap_options.store).await {
+        Ok(opened) => Ok(opened),
+        Err(error) => recover_and_open(config, bootstrap_options, error).await,
     }
 }
 
-/// Opens what is recovered instead of a store that is lost or damaged, as `error` says.
+/// Recovers and opens a store that is missing or corrupt according to `error`.
 ///
 /// # Errors
-/// As [`open`].
-pub(super) async fn instead(
+/// See [`open`].
+pub(super) async fn recover_and_open(
     config: &Config,
-    founding: &DriverOptions,
+    bootstrap_options: &DriverOptions,
     error: Error,
-) -> Result<Ready, Failure> {
-    let of_open = |error: Error| Failure::of_open(&error, &config.data);
-    let archive = config.data.join(ARCHIVE);
-    if !is_lost(&error) || !has_archive(&archive).await {
-        return Err(of_open(error));
+) -> Result<NodeStore, Failure> {
+    let open_failure = |error: Error| Failure::from_open(&error, &config.data);
+    let archive = config.data.join(ARCHIVE_DIR);
+    if !is_corrupt_or_missing(&error) || !has_archive(&archive).await {
+        return Err(open_failure(error));
     }
-    let lost = Lost {
+    let lost = LostStore {
         config,
         error,
         archive,
     };
-    alone::check(config, &lost.what())?;
+    single_node::check(config, &lost.describe())?;
     if config.recover_from_archive.is_none() {
-        return Err(lost.could_be_recovered().await);
+        return Err(lost.suggest_recovery().await);
     }
-    let report = lost.recover(founding).await?;
+    let report = lost.recover(bootstrap_options).await?;
     for line in report.lines() {
         tracing::warn!("{}", line.trim());
     }
-    let ready = try_to_open(config, &founding.store)
+    let opened = try_open(config, &bootstrap_options.store)
         .await
-        .map_err(of_open)?;
-    Ok(Ready {
-        recovered: Some(report),
-        ..ready
+        .map_err(open_failure)?;
+    Ok(NodeStore {
+        recovery_report: Some(report),
+        ..opened
     })
 }
 
-/// Whether a store that has failed since it was opened is to be recovered. Says so where it could be.
-pub(super) async fn is_due(config: &Config, error: &Error) -> bool {
-    let could_be = is_lost(error)
-        && has_archive(&config.data.join(ARCHIVE)).await
-        && alone::check(config, "").is_ok();
-    if could_be && config.recover_from_archive.is_none() {
+/// Whether a store that failed after opening should be recovered. Logs a hint if recovery is possible but disabled.
+pub(super) async fn should_recover(config: &Config, error: &Error) -> bool {
+    let is_recoverable = is_corrupt_or_missing(error)
+        && has_archive(&config.data.join(ARCHIVE_DIR)).await
+        && single_node::check(config, "").is_ok();
+    if is_recoverable && config.recover_from_archive.is_none() {
         tracing::error!(
             "the store is corrupt; restart with --recover-from-archive=verify to recover it from its archive"
         );
     }
-    could_be && config.recover_from_archive.is_some()
+    is_recoverable && config.recover_from_archive.is_some()
 }
 
-fn is_lost(error: &Error) -> bool {
+fn is_corrupt_or_missing(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::Missing)
 }
 
-/// Opens the store, and reads all of it before if that is wanted.
-async fn try_to_open(config: &Config, options: &Options) -> trilith::Result<Ready> {
+/// Opens the store. With `--recover-from-archive=verify`, verifies all of it first.
+async fn try_open(config: &Config, options: &Options) -> trilith::Result<NodeStore> {
     let open = |options: Options| async {
         let storage = FileStorage::new(&config.data);
         let store = OpenedStore::open(storage.clone(), NativeRuntime::new(), options).await?;
@@ -116,7 +117,7 @@ async fn try_to_open(config: &Config, options: &Options) -> trilith::Result<Read
     };
     if config.recover_from_archive == Some(RecoverWhen::Verify) {
         tracing::info!("verifying the store");
-        // The archive is left as it is until it is known whether it is needed.
+        // Leave the archive untouched until it is known whether recovery needs it.
         let archive = ArchiveOptions::default();
         let store = open(Options {
             archive,
@@ -133,33 +134,37 @@ async fn try_to_open(config: &Config, options: &Options) -> trilith::Result<Read
     }
     let (store, dir) = open(options.clone()).await?;
     store.await_archive().await;
-    Ok(Ready {
+    Ok(NodeStore {
         store,
         dir,
-        recovered: None,
+        recovery_report: None,
     })
 }
 
-/// Whether there is anything that a store could be recovered from.
+/// Whether the archive has a manifest or an RDB dump to recover from.
 async fn has_archive(archive: &Path) -> bool {
-    let folder = Folder::new(archive);
+    let directory = ArchiveDir::new(archive);
     for object in [names::manifest(), Object::Archive(RDB_FILE.into())] {
-        if folder.open(object).await.is_ok_and(|file| !file.is_empty()) {
+        if directory
+            .open(object)
+            .await
+            .is_ok_and(|file| !file.is_empty())
+        {
             return true;
         }
     }
     false
 }
 
-/// A store that does not open, and has an archive.
-struct Lost<'a> {
+/// A store that cannot be opened, but has an archive.
+struct LostStore<'a> {
     config: &'a Config,
     error: Error,
     archive: PathBuf,
 }
 
-impl Lost<'_> {
-    fn what(&self) -> String {
+impl LostStore<'_> {
+    fn describe(&self) -> String {
         let data = self.config.data.display();
         if self.config.data.join("META").exists() {
             return format!("the store in \"{data}\" is corrupt: {}", self.error);
@@ -167,17 +172,17 @@ impl Lost<'_> {
         format!("the store in \"{data}\" is missing, but its archive exists")
     }
 
-    /// What is said if no recovery was asked for.
-    async fn could_be_recovered(&self) -> Failure {
+    /// Returns the error for when recovery was not requested, which explains how to recover.
+    async fn suggest_recovery(&self) -> Failure {
         let data = self.config.data.display();
-        match self.look().await {
+        match self.inspect_archive().await {
             Ok(recovery) => {
                 let until = match recovery.until() {
-                    Some(second) => format!("is complete up to {}", timestamp::show(second)),
+                    Some(second) => format!("is complete up to {}", timestamp::format_time(second)),
                     None => "does not record how recent it is".to_owned(),
                 };
                 Failure::new(
-                    format!("{}; the archive {until}", self.what()),
+                    format!("{}; the archive {until}", self.describe()),
                     format!(
                         "to recover, run `trilith serve --data {data} --recover-from-archive`; the existing files \
                          are moved to a subdirectory, not deleted"
@@ -188,17 +193,18 @@ impl Lost<'_> {
         }
     }
 
-    async fn look(&self) -> Result<Recovery<Folder>, Failure> {
+    async fn inspect_archive(&self) -> Result<Recovery<ArchiveDir>, Failure> {
         tracing::info!("reading the archive");
-        let looked = Recovery::inspect(Folder::new(&self.archive), teller("reading")).await;
-        match looked {
+        let result =
+            Recovery::inspect(ArchiveDir::new(&self.archive), progress_logger("reading")).await;
+        match result {
             Ok(Some(recovery)) => Ok(recovery),
-            Ok(None) => Err(Failure::of_open(&self.error, &self.config.data)),
-            Err(error) => Err(self.hopeless(&error)),
+            Ok(None) => Err(Failure::from_open(&self.error, &self.config.data)),
+            Err(error) => Err(self.recovery_failure(&error)),
         }
     }
 
-    fn hopeless(&self, error: &Error) -> Failure {
+    fn recovery_failure(&self, error: &Error) -> Failure {
         let data = self.config.data.display();
         let (cause, advice) = diagnose(error);
         let remedy = match error.kind() {
@@ -222,19 +228,19 @@ impl Lost<'_> {
         Failure::new(
             format!(
                 "{}; recovery from the archive also failed: {cause}",
-                self.what()
+                self.describe()
             ),
             remedy,
         )
     }
 
-    /// Makes a store of the archive, and puts it into the place of what is there. What is to be said of it.
-    async fn recover(&self, founding: &DriverOptions) -> Result<String, Failure> {
-        let of_begin = |error: Error| match error.kind() {
-            ErrorKind::Locked => Failure::of_open(&error, &self.config.data),
-            _ => self.hopeless(&error),
+    /// Builds a store from the archive, and swaps it in for the existing one. Returns the recovery report.
+    async fn recover(&self, bootstrap_options: &DriverOptions) -> Result<String, Failure> {
+        let begin_failure = |error: Error| match error.kind() {
+            ErrorKind::Locked => Failure::from_open(&error, &self.config.data),
+            _ => self.recovery_failure(&error),
         };
-        let of_finish = |error: Error| {
+        let finish_failure = |error: Error| {
             let (cause, advice) = diagnose(&error);
             let advice = advice.as_deref().unwrap_or(CHECK_DISK);
             Failure::new(
@@ -243,31 +249,39 @@ impl Lost<'_> {
             )
         };
         tracing::warn!(error = %self.error, "recovering the store from its archive");
-        let exchange = Exchange::begin(&self.config.data).map_err(of_begin)?;
-        let recovery = self.look().await?;
+        let exchange = StoreSwap::begin(&self.config.data).map_err(begin_failure)?;
+        let recovery = self.inspect_archive().await?;
         let map = last_map::read(&self.config.data);
-        let founding = &DriverOptions {
+        let bootstrap_options = &DriverOptions {
             mode: map.as_ref().map_or(recovery.mode().await, |map| map.mode),
-            ..founding.clone()
+            ..bootstrap_options.clone()
         };
-        let loaded = load(&recovery, &exchange.draft(), founding, map.as_ref()).await;
-        let (loaded, keys) = loaded.map_err(|error| self.hopeless(&error))?;
-        let aside = aside_in(&self.config.data);
-        let report = report::text(&report::Recovered {
+        let loaded = load(
+            &recovery,
+            &exchange.staging_dir(),
+            bootstrap_options,
+            map.as_ref(),
+        )
+        .await;
+        let (loaded, keys) = loaded.map_err(|error| self.recovery_failure(&error))?;
+        let quarantine_dir = quarantine_dir_name(&self.config.data);
+        let report = report::render(&report::RecoverySummary {
             data: &self.config.data,
-            aside: &aside,
-            why: &self.error,
+            quarantine_dir: &quarantine_dir,
+            cause: &self.error,
             recovery: &recovery,
             loaded: &loaded,
             keys,
         });
-        exchange.finish(&aside, &report).map_err(of_finish)?;
+        exchange
+            .finish(&quarantine_dir, &report)
+            .map_err(finish_failure)?;
         Ok(report)
     }
 }
 
-/// The proposal that gives a new map the users of an old one.
-fn users_of(map: &ClusterMap) -> Proposal {
+/// Returns the proposal that copies the ACL users of `map` to a new cluster map.
+fn copy_users_proposal(map: &ClusterMap) -> Proposal {
     let users = map.users.iter().map(|(name, rules)| UserChange {
         name: name.clone(),
         before: None,
@@ -276,21 +290,21 @@ fn users_of(map: &ClusterMap) -> Proposal {
     Proposal::Users(users.collect())
 }
 
-/// Loads an archive into a new store, with the users and libraries of the last `map`; without one, with the archive's
-/// libraries. Also returns how many keys the store then has.
+/// Loads an archive into a new store, and returns the report and the key count. Users and function libraries come from the
+/// last cluster `map`; without one, the libraries come from the archive.
 async fn load(
-    recovery: &Recovery<Folder>,
-    draft: &Path,
-    founding: &DriverOptions,
+    recovery: &Recovery<ArchiveDir>,
+    staging_dir: &Path,
+    bootstrap_options: &DriverOptions,
     map: Option<&ClusterMap>,
 ) -> trilith::Result<(Report, u64)> {
-    let founding = DriverOptions {
-        store: to_be_loaded(founding.store.clone()),
-        ..founding.clone()
+    let bootstrap_options = DriverOptions {
+        store: bulk_load_options(bootstrap_options.store.clone()),
+        ..bootstrap_options.clone()
     };
-    let node = node::open(draft, founding).await?;
+    let node = node::open(staging_dir, bootstrap_options).await?;
     if let Some(map) = map {
-        node.propose(users_of(map)).await?;
+        node.propose(copy_users_proposal(map)).await?;
     }
     let options = restore::Options {
         now_ms: NativeRuntime::new().wall_ms(),
@@ -298,7 +312,9 @@ async fn load(
     };
     let loading = async {
         let mut sink = restore::NewNode::new(node.clone());
-        let mut report = recovery.load(options, &mut sink, teller("loading")).await?;
+        let mut report = recovery
+            .load(options, &mut sink, progress_logger("loading"))
+            .await?;
         sink.finish().await?;
         if let Some(map) = map {
             report.libraries = Libraries::from_map(map);
@@ -314,28 +330,28 @@ async fn load(
     Ok((loaded, keys))
 }
 
-/// A name for what is laid aside that nothing has yet.
-fn aside_in(data: &Path) -> String {
-    let moment = timestamp::show(NativeRuntime::new().wall_ms() / 1000);
-    let moment: String = moment.chars().filter(char::is_ascii_alphanumeric).collect();
-    let mut name = format!("{ASIDE}-{moment}");
+/// Returns an unused name for the directory that receives the replaced files.
+fn quarantine_dir_name(data: &Path) -> String {
+    let time = timestamp::format_time(NativeRuntime::new().wall_ms() / 1000);
+    let time: String = time.chars().filter(char::is_ascii_alphanumeric).collect();
+    let mut name = format!("{QUARANTINE_PREFIX}-{time}");
     let mut count = 1;
     while data.join(&name).exists() {
         count += 1;
-        name = format!("{ASIDE}-{moment}-{count}");
+        name = format!("{QUARANTINE_PREFIX}-{time}-{count}");
     }
     name
 }
 
-/// Says now and then how far it is.
-fn teller(doing: &'static str) -> impl FnMut(Progress) + Send {
-    let mut told = Instant::now();
+/// Returns a callback that logs progress periodically.
+fn progress_logger(operation: &'static str) -> impl FnMut(Progress) + Send {
+    let mut last_logged = Instant::now();
     move |progress| {
-        if told.elapsed() < TELL_EVERY {
+        if last_logged.elapsed() < PROGRESS_LOG_INTERVAL {
             return;
         }
-        told = Instant::now();
+        last_logged = Instant::now();
         let percent = progress.bytes.saturating_mul(100) / progress.total_bytes.max(1);
-        tracing::info!(items = progress.items, percent, "{doing} the archive");
+        tracing::info!(items = progress.items, percent, "{operation} the archive");
     }
 }

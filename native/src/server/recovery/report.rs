@@ -1,63 +1,66 @@
-//! What came from where, for an operator that asks what was lost.
+//! The recovery report: which archive files were loaded, and what was lost.
 
 use std::path::Path;
 
 use trilith::restore::{FileFormat, FileReport, Recovery, Report};
 use trilith::{Error, Object};
 
-use crate::files::folder::Folder;
+use crate::files::archive_dir::ArchiveDir;
 use crate::timestamp;
 
-/// A recovery that is about to be complete.
-pub(super) struct Recovered<'a> {
-    /// The directory of the store.
+/// The details of a recovery that is about to complete.
+pub(super) struct RecoverySummary<'a> {
+    /// The data directory.
     pub data: &'a Path,
-    /// The folder in it that has what was there before.
-    pub aside: &'a str,
-    /// Why there had to be one.
-    pub why: &'a Error,
-    /// What was found in the archive.
-    pub recovery: &'a Recovery<Folder>,
-    /// What was loaded of it.
+    /// The subdirectory that holds the replaced files.
+    pub quarantine_dir: &'a str,
+    /// The error that made recovery necessary.
+    pub cause: &'a Error,
+    /// The result of inspecting the archive.
+    pub recovery: &'a Recovery<ArchiveDir>,
+    /// The result of loading the archive.
     pub loaded: &'a Report,
-    /// How many keys that made.
+    /// The number of keys in the recovered store.
     pub keys: u64,
 }
 
-/// In lines; the first one says the most.
-pub(super) fn text(of: &Recovered<'_>) -> String {
-    let until = match of.recovery.until() {
-        Some(second) => format!("as of {}", timestamp::show(second)),
+/// Formats the report. Its first line is a summary.
+pub(super) fn render(summary: &RecoverySummary<'_>) -> String {
+    let until = match summary.recovery.until() {
+        Some(second) => format!("as of {}", timestamp::format_time(second)),
         None => "as of an unknown time".to_owned(),
     };
-    let data = of.data.display();
+    let data = summary.data.display();
     let mut text = format!(
         "Recovered the store in {data} from its archive: {} keys, {until}.\n",
-        of.keys
+        summary.keys
     );
-    let mut line = |what: &str, said: &str| text.push_str(&format!("  {what:<9}{said}\n"));
-    line("cause", &of.why.to_string());
-    for file in &of.loaded.files {
-        line("loaded", &came_from(file));
+    let mut line = |label: &str, value: &str| text.push_str(&format!("  {label:<9}{value}\n"));
+    line("cause", &summary.cause.to_string());
+    for file in &summary.loaded.files {
+        line("loaded", &describe_file(file));
     }
-    for passed in of.recovery.skipped() {
-        let from = passed.offset.map(|offset| format!(" from offset {offset}"));
+    for unused in summary.recovery.skipped() {
+        let from = unused.offset.map(|offset| format!(" from offset {offset}"));
         let from = from.unwrap_or_default();
         line(
             "not used",
-            &format!("{}{from}: {}", name(&passed.object), passed.reason),
+            &format!("{}{from}: {}", name(&unused.object), unused.reason),
         );
     }
-    if of.loaded.expired > 0 {
+    if summary.loaded.expired > 0 {
         line(
             "expired",
-            &format!("{} keys whose TTL has since expired", of.loaded.expired),
+            &format!(
+                "{} keys whose TTL has since expired",
+                summary.loaded.expired
+            ),
         );
     }
-    for (what, count) in of.loaded.skipped() {
-        line("skipped", &format!("{what} ({count} times)"));
+    for (item, count) in summary.loaded.skipped() {
+        line("skipped", &format!("{item} ({count} times)"));
     }
-    if !of.loaded.libraries.is_recorded() {
+    if !summary.loaded.libraries.is_recorded() {
         line(
             "skipped",
             "function libraries: neither cluster.json nor the archive records them",
@@ -65,7 +68,7 @@ pub(super) fn text(of: &Recovered<'_>) -> String {
     }
     line(
         "lost",
-        match of.recovery.is_complete() {
+        match summary.recovery.is_complete() {
             true => {
                 "writes that had not reached the archive when the node stopped (by default, the last second)"
             }
@@ -78,7 +81,7 @@ pub(super) fn text(of: &Recovered<'_>) -> String {
         "old data",
         &format!(
             "{data}/{}: the previous files and this report; delete it when no longer needed",
-            of.aside
+            summary.quarantine_dir
         ),
     );
     text
@@ -91,8 +94,8 @@ fn name(object: &Object) -> String {
     }
 }
 
-fn came_from(file: &FileReport) -> String {
-    let (items, checked) = match file.format {
+fn describe_file(file: &FileReport) -> String {
+    let (items, checksum_note) = match file.format {
         FileFormat::Rdb { has_checksum: true } => ("keys", ""),
         FileFormat::Rdb {
             has_checksum: false,
@@ -100,16 +103,16 @@ fn came_from(file: &FileReport) -> String {
         FileFormat::Aof => ("commands", ""),
     };
     let times = match file.times {
-        Some((from, to)) if from == to => format!(", at {}", timestamp::show(to)),
+        Some((from, to)) if from == to => format!(", at {}", timestamp::format_time(to)),
         Some((from, to)) => format!(
             ", from {} to {}",
-            timestamp::show(from),
-            timestamp::show(to)
+            timestamp::format_time(from),
+            timestamp::format_time(to)
         ),
         None => String::new(),
     };
     format!(
-        "{}: {} {items}{times}{checked}",
+        "{}: {} {items}{times}{checksum_note}",
         name(&file.object),
         file.items
     )

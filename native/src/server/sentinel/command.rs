@@ -1,4 +1,4 @@
-//! SENTINEL, and ROLE and INFO as a Sentinel answers them.
+//! The SENTINEL command, and a Sentinel's replies to ROLE and INFO.
 
 use std::time::Duration;
 
@@ -12,18 +12,18 @@ use trilith_frontend::leaderless::leader;
 
 use super::failover;
 use crate::server::Member;
-use crate::server::cluster::{Endpoint, Reached, Topology, long_id};
+use crate::server::cluster::{Endpoint, HostRewriter, Topology, long_id};
 use crate::server::sentinel_state::Leadership;
 use crate::server::shared::Shared;
 
-/// How long after the loss of a leader requests wait for the next one. An election takes less, and a client that is
-/// told of no leader reports an error. Later they are answered at once, so that clients try another Sentinel.
+/// How long after the loss of a leader requests wait for a new one. An election takes less, and clients report an error if
+/// there is no leader. Later requests get an immediate reply, so that clients try another Sentinel.
 const ELECTION_WAIT: Duration = Duration::from_secs(2);
 
 const NO_SUCH_MASTER: Reply = Reply::error("ERR No such master with that name");
 
-/// One view of the cluster, as one client is told of it.
-struct Report<'a> {
+/// Builds the Sentinel replies for one client from one view of the cluster.
+struct ReplyBuilder<'a> {
     shared: &'a Shared,
     member: &'a Member,
     view: &'a View,
@@ -31,77 +31,81 @@ struct Report<'a> {
     name: &'a str,
 }
 
-/// Answers SENTINEL, ROLE or INFO for a client that has `reached` the Sentinel port.
-pub async fn answer(
+/// Executes SENTINEL, ROLE or INFO for a client of the Sentinel port.
+pub async fn execute(
     session: Session,
-    words: &[Bytes],
-    reached: &Reached,
+    args: &[Bytes],
+    rewriter: &HostRewriter,
     shared: &Shared,
     member: &Member,
 ) -> Reply {
     let name = &*shared.extension.config.sentinel.sentinel_name;
-    let asked = match session {
+    let action = match session {
         Session::Role => {
             let names = Reply::Array(vec![Reply::text(name.to_owned())]);
             return Reply::Array(vec![Reply::fixed("sentinel"), names]);
         }
         Session::Info => "info",
-        _ => match subcommand(words) {
+        _ => match subcommand(args) {
             Ok(row) if row.name == "help" => return row.help(),
-            Ok(row) if words.get(2).is_none_or(|asked| asked == name) => row.name,
+            Ok(row) if args.get(2).is_none_or(|requested| requested == name) => row.name,
             Ok(row) if row.name == "get-master-addr-by-name" => return Reply::NullArray,
             Ok(_) => return NO_SUCH_MASTER,
             Err(reply) => return reply,
         },
     };
     if matches!(
-        asked,
+        action,
         "failover" | "get-master-addr-by-name" | "master" | "masters"
     ) {
         await_election(shared, member).await;
     }
     let view = &*member.view();
-    let report = Report {
+    let builder = ReplyBuilder {
         shared,
         member,
         view,
-        topology: Topology::new(view, member.address(), reached),
+        topology: Topology::new(view, member.address(), rewriter),
         name,
     };
-    match asked {
-        "ckquorum" => report.check_quorum(),
+    match action {
+        "ckquorum" => builder.check_quorum(),
         "failover" => failover::run(member).await,
-        "get-master-addr-by-name" => report.address(),
+        "get-master-addr-by-name" => builder.address(),
         "info" => Reply::Verbatim(info::render_sentinel(
-            &words[1..],
+            &args[1..],
             shared,
             shared.extension.config.sentinel.sentinel_port,
-            report.info(),
+            builder.info(),
         )),
-        "master" => report.master(),
-        "masters" => Reply::Array(vec![report.master()]),
+        "master" => builder.master(),
+        "masters" => Reply::Array(vec![builder.master()]),
         "myid" => Reply::text(long_id(view.me)),
         "replicas" | "slaves" => Reply::Array(Vec::new()),
-        "sentinels" => report.sentinels(),
+        "sentinels" => builder.sentinels(),
         _ => Reply::SYNTAX,
     }
 }
 
-/// Waits for a leader, if one was lost only a moment ago.
+/// Waits for a new leader, until `ELECTION_WAIT` after the last one was lost.
 async fn await_election(shared: &Shared, member: &Member) {
     let mut changes = shared.extension.sentinel.leadership.subscribe();
     while leader(&member.view()).is_none() {
         let Leadership { lost_at, .. } = *changes.borrow_and_update();
         let waited = lost_at.map_or(Duration::ZERO, |at| at.elapsed());
-        let left = ELECTION_WAIT.saturating_sub(waited);
-        if tokio::time::timeout(left, changes.changed()).await.is_err() {
+        let remaining = ELECTION_WAIT.saturating_sub(waited);
+        if tokio::time::timeout(remaining, changes.changed())
+            .await
+            .is_err()
+        {
             return;
         }
     }
 }
 
-impl Report<'_> {
-    /// Null without a leader, where Redis names the failed master: clients then ask the next Sentinel.
+impl ReplyBuilder<'_> {
+    /// Returns the leader's address. Without a leader Redis returns the failed master; this returns null, so that clients
+    /// query the next Sentinel.
     fn address(&self) -> Reply {
         let Some(leader) = leader(self.view) else {
             return Reply::NullArray;
@@ -110,15 +114,15 @@ impl Report<'_> {
         Reply::Array([host.to_owned(), port.to_string()].map(Reply::text).into())
     }
 
-    /// The leader, or else the last one, and whether it is down.
-    fn named(&self) -> (NodeId, bool) {
+    /// Returns the node to report as the master (the current or last leader, else this node), and whether it is down.
+    fn reported_master(&self) -> (NodeId, bool) {
         let last = self.shared.extension.sentinel.leadership.borrow().last;
         let leader = leader(self.view);
         (leader.or(last).unwrap_or(self.view.me), leader.is_none())
     }
 
     fn master(&self) -> Reply {
-        let (node, is_down) = self.named();
+        let (node, is_down) = self.reported_master();
         let Endpoint { host, port } = self.topology.endpoint(node);
         let flags = match is_down {
             true => "s_down,master,disconnected",
@@ -134,7 +138,10 @@ impl Report<'_> {
             ("role-reported", "master".to_owned()),
             ("config-epoch", term.unwrap_or(0).to_string()),
             ("num-slaves", "0".to_owned()),
-            ("num-other-sentinels", self.others().to_string()),
+            (
+                "num-other-sentinels",
+                self.other_sentinel_count().to_string(),
+            ),
             (
                 "quorum",
                 majority(&failover::voters(self.member)).to_string(),
@@ -146,15 +153,15 @@ impl Report<'_> {
         ])
     }
 
-    fn others(&self) -> usize {
+    fn other_sentinel_count(&self) -> usize {
         self.shared.extension.sentinel.ports.borrow().len()
     }
 
     fn sentinels(&self) -> Reply {
         let describe = |(&node, port): (&NodeId, &u16)| {
             let host = self.topology.endpoint(node).host;
-            let is_ready =
-                (self.view.conditions.get(&node)).is_none_or(|it| *it == Condition::Ready);
+            let is_ready = (self.view.conditions.get(&node))
+                .is_none_or(|condition| *condition == Condition::Ready);
             let flags = match (self.topology.is_silent(node), is_ready) {
                 (true, _) => "s_down,sentinel,disconnected",
                 (false, false) => "s_down,sentinel",
@@ -173,8 +180,8 @@ impl Report<'_> {
         Reply::Array(ports.iter().map(describe).collect())
     }
 
-    /// Counts voters, with or without a Sentinel port, because they elect the leader. Unlike a Redis master, the leader
-    /// takes a vote with it when it fails.
+    /// Replies to CKQUORUM. Counts all voters, with or without a Sentinel port, because they elect the leader. Unlike a
+    /// Redis master, the leader is itself a voter, so its failure costs a vote.
     fn check_quorum(&self) -> Reply {
         let configuration = self
             .member
@@ -209,21 +216,21 @@ impl Report<'_> {
     /// Whether a node is a reachable member that can store a vote.
     fn can_vote(&self, node: NodeId) -> bool {
         let is_member = (self.view.map.iter()).any(|map| map.members.contains_key(&node));
-        let is_able =
+        let can_store_vote =
             |condition: &Condition| condition.is_fit() || *condition == Condition::ClockSkewed;
         is_member
             && !self.topology.is_silent(node)
-            && self.view.conditions.get(&node).is_none_or(is_able)
+            && self.view.conditions.get(&node).is_none_or(can_store_vote)
     }
 
     fn info(&self) -> Vec<(&'static str, String)> {
-        let (node, is_down) = self.named();
+        let (node, is_down) = self.reported_master();
         let master = format!(
             "name={},status={},address={},slaves=0,sentinels={}",
             self.name,
             if is_down { "sdown" } else { "ok" },
             self.topology.endpoint(node),
-            self.others() + 1
+            self.other_sentinel_count() + 1
         );
         vec![
             ("sentinel_masters", "1".to_owned()),

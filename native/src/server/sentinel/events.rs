@@ -13,23 +13,23 @@ use crate::server::cluster::{Endpoint, Topology};
 use crate::server::sentinel_state::Leadership;
 use crate::server::shared::Shared;
 
-/// As often as the driver can publish a new view.
+/// The shortest interval at which the driver publishes a new view.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// How long `+switch-master` is held back, so that requests that have waited for the election are answered first, at
-/// every Sentinel. ioredis closes for good if it gets the event while it is asking for the leader.
+/// The delay of `+switch-master`, so that every Sentinel first replies to the requests that waited for the election.
+/// ioredis closes permanently if it receives the event while it queries the leader.
 const SWITCH_DELAY: Duration = Duration::from_millis(500);
 
 /// A change of leader that is yet to be published.
 #[derive(Clone, Copy)]
-struct Switch {
-    /// `None` if this node has known no leader since it started.
+struct PendingSwitch {
+    /// The previous leader, or `None` if this node has seen no leader since startup.
     from: Option<NodeId>,
     due: Instant,
 }
 
 /// Publishes the events of one view.
-struct Events<'a> {
+struct EventPublisher<'a> {
     member: &'a Member,
     shared: &'a Shared,
     view: &'a View,
@@ -46,21 +46,21 @@ pub(super) async fn publish(
     while !is_last {
         is_last = stepped_down.try_recv() != Err(oneshot::error::TryRecvError::Empty);
         let view = &member.view();
-        let events = Events {
+        let publisher = EventPublisher {
             member,
             shared,
             view,
         };
-        events.of_leader(&mut switch);
-        events.of_switch(&mut switch, is_last);
-        events.of_sentinels(&mut down);
+        publisher.publish_leader_change(&mut switch);
+        publisher.publish_due_switch(&mut switch, is_last);
+        publisher.publish_sentinel_changes(&mut down);
         // After the last events, this lets the connections send them before they are closed.
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-impl Events<'_> {
-    fn of_leader(&self, switch: &mut Option<Switch>) {
+impl EventPublisher<'_> {
+    fn publish_leader_change(&self, switch: &mut Option<PendingSwitch>) {
         let leadership = &self.shared.extension.sentinel.leadership;
         let Leadership { last, lost_at } = *leadership.borrow();
         let leader = leader(self.view);
@@ -71,7 +71,7 @@ impl Events<'_> {
         if is_unchanged {
             return;
         }
-        // First, because clients respond to an event by asking for the leader.
+        // Update the state first, because clients query the leader as soon as they receive an event.
         leadership.send_replace(Leadership {
             last: leader.or(last),
             lost_at: leader.is_none().then(Instant::now),
@@ -80,7 +80,7 @@ impl Events<'_> {
         let Some(last) = last else {
             // Clients that subscribe from now on have never seen this Sentinel without a leader.
             if leader.is_some() && self.shared.hub.has_sentinel_subscribers() {
-                *switch = Some(Switch { from: None, due });
+                *switch = Some(PendingSwitch { from: None, due });
             }
             return;
         };
@@ -91,16 +91,17 @@ impl Events<'_> {
             Some(leader) if leader == last => self.publish("-sdown", master),
             Some(_) => {
                 let from = switch.map_or(Some(last), |earlier| earlier.from);
-                *switch = Some(Switch { from, due });
+                *switch = Some(PendingSwitch { from, due });
             }
         }
     }
 
-    /// A stopping node cannot wait for the delay (`is_last`), but has lingered since the election.
-    fn of_switch(&self, switch: &mut Option<Switch>, is_last: bool) {
+    /// Publishes a pending switch once it is due. A stopping node (`is_last`) skips the delay, but has already lingered
+    /// since the election.
+    fn publish_due_switch(&self, switch: &mut Option<PendingSwitch>, is_last: bool) {
         if let Some(leader) = leader(self.view)
-            && let Some(Switch { from, .. }) =
-                switch.take_if(|it| is_last || it.due <= Instant::now())
+            && let Some(PendingSwitch { from, .. }) =
+                switch.take_if(|pending| is_last || pending.due <= Instant::now())
         {
             let name = &self.shared.extension.config.sentinel.sentinel_name;
             if from == Some(leader) {
@@ -108,7 +109,7 @@ impl Events<'_> {
                     format!("master {name} {}", address(topology, leader))
                 });
             }
-            // Until it knows a leader, SENTINEL MASTER names this node.
+            // Until there is a leader, SENTINEL MASTER reports this node.
             let from = from.unwrap_or(self.view.me);
             self.publish("+switch-master", |topology| {
                 let (old, new) = (address(topology, from), address(topology, leader));
@@ -117,9 +118,9 @@ impl Events<'_> {
         }
     }
 
-    /// `down` are the Sentinels that subscribers believe to be down. node-redis looks for a new leader on these events,
-    /// and not on `+switch-master`.
-    fn of_sentinels(&self, down: &mut SortedSet<NodeId>) {
+    /// Publishes `+sdown` and `-sdown` for the other Sentinels. `down` holds those last published as down. node-redis looks
+    /// up the leader on these events, and not on `+switch-master`.
+    fn publish_sentinel_changes(&self, down: &mut SortedSet<NodeId>) {
         let sentinel = &self.shared.extension.sentinel;
         let Some(leader) = sentinel.leadership.borrow().last else {
             return;
@@ -142,8 +143,8 @@ impl Events<'_> {
 
     fn publish(&self, channel: &'static str, text: impl Fn(&Topology<'_>) -> String) {
         self.shared.hub.publish_sentinel_event(channel, |origin| {
-            let reached = self.shared.extension.reached(origin);
-            text(&Topology::new(self.view, self.member.address(), &reached))
+            let rewriter = self.shared.extension.host_rewriter(origin);
+            text(&Topology::new(self.view, self.member.address(), &rewriter))
         });
     }
 }

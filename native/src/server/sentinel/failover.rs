@@ -1,4 +1,5 @@
-//! SENTINEL FAILOVER. It changes the preferred leader in the cluster map: leadership would return from a mere transfer.
+//! SENTINEL FAILOVER. Changes the preferred leader in the cluster map, because a plain leadership transfer would be
+//! reverted.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use trilith_frontend::stats::may_miss_changes;
 use super::Request;
 use crate::server::Member;
 
-/// How long the new preferred leader may take to lead.
+/// The time that the new preferred leader has to take over.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,38 +28,38 @@ const PAUSED: Reply = Reply::error(
 );
 const UNWRITABLE: Reply =
     Reply::error("ERR cannot fail over: this node cannot write to its disk; ask another Sentinel");
-const LATE: Reply = Reply::error(
+const TAKEOVER_TIMED_OUT: Reply = Reply::error(
     "ERR the preferred leader was changed, but does not lead yet; it takes over once it is healthy and has caught up",
 );
 
-/// The voters, the preferred leader first. Empty on a node without a replica.
+/// Returns the voters, with the preferred leader first. Empty on a node without a replica.
 pub(super) fn voters(member: &Member) -> Vec<NodeId> {
     let status = member.ranges().into_iter().find(|status| status.range == 0);
     status.map(|status| status.voters).unwrap_or_default()
 }
 
-/// Answers SENTINEL FAILOVER, once the new preferred leader leads.
+/// Executes SENTINEL FAILOVER, and replies once the new preferred leader has taken over.
 pub(super) async fn run(member: &Member) -> Reply {
     if may_miss_changes(member) {
         return UNWRITABLE;
     }
     let former_version = member.view().map.as_ref().map_or(0, |map| map.version);
-    let successor = match choose(member, &candidates(member).await) {
+    let successor = match choose_successor(member, &candidates(member).await) {
         Ok(successor) => successor,
         Err(reply) => return reply,
     };
-    if let Err(error) = prefer(member, successor).await {
+    if let Err(error) = set_preferred_leader(member, successor).await {
         return Reply::from(&error);
     }
     tracing::info!(
         node = format!("{successor:016x}"),
         "preferred leader changed by SENTINEL FAILOVER"
     );
-    let began = Instant::now();
-    // By itself a leader hands over only to a node that has its whole log, which may be rare under load.
+    let started = Instant::now();
+    // On its own, a leader hands over only to a node that has its whole log, which may be rare under load.
     while !has_taken_over(member, successor, former_version) {
-        if began.elapsed() > TIMEOUT {
-            return LATE;
+        if started.elapsed() > TIMEOUT {
+            return TAKEOVER_TIMED_OUT;
         }
         hand_over(member);
         Request::HandOver.send(member).await;
@@ -67,7 +68,7 @@ pub(super) async fn run(member: &Member) -> Reply {
     Reply::OK
 }
 
-/// Whether the successor leads, or another node that a concurrent failover has preferred since `former_version` of the map.
+/// Whether the leader is `successor`, or a node that a concurrent failover chose after cluster map `former_version`.
 fn has_taken_over(member: &Member, successor: NodeId, former_version: u64) -> bool {
     let view = member.view();
     let (Some(map), Some(leader)) = (&view.map, leader(&view)) else {
@@ -76,13 +77,13 @@ fn has_taken_over(member: &Member, successor: NodeId, former_version: u64) -> bo
     leader == successor || (map.version > former_version && map.holders(0).first() == Some(&leader))
 }
 
-/// Changes the preferred leader. That is idempotent, so it is repeated while its outcome is unknown, as it is when the
-/// meta range changes its own leader.
-async fn prefer(member: &Member, node: NodeId) -> trilith::Result<()> {
-    let began = Instant::now();
+/// Changes the preferred leader. The change is idempotent, so it is retried while its outcome is unknown, as happens when
+/// the meta range changes its own leader.
+async fn set_preferred_leader(member: &Member, node: NodeId) -> trilith::Result<()> {
+    let started = Instant::now();
     loop {
         match member.propose(Proposal::PreferLeader(node)).await {
-            Err(error) if error.kind() == ErrorKind::Unknown && began.elapsed() < TIMEOUT => {
+            Err(error) if error.kind() == ErrorKind::Unknown && started.elapsed() < TIMEOUT => {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
             outcome => return outcome,
@@ -92,9 +93,9 @@ async fn prefer(member: &Member, node: NodeId) -> trilith::Result<()> {
 
 /// The nodes that are reachable and can lead.
 async fn candidates(member: &Member) -> Vec<NodeId> {
-    let mut skewed = ask_for_nodes(member, Request::Skewed).await;
+    let mut skewed = query_nodes(member, Request::Skewed).await;
     skewed.extend(skewed_followers(member));
-    let mut candidates = ask_for_nodes(member, Request::Candidate).await;
+    let mut candidates = query_nodes(member, Request::Candidate).await;
     candidates.push(member.id());
     candidates.retain(|node| !skewed.contains(node));
     candidates
@@ -115,8 +116,8 @@ pub(super) fn encode_nodes(nodes: &[NodeId]) -> Reply {
     )
 }
 
-/// The nodes that the other members name in their replies to a request.
-async fn ask_for_nodes(member: &Member, request: Request) -> Vec<NodeId> {
+/// Sends a request to the other members, and returns the node IDs in their replies.
+async fn query_nodes(member: &Member, request: Request) -> Vec<NodeId> {
     let mut nodes = Vec::new();
     for reply in request.send(member).await {
         let Reply::Array(ids) = reply else { continue };
@@ -128,8 +129,8 @@ async fn ask_for_nodes(member: &Member, request: Request) -> Vec<NodeId> {
     nodes
 }
 
-/// The voter among the candidates that the map prefers least, so that repeated failovers reach every voter in turn.
-fn choose(member: &Member, candidates: &[NodeId]) -> Result<NodeId, Reply> {
+/// Chooses the least preferred voter among the candidates, so that repeated failovers rotate through all voters.
+fn choose_successor(member: &Member, candidates: &[NodeId]) -> Result<NodeId, Reply> {
     let view = member.view();
     let (Some(map), Some(leader)) = (&view.map, leader(&view)) else {
         return Err(NO_LEADER);
@@ -144,8 +145,8 @@ fn choose(member: &Member, candidates: &[NodeId]) -> Result<NodeId, Reply> {
     holders.rfind(can_lead).ok_or(NO_CANDIDATE)
 }
 
-/// Hands over if this node leads and the range's own configuration prefers another. Before that has followed the map,
-/// the new leader would hand back.
+/// Transfers leadership if this node leads and the range's configuration prefers another node. Does nothing until that
+/// configuration matches the cluster map, because the new leader would transfer it back.
 pub(super) fn hand_over(member: &Member) {
     let preferred = voters(member).first().copied();
     let view = member.view();

@@ -1,4 +1,4 @@
-//! What Sentinels ask of other nodes, over the cluster bus.
+//! Requests that a Sentinel sends to other nodes over the cluster bus.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,41 +15,41 @@ use crate::node_files;
 use crate::server::Member;
 use crate::server::shared::Shared;
 
-/// How often the other nodes are asked for their Sentinel ports, which may change when they restart.
+/// The interval between queries for the other nodes' Sentinel ports, which may change when they restart.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A new member is asked this soon, and then at doubling intervals until it replies. Otherwise one that fails shortly
+/// The first interval for querying a new member. It doubles until the member replies. Otherwise a member that fails shortly
 /// after joining would never be listed.
 const MIN_DISCOVERY_INTERVAL: Duration = Duration::from_millis(25);
 
-/// The file beside the store that has their ports.
-const FILE: &str = "sentinels";
+/// The file in the data directory that stores the other Sentinels' ports.
+const PORTS_FILE: &str = "sentinels";
 
 type Ports = SortedMap<NodeId, u16>;
 
-/// A request that every node answers, with or without a Sentinel port.
+/// A Sentinel request. Every node responds to it, with or without a Sentinel port.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// Asks for a node's ID and its Sentinel port for this master name, or 0.
+    /// Requests a node's ID and its Sentinel port for this master name, or 0.
     Port(String),
-    /// Asks the leader to hand over to the preferred leader.
+    /// Requests that the leader hand over to the preferred leader.
     HandOver,
-    /// Asks for a node's ID, or null if it is not fit to lead.
+    /// Requests a node's ID, or null if the node is not fit to lead.
     Candidate,
-    /// Asks the leader for the IDs of the followers whose clocks are skewed.
+    /// Requests from the leader the IDs of the followers whose clocks are skewed.
     Skewed,
 }
 
 impl Request {
-    /// Sends it to all other nodes, and returns the replies of those that are reachable.
+    /// Broadcasts the request to all other nodes, and returns the responses of the reachable ones.
     pub async fn send(&self, member: &Member) -> Vec<Reply> {
         Broadcast::Host(postcard::to_allocvec(self).unwrap_or_default().into())
             .send(member)
             .await
     }
 
-    /// Carries out the request on this node.
-    pub fn answer(self, shared: &Shared, member: &Member) -> Reply {
+    /// Executes the request on this node.
+    pub fn execute(self, shared: &Shared, member: &Member) -> Reply {
         match self {
             Self::Port(name) => {
                 let settings = &shared.extension.config.sentinel;
@@ -68,11 +68,11 @@ impl Request {
     }
 }
 
-/// Keeps the ports of the other Sentinels current. That of a member which is down is remembered, also across restarts.
-/// Never returns.
+/// Keeps the other Sentinels' ports up to date. The port of a member that is down is retained, even across restarts. Never
+/// returns.
 pub(super) async fn discover(member: &Member, shared: &Shared) {
-    let mut saved =
-        node_files::read(member.dir.path(), FILE, "the saved Sentinel ports").unwrap_or_default();
+    let mut saved = node_files::read(member.dir.path(), PORTS_FILE, "the saved Sentinel ports")
+        .unwrap_or_default();
     (shared.extension.sentinel.ports).send_replace(Ports::clone(&saved));
     let request = Request::Port(shared.extension.config.sentinel.sentinel_name.clone());
     let mut interval = MIN_DISCOVERY_INTERVAL;
@@ -103,17 +103,17 @@ fn member_count(member: &Member) -> usize {
     (member.view().map.as_ref()).map_or(0, |map| map.members.len())
 }
 
-/// Waits until the cluster no longer has this many members.
+/// Waits until the cluster's size differs from `members`.
 async fn await_resize(member: &Member, members: usize) {
     while member_count(member) == members {
         tokio::time::sleep(MIN_DISCOVERY_INTERVAL).await;
     }
 }
 
-/// Returns whether the ports were saved. The store reports the state of the disk.
+/// Saves the ports, and returns whether that succeeded. Errors are not logged, because the store reports disk failures.
 async fn save(member: &Member, ports: Ports) -> bool {
     let dir = Arc::clone(&member.dir);
-    let write = move || node_files::write(&dir, FILE, &ports, Durability::Synced);
+    let write = move || node_files::write(&dir, PORTS_FILE, &ports, Durability::Synced);
     matches!(tokio::task::spawn_blocking(write).await, Ok(Ok(())))
 }
 

@@ -1,16 +1,16 @@
-//! Checkpoints: a second store beside the first.
+//! Tests of checkpoints: independent copies of a store.
 
 use super::*;
 
 #[test]
-fn a_checkpoint_is_a_store_of_its_own() {
-    let (directory, storage) = store();
+fn a_checkpoint_is_an_independent_store() {
+    let (directory, storage) = temp_storage();
     put(&storage, Object::Table(1), b"table");
     put(&storage, archive("dumps/dump.rdb"), b"dump");
     let mut log = block_on(storage.create(Object::Segment(2))).unwrap();
     let len = log.append(b"log").unwrap();
-    let more = log.append(b" and more").unwrap();
-    block_on(log.settle(more, Written)).unwrap();
+    let longer_len = log.append(b" and more").unwrap();
+    block_on(log.settle(longer_len, Written)).unwrap();
 
     let to = directory.path().join("copies/first");
     let objects = vec![
@@ -23,45 +23,46 @@ fn a_checkpoint_is_a_store_of_its_own() {
 
     let end = log.append(b" again").unwrap();
     block_on(log.settle(end, Written)).unwrap();
-    let (copy, contents) = loaded(&to);
+    let (copy, contents) = load_storage(&to);
     assert_eq!(contents.meta.as_deref(), Some(&b"copy"[..]));
     assert_eq!(contents.objects, objects);
-    assert_eq!(content(&copy, Object::Table(1)).unwrap(), "table");
-    assert_eq!(content(&copy, Object::Segment(2)).unwrap(), "log");
+    assert_eq!(read_object(&copy, Object::Table(1)).unwrap(), "table");
+    assert_eq!(read_object(&copy, Object::Segment(2)).unwrap(), "log");
     put(&copy, Object::Table(1), b"changed in the copy");
-    assert_eq!(content(&storage, Object::Table(1)).unwrap(), "table");
+    assert_eq!(read_object(&storage, Object::Table(1)).unwrap(), "table");
 }
 
 #[test]
 fn a_checkpoint_overwrites_nothing() {
-    let (directory, storage) = store();
+    let (directory, storage) = temp_storage();
     let to = directory.path().join("copy");
     fs::create_dir(&to).unwrap();
     fs::write(to.join("precious"), b"x").unwrap();
-    let make = |to: &Path| block_on(storage.checkpoint(to.to_owned(), Vec::new(), Bytes::new()));
-    assert_eq!(make(&to).unwrap_err().kind(), ErrorKind::Invalid);
+    let checkpoint =
+        |to: &Path| block_on(storage.checkpoint(to.to_owned(), Vec::new(), Bytes::new()));
+    assert_eq!(checkpoint(&to).unwrap_err().kind(), ErrorKind::Invalid);
     assert_eq!(
-        make(&to.join("precious")).unwrap_err().kind(),
+        checkpoint(&to.join("precious")).unwrap_err().kind(),
         ErrorKind::Invalid
     );
 
     let half_built = directory.path().join("next.new");
     fs::create_dir(&half_built).unwrap();
     fs::write(half_built.join("000001.table"), b"left by a crash").unwrap();
-    make(&directory.path().join("next")).unwrap();
+    checkpoint(&directory.path().join("next")).unwrap();
     assert!(!half_built.exists());
 
-    let of_others = directory.path().join("third.new");
-    fs::create_dir(&of_others).unwrap();
-    fs::write(of_others.join("precious"), b"x").unwrap();
-    let error = make(&directory.path().join("third")).unwrap_err();
+    let unrelated = directory.path().join("third.new");
+    fs::create_dir(&unrelated).unwrap();
+    fs::write(unrelated.join("precious"), b"x").unwrap();
+    let error = checkpoint(&directory.path().join("third")).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);
-    assert!(of_others.join("precious").exists());
+    assert!(unrelated.join("precious").exists());
 }
 
 #[test]
-fn a_checkpoint_of_what_is_not_there_leaves_nothing() {
-    let (directory, storage) = store();
+fn a_checkpoint_of_missing_data_fails_and_cleans_up() {
+    let (directory, storage) = temp_storage();
     put(&storage, Object::Table(1), b"table");
     let to = directory.path().join("copy");
     let objects = vec![(Object::Table(1), 6)];

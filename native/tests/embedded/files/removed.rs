@@ -1,4 +1,4 @@
-//! A store whose directory is taken away, and its successor at the same path.
+//! Tests of a store whose directory is removed, and of its successor at the same path.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,7 @@ use trilith::Durability::Written;
 use trilith::{ErrorKind, Object, Result, Storage, Writer};
 use trilith_server::{block_on, open};
 
-use super::loaded;
+use super::load_storage;
 
 /// `rm -rf data`, `mv data moved` and `rm -rf data/*`.
 const REMOVALS: [fn(&Path); 3] = [
@@ -24,9 +24,9 @@ const REMOVALS: [fn(&Path); 3] = [
     },
 ];
 
-fn files_in(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn files_in(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         match path.is_dir() {
             true => files.extend(files_in(&path)),
@@ -57,11 +57,11 @@ fn no_operation_of_a_former_owner_reaches_its_successor() {
     for remove in REMOVALS {
         let root = tempfile::tempdir().unwrap();
         let data = root.path().join("data");
-        let (old, _) = loaded(&data);
+        let (old, _) = load_storage(&data);
         fill(&old, b"old");
         let mut log = block_on(old.create(Object::Segment(2))).unwrap();
         remove(&data);
-        let (new, _) = loaded(&data);
+        let (new, _) = load_storage(&data);
         fill(&new, b"new");
         let before = files_in(&data);
 
@@ -83,7 +83,7 @@ fn no_operation_of_a_former_owner_reaches_its_successor() {
 }
 
 #[test]
-fn an_idle_store_notices_the_loss_and_rejects_reads_and_writes() {
+fn an_idle_store_detects_the_removal_and_rejects_reads_and_writes() {
     for remove in REMOVALS {
         let root = tempfile::tempdir().unwrap();
         let data = root.path().join("data");
@@ -94,9 +94,9 @@ fn an_idle_store_notices_the_loss_and_rejects_reads_and_writes() {
         let new = open(&data).unwrap();
         new.put(b"new", b"1").unwrap();
 
-        let began = Instant::now();
+        let started = Instant::now();
         while old.stats().trouble.is_none() {
-            assert!(began.elapsed() < Duration::from_secs(30));
+            assert!(started.elapsed() < Duration::from_secs(30));
             std::thread::sleep(Duration::from_millis(10));
         }
         assert_lost(old.put(b"late", b"1"));
@@ -114,15 +114,15 @@ fn an_idle_store_notices_the_loss_and_rejects_reads_and_writes() {
 }
 
 #[test]
-fn a_directory_that_stays_is_not_lost_however_it_was_named() {
+fn a_directory_opened_by_an_indirect_path_is_not_reported_lost() {
     let root = tempfile::tempdir().unwrap();
-    let at = |name| root.path().join(name);
+    let path_of = |name| root.path().join(name);
     for name in ["release", "target"] {
-        fs::create_dir(at(name)).unwrap();
+        fs::create_dir(path_of(name)).unwrap();
     }
-    std::os::unix::fs::symlink(at("target"), at("link")).unwrap();
-    let storages = ["link", "release/../data"].map(|name| loaded(&at(name)).0);
-    fs::remove_dir(at("release")).unwrap();
+    std::os::unix::fs::symlink(path_of("target"), path_of("link")).unwrap();
+    let storages = ["link", "release/../data"].map(|name| load_storage(&path_of(name)).0);
+    fs::remove_dir(path_of("release")).unwrap();
     for storage in storages {
         block_on(storage.check_owner()).unwrap();
     }

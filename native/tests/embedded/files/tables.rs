@@ -1,29 +1,32 @@
-//! More tables than may be open.
+//! Tests with more tables than the limit on open tables.
 
 use trilith_server::files::{FileReader, set_max_open_tables};
 
 use super::*;
 
-/// Many more than stay open.
-const TABLES: u64 = 40;
+/// Far more than the limit on open tables.
+const TABLE_COUNT: u64 = 40;
 
-/// Stores and opens tables that hold their own numbers.
-fn readers(storage: &FileStorage) -> Vec<FileReader> {
+/// Creates and opens tables that each contain their own ID.
+fn open_readers(storage: &FileStorage) -> Vec<FileReader> {
     set_max_open_tables(4);
     let reader = |id: u64| {
         put(storage, Object::Table(id), &id.to_le_bytes());
         block_on(storage.open(Object::Table(id))).unwrap()
     };
-    (0..TABLES).map(reader).collect()
+    (0..TABLE_COUNT).map(reader).collect()
 }
 
 fn assert_readable(readers: &[FileReader]) {
     for (id, reader) in (0_u64..).zip(readers) {
-        assert_eq!(wait(reader.read_at(0, 8)).unwrap(), id.to_le_bytes()[..]);
+        assert_eq!(
+            run_nonblocking(reader.read_at(0, 8)).unwrap(),
+            id.to_le_bytes()[..]
+        );
     }
 }
 
-fn table_files(directory: &Path) -> usize {
+fn count_table_files(directory: &Path) -> usize {
     let names = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().file_name());
@@ -33,21 +36,21 @@ fn table_files(directory: &Path) -> usize {
 }
 
 fn remove_all(storage: &FileStorage) {
-    block_on(storage.remove((0..TABLES).map(Object::Table).collect())).unwrap();
+    block_on(storage.remove((0..TABLE_COUNT).map(Object::Table).collect())).unwrap();
 }
 
 #[test]
 #[cfg(target_os = "linux")]
-fn few_tables_are_open_whether_they_were_removed_or_not() {
-    let (directory, storage) = store();
+fn the_open_table_limit_also_applies_to_removed_tables() {
+    let (directory, storage) = temp_storage();
     let root = directory.path().canonicalize().unwrap();
     let assert_few_are_open = || {
         let descriptors = fs::read_dir("/proc/self/fd").unwrap().flatten();
         let files = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
         let open = files.filter(|file| file.starts_with(&root)).count() as u64;
-        assert!(open < TABLES / 2, "{open}");
+        assert!(open < TABLE_COUNT / 2, "{open}");
     };
-    let readers = readers(&storage);
+    let readers = open_readers(&storage);
     assert_readable(&readers);
     assert_few_are_open();
     remove_all(&storage);
@@ -57,25 +60,25 @@ fn few_tables_are_open_whether_they_were_removed_or_not() {
 
 #[test]
 fn closed_tables_stay_readable_after_removal_until_their_readers_are_dropped() {
-    let (directory, storage) = store();
-    let readers = readers(&storage);
+    let (directory, storage) = temp_storage();
+    let readers = open_readers(&storage);
     put(&storage, Object::Table(0), b"another table");
     block_on(storage.replace(Object::Table(1), Object::Table(2))).unwrap();
     remove_all(&storage);
-    let error = content(&storage, Object::Table(3)).unwrap_err();
+    let error = read_object(&storage, Object::Table(3)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Missing);
     assert_readable(&readers);
     drop(readers);
-    assert_eq!(table_files(directory.path()), 0);
+    assert_eq!(count_table_files(directory.path()), 0);
 }
 
 #[test]
-fn removed_tables_that_a_crash_leaves_are_cleaned_up() {
+fn removed_tables_left_by_a_crash_are_cleaned_up() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("000012.table.7.removed"), b"x").unwrap();
-    let (_storage, contents) = loaded(directory.path());
+    let (_storage, contents) = load_storage(directory.path());
     assert_eq!(
-        (contents.objects.len(), table_files(directory.path())),
+        (contents.objects.len(), count_table_files(directory.path())),
         (0, 0)
     );
 }

@@ -15,7 +15,7 @@ use trilith::ring::meta::{ClusterMap, Proposal};
 use trilith::ring::mux::{ForwardedRead, ForwardedRequest, Packet, PeerMessage};
 use trilith::ring::{LogId, NodeId, Quorum};
 use trilith_server::bus::PROTOCOL;
-use trilith_server::bus::fuzz::{frames, write};
+use trilith_server::bus::fuzz::{encode_frames, encode_packet};
 
 pub fn bus(random: &mut Random) -> Vec<u8> {
     match random.below(8) {
@@ -24,7 +24,7 @@ pub fn bus(random: &mut Random) -> Vec<u8> {
             let packets = packets(random);
             let framed = packets.iter().map(|bytes| (0, &bytes[..]));
             let mut out = vec![1 + 3 * random.below(80) as u8];
-            out.extend_from_slice(&frames(framed));
+            out.extend_from_slice(&encode_frames(framed));
             out
         }
         _ => to_be_sealed(random),
@@ -44,7 +44,7 @@ pub fn since_protocol_4() -> Vec<Vec<u8>> {
             last: 9,
         },
     };
-    let packet = write(Packet {
+    let packet = encode_packet(Packet {
         from: NodeId(1),
         to: NodeId(2),
         map_version: 5,
@@ -109,7 +109,7 @@ fn packets(random: &mut Random) -> Vec<Vec<u8>> {
         map_version: random.below(99),
         messages: (0..1 + random.below(4)).map(|_| said(random)).collect(),
     });
-    packets.flat_map(write).collect()
+    packets.flat_map(encode_packet).collect()
 }
 
 fn said(random: &mut Random) -> PeerMessage {

@@ -8,12 +8,12 @@ use trilith::ring::driver::{Driver, DriverOptions, NoPeers, StartMode};
 
 use super::super::testing::error;
 use super::*;
-use crate::server::backups::{Backups, OPEN_MOST};
-use crate::server::tests::{ask, start};
+use crate::server::backups::{Backups, MAX_OPEN_BACKUPS};
+use crate::server::tests::{query, start};
 use crate::{FileStorage, NativeRuntime};
 
 #[tokio::test]
-async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
+async fn an_idle_backup_expires_and_releases_its_permit() {
     let root = tempfile::tempdir().unwrap();
     let storage = FileStorage::new(root.path().join("data"));
     let quorum = Quorum::new(3, 2, 2).unwrap();
@@ -22,39 +22,39 @@ async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
     let driver = driver.await.unwrap();
     driver.catch_up().await;
     let backups = Backups::with_idle_timeout(Duration::from_millis(10));
-    let mut stances = Vec::new();
-    for range in 0..OPEN_MOST as u32 {
-        let permit = backups.permit().unwrap();
+    let mut sessions = Vec::new();
+    for range in 0..MAX_OPEN_BACKUPS as u32 {
+        let permit = backups.try_acquire().unwrap();
         let backup = driver.backup(range).await.unwrap();
-        stances.push(ClusterSession {
+        sessions.push(ClusterSession {
             backup: Some(backups.open(permit, range, backup)),
             ..ClusterSession::default()
         });
     }
-    let refused = backups.permit().unwrap_err();
+    let rejection = backups.try_acquire().unwrap_err();
     assert!(
-        refused.to_string().contains("maximum of 16 backups"),
-        "{refused}"
+        rejection.to_string().contains("maximum of 16 backups"),
+        "{rejection}"
     );
-    stances[0].lapse().await;
-    assert!(stances[0].backup.is_none());
-    assert!(backups.permit().is_ok());
+    sessions[0].expire_backup().await;
+    assert!(sessions[0].backup.is_none());
+    assert!(backups.try_acquire().is_ok());
     driver.close().await.unwrap();
 }
 
 #[tokio::test]
-async fn what_is_asked_wrongly_is_refused_with_what_to_do() {
+async fn invalid_requests_are_rejected_with_a_remedy() {
     let server = start(&[]).await;
     let client = &mut server.connect().await;
-    let next = error(ask(client, "RING BACKUP NEXT").await);
-    assert!(next.contains("RING BACKUP OPEN range"), "{next}");
-    let unpinned = error(ask(client, "RING BACKUP OPEN 1 PINNED").await);
+    let not_open = error(query(client, "RING BACKUP NEXT").await);
+    assert!(not_open.contains("RING BACKUP OPEN range"), "{not_open}");
+    let unpinned = error(query(client, "RING BACKUP OPEN 1 PINNED").await);
     assert!(unpinned.contains("RING BACKUP PIN"), "{unpinned}");
-    assert_eq!(ask(client, "RING BACKUP PIN").await, Reply::Int(1));
-    let wrong = error(ask(client, "RING BACKUP OPEN 256").await);
-    assert!(wrong.contains("invalid range"), "{wrong}");
+    assert_eq!(query(client, "RING BACKUP PIN").await, Reply::Int(1));
+    let invalid = error(query(client, "RING BACKUP OPEN 256").await);
+    assert!(invalid.contains("invalid range"), "{invalid}");
     for line in ["RING BACKUP OPEN", "RING BACKUP NEXT 1", "RING BACKUP all"] {
-        assert_eq!(ask(client, line).await, Reply::SYNTAX, "{line}");
+        assert_eq!(query(client, line).await, Reply::SYNTAX, "{line}");
     }
-    assert_eq!(ask(client, "RING BACKUP CLOSE").await, Reply::OK);
+    assert_eq!(query(client, "RING BACKUP CLOSE").await, Reply::OK);
 }

@@ -1,17 +1,17 @@
-//! Which addresses a client is told, by how it has reached the node.
+//! Tests of the addresses that are advertised to a client, depending on how it connected.
 
 use trilith::ring::meta::Proposal;
 
 use super::*;
-use crate::server::cluster::testing::cluster_as;
+use crate::server::cluster::testing::cluster_with;
 
-fn reached(to: &str, given: Option<&str>) -> Reached {
-    Reached::new(Some(to.parse().unwrap()), given)
+fn rewriter(local_address: &str, client_host: Option<&str>) -> HostRewriter {
+    HostRewriter::new(Some(local_address.parse().unwrap()), client_host)
 }
 
-/// The view of A, of which the map has this address.
+/// Returns node A's view, with the address of `node` in the cluster map set to `address`.
 fn with_address(node: NodeId, address: &str) -> View {
-    let mut view = in_blocks();
+    let mut view = contiguous();
     let info = &view.map.as_ref().unwrap().members[&node];
     let mut info = info.clone();
     info.address = address.into();
@@ -20,51 +20,51 @@ fn with_address(node: NodeId, address: &str) -> View {
     view
 }
 
-/// The addresses in SLOTS.
-fn told(view: View, reached: Reached) -> Vec<String> {
-    let reply = cluster_as(&view, &reached, "slots");
-    let slots = covered(&reply);
+/// Returns the distinct addresses in the reply to CLUSTER SLOTS.
+fn advertised(view: View, rewriter: HostRewriter) -> Vec<String> {
+    let reply = cluster_with(&view, &rewriter, "slots");
+    let slots = slot_addresses(&reply);
     assert!((0..SLOTS).eq(slots.iter().map(|(slot, _)| *slot)));
-    let mut told: Vec<String> = slots.into_iter().map(|(_, address)| address).collect();
-    told.sort();
-    told.dedup();
-    told
+    let mut addresses: Vec<String> = slots.into_iter().map(|(_, address)| address).collect();
+    addresses.sort();
+    addresses.dedup();
+    addresses
 }
 
 #[test]
-fn a_client_from_elsewhere_is_told_where_it_has_reached_nodes_of_this_machine() {
+fn loopback_addresses_are_rewritten_for_remote_clients() {
     let hosts = |host: &str| [7000, 7001, 7002].map(|port| format!("{host}:{port}"));
-    let here = told(in_blocks(), reached("127.0.0.1:7000", None));
-    assert_eq!(here, hosts("127.0.0.1"));
-    let there = told(in_blocks(), reached("192.0.2.7:7000", None));
-    assert_eq!(there, hosts("192.0.2.7"));
-    let given = told(in_blocks(), reached("192.0.2.7:7000", Some("db.example")));
-    assert_eq!(given, hosts("db.example"));
+    let local = advertised(contiguous(), rewriter("127.0.0.1:7000", None));
+    assert_eq!(local, hosts("127.0.0.1"));
+    let remote = advertised(contiguous(), rewriter("192.0.2.7:7000", None));
+    assert_eq!(remote, hosts("192.0.2.7"));
+    let overridden = advertised(contiguous(), rewriter("192.0.2.7:7000", Some("db.example")));
+    assert_eq!(overridden, hosts("db.example"));
 }
 
 #[test]
-fn a_node_that_does_not_know_its_address_tells_the_one_that_the_client_has_used() {
+fn a_node_without_a_host_advertises_the_one_the_client_used() {
     for address in [":6379", "0.0.0.0:6379", "[::]:6379"] {
         let mut view = with_address(A, address);
         view.routes = vec![A; 256];
-        let nodes = cluster_as(&view, &reached("[2001:db8::1]:7000", None), "nodes");
-        assert_eq!(told(view, reached("192.0.2.7:7000", None)).len(), 1);
-        // As Redis has it, without brackets. The port is the one that this node has now.
+        let nodes = cluster_with(&view, &rewriter("[2001:db8::1]:7000", None), "nodes");
+        assert_eq!(advertised(view, rewriter("192.0.2.7:7000", None)).len(), 1);
+        // IPv6 addresses have no brackets, as in Redis. The port is the node's current one.
         assert!(resp2(&nodes).contains(" 2001:db8::1:7000@17000 myself"));
         assert!(!resp2(&nodes).contains(address));
     }
 }
 
 #[test]
-fn a_node_that_was_started_at_another_address_tells_it_before_the_map_does() {
-    let local = || reached("127.0.0.1:7000", None);
-    let own = told(with_address(A, "127.0.0.1:6999"), local());
+fn a_node_advertises_its_new_address_before_the_map_is_updated() {
+    let local = || rewriter("127.0.0.1:7000", None);
+    let own = advertised(with_address(A, "127.0.0.1:6999"), local());
     assert_eq!(
         own,
         [7000, 7001, 7002].map(|port| format!("127.0.0.1:{port}"))
     );
-    // Of others it knows what the map has.
-    let others = told(with_address(B, "127.0.0.1:7999"), local());
+    // The addresses of other nodes come from the cluster map.
+    let others = advertised(with_address(B, "127.0.0.1:7999"), local());
     assert_eq!(
         others,
         [7000, 7002, 7999].map(|port| format!("127.0.0.1:{port}"))
@@ -72,18 +72,18 @@ fn a_node_that_was_started_at_another_address_tells_it_before_the_map_does() {
 }
 
 #[test]
-fn no_client_is_sent_to_a_member_whose_address_is_not_known() {
+fn clients_are_not_redirected_to_a_member_with_an_unknown_address() {
     let view = with_address(B, "0.0.0.0:7001");
-    let key = key_of(B, &in_blocks());
-    let from_elsewhere = reached("192.0.2.7:7000", None);
-    let nodes = resp2(&cluster_as(&view, &from_elsewhere, "nodes"));
+    let key = key_led_by(B, &contiguous());
+    let remote = rewriter("192.0.2.7:7000", None);
+    let nodes = resp2(&cluster_with(&view, &remote, "nodes"));
     assert!(!nodes.contains(B_ID), "{nodes}");
     assert_eq!(
-        told(view.clone(), from_elsewhere),
+        advertised(view.clone(), remote),
         ["192.0.2.7:7000", "192.0.2.7:7002"]
     );
-    // Its keys are served here, for which this node asks it.
+    // Commands for B's keys are forwarded instead of redirected.
     let set = format!("SET {key} 1");
     assert_eq!(redirection(&view, &set, false, &[]), None);
-    assert!(redirection(&in_blocks(), &set, false, &[]).is_some());
+    assert!(redirection(&contiguous(), &set, false, &[]).is_some());
 }

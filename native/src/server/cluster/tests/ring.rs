@@ -1,4 +1,4 @@
-//! What operators are told, and what is done for them.
+//! Tests of the RING command.
 
 use trilith::ring::Quorum;
 use trilith::ring::driver::RangeStatus;
@@ -6,32 +6,32 @@ use trilith::ring::meta::{MoveSettings, Proposal};
 use trilith::{Error, ErrorKind};
 
 use super::*;
-use crate::server::cluster::operate::{Operation, failed, operation};
+use crate::server::cluster::ring_command::{Operation, failure_reply, parse_operation};
 use crate::server::cluster::status;
 
-/// What A makes of a subcommand of RING.
+/// Parses and validates a RING subcommand on node A.
 fn ring(view: &View, line: &str) -> Result<Operation, String> {
     ring_with(view, &replicas(), line)
 }
 
 fn ring_with(view: &View, replicas: &[RangeStatus], line: &str) -> Result<Operation, String> {
     let name = line.split(' ').next().unwrap().to_lowercase();
-    let reached = Reached::default();
-    let topology = Topology::new(view, ADDRESS, &reached);
-    operation(&name, &split(line)[1..], view, &topology, replicas).map_err(error)
+    let rewriter = HostRewriter::default();
+    let topology = Topology::new(view, ADDRESS, &rewriter);
+    parse_operation(&name, &split(line)[1..], view, &topology, replicas).map_err(error)
 }
 
 #[test]
-fn ring_status_is_one_object() {
+fn ring_status_is_a_json_object() {
     let view = View {
         unreachable: [C].into(),
-        ..in_blocks()
+        ..contiguous()
     };
-    let reached = Reached::default();
+    let rewriter = HostRewriter::default();
     let status = status::status(
         &view,
-        &Topology::new(&view, ADDRESS, &reached),
-        status::Findings::default(),
+        &Topology::new(&view, ADDRESS, &rewriter),
+        status::NodeHealth::default(),
     );
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["me"], "00000000000000a1");
@@ -59,7 +59,7 @@ fn ring_status_is_one_object() {
 }
 
 #[test]
-fn ring_ranges_are_rows_with_ids_as_texts() {
+fn ring_ranges_encodes_ids_as_strings() {
     let ranges = status::ranges(&replicas());
     let ranges: serde_json::Value = serde_json::from_str(&ranges).unwrap();
     assert_eq!(
@@ -73,7 +73,7 @@ fn ring_ranges_are_rows_with_ids_as_texts() {
 }
 
 #[test]
-fn ring_proposes_what_it_is_asked_to() {
+fn ring_subcommands_become_proposals() {
     let view = View {
         unreachable: [C].into(),
         ..interleaved()
@@ -86,7 +86,7 @@ fn ring_proposes_what_it_is_asked_to() {
         "MOVING PAUSE",
         "MOVING RATE 1000 2",
     ];
-    let now = MoveSettings::default();
+    let current = MoveSettings::default();
     assert_eq!(
         lines.map(|line| ring(&view, line).unwrap()),
         [
@@ -96,12 +96,12 @@ fn ring_proposes_what_it_is_asked_to() {
             Proposal::Quorum(Quorum::new(3, 3, 1).unwrap()),
             Proposal::MoveSettings(MoveSettings {
                 paused: true,
-                ..now
+                ..current
             }),
             Proposal::MoveSettings(MoveSettings {
                 bytes_per_second: 1000,
                 at_once: 2,
-                ..now
+                ..current
             }),
         ]
         .map(Operation::Propose)
@@ -109,7 +109,7 @@ fn ring_proposes_what_it_is_asked_to() {
 }
 
 #[test]
-fn ring_refuses_with_what_to_do() {
+fn ring_rejections_include_a_remedy() {
     for (line, hint) in [
         ("DRAIN 00000000000000dd", "RING STATUS"),
         ("DRAIN b2", "RING STATUS"),
@@ -127,7 +127,7 @@ fn ring_refuses_with_what_to_do() {
 }
 
 #[test]
-fn the_last_node_that_holds_anything_stays() {
+fn the_last_active_member_cannot_be_drained() {
     let mut view = interleaved();
     let map = view.map.as_mut().unwrap();
     map.apply(&Proposal::Drain(B)).unwrap();
@@ -137,7 +137,7 @@ fn the_last_node_that_holds_anything_stays() {
 }
 
 #[test]
-fn ranges_are_handed_over_and_recovered_here() {
+fn transfer_and_recover_become_local_operations() {
     let view = interleaved();
     let to_c = "TRANSFER 0 00000000000000c3";
     for (line, expected) in [
@@ -155,13 +155,17 @@ fn ranges_are_handed_over_and_recovered_here() {
 }
 
 #[test]
-fn a_change_that_may_yet_be_made_is_called_unknown() {
+fn an_uncertain_outcome_is_reported_as_unknown() {
     for (kind, code) in [
         (ErrorKind::Unknown, "UNKNOWN "),
         (ErrorKind::Invalid, "ERR "),
         (ErrorKind::Failed, "ERR nothing was changed"),
     ] {
-        let text = error(failed(&Error::new(kind, "changing the map", "no quorum")));
+        let text = error(failure_reply(&Error::new(
+            kind,
+            "changing the map",
+            "no quorum",
+        )));
         assert!(text.starts_with(code), "{text}");
     }
 }

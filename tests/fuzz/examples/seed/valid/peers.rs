@@ -78,7 +78,7 @@ fn packet(name: &str, said: Vec<PeerMessage>, frames: &[(u8, &[u8])]) -> Outcome
     for (kind, payload) in frames {
         put_frame(&mut out, *kind, payload);
     }
-    for bytes in trilith_server::bus::fuzz::write(Packet {
+    for bytes in trilith_server::bus::fuzz::encode_packet(Packet {
         from: NodeId(1),
         to: NodeId(2),
         map_version: 5,
