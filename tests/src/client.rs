@@ -1,28 +1,28 @@
 //! A blocking RESP2 client: one socket, requests as arrays of bulk strings, replies as a tree.
 //!
-//! It must stay independent of the server's own RESP code: two halves that share a mistake agree.
+//! The client must stay independent of the server's RESP code, or a shared bug would go undetected.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// A reply no server of ours sends: a length beyond it is a protocol error, not an allocation.
-const BULK_BYTES_MAX: usize = 512 * 1024 * 1024;
+/// The server never sends a longer bulk string. A greater length is a protocol error, and is not allocated.
+const MAX_BULK_BYTES: usize = 512 * 1024 * 1024;
 
 /// One RESP2 reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// `+OK`
+    /// A simple string, such as `+OK`.
     Simple(String),
-    /// `-ERR what went wrong`, without the dash.
+    /// An error, such as `-ERR syntax error`, without the dash.
     Error(String),
-    /// `:42`
+    /// An integer, such as `:42`.
     Integer(i64),
-    /// `$3` and three bytes.
+    /// A bulk string.
     Bulk(Vec<u8>),
-    /// `$-1` or `*-1`
+    /// A null bulk string (`$-1`) or null array (`*-1`).
     Nil,
-    /// `*2` and two replies.
+    /// An array of replies.
     Array(Vec<Reply>),
 }
 
@@ -38,42 +38,42 @@ impl Reply {
     }
 }
 
-/// One connection.
+/// A blocking RESP2 connection.
 pub struct Client {
     reader: BufReader<TcpStream>,
     writer: TcpStream,
 }
 
 impl Client {
-    /// Connects. A server that does not answer within 30 s fails the test instead of hanging it.
+    /// Connects with a reply timeout of 30 s, so that an unresponsive server fails the test instead of hanging it.
     pub fn connect(address: SocketAddr) -> io::Result<Self> {
-        Self::connect_within(address, Duration::from_secs(5), Duration::from_secs(30))
+        Self::connect_with_timeouts(address, Duration::from_secs(5), Duration::from_secs(30))
     }
 
-    /// Connects, with limits of one's own to connecting and to each wait for the server.
-    pub fn connect_within(
+    /// Connects with the given connect timeout, and a timeout for each read and write.
+    pub fn connect_with_timeouts(
         address: SocketAddr,
-        connect: Duration,
-        reply: Duration,
+        connect_timeout: Duration,
+        io_timeout: Duration,
     ) -> io::Result<Self> {
-        let writer = TcpStream::connect_timeout(&address, connect)?;
+        let writer = TcpStream::connect_timeout(&address, connect_timeout)?;
         writer.set_nodelay(true)?;
-        writer.set_read_timeout(Some(reply))?;
-        writer.set_write_timeout(Some(reply))?;
+        writer.set_read_timeout(Some(io_timeout))?;
+        writer.set_write_timeout(Some(io_timeout))?;
         Ok(Self {
             reader: BufReader::with_capacity(64 * 1024, writer.try_clone()?),
             writer,
         })
     }
 
-    /// Sends one command and waits for its reply. An error reply is a [`Reply::Error`], not an `Err`:
-    /// `Err` means that the connection broke, and so that the outcome is not known.
+    /// Sends one command and waits for its reply. An error reply is a [`Reply::Error`]. `Err` means that the connection
+    /// failed, so the command's outcome is unknown.
     pub fn call<A: AsRef<[u8]>>(&mut self, command: &[A]) -> io::Result<Reply> {
         self.send(&encode(command))?;
         self.receive()
     }
 
-    /// Sends commands in one piece and returns their replies in order.
+    /// Sends commands as one pipeline, and returns their replies in order.
     pub fn pipeline<A: AsRef<[u8]>>(&mut self, commands: &[Vec<A>]) -> io::Result<Vec<Reply>> {
         let mut bytes = Vec::new();
         for command in commands {
@@ -102,18 +102,18 @@ impl Client {
         }
     }
 
-    /// Sets how long a reply may take. After one that took longer the connection is of no use.
-    pub fn set_limit(&mut self, limit: Duration) -> io::Result<()> {
-        self.writer.set_read_timeout(Some(limit))
+    /// Sets the reply timeout. The connection is unusable after a timeout.
+    pub fn set_timeout(&mut self, timeout: Duration) -> io::Result<()> {
+        self.writer.set_read_timeout(Some(timeout))
     }
 
-    /// The two directions apart, for a caller that sends more before it has read the replies.
-    pub fn split(self) -> (TcpStream, Replies) {
-        (self.writer, Replies(self.reader))
+    /// Splits the connection into its write and read halves, so that a caller can send while replies are pending.
+    pub fn split(self) -> (TcpStream, ReplyReader) {
+        (self.writer, ReplyReader(self.reader))
     }
 }
 
-/// A connection that has been used, and takes one descriptor and no memory here: for a caller that needs very many.
+/// Opens a connection and completes one PING. The result has no buffers, so a caller can hold very many.
 pub fn connect_idle(address: SocketAddr) -> io::Result<TcpStream> {
     const PONG: &[u8] = b"+PONG\r\n";
     let mut stream = TcpStream::connect(address)?;
@@ -127,30 +127,30 @@ pub fn connect_idle(address: SocketAddr) -> io::Result<TcpStream> {
     Err(malformed(format!("PING was answered {text:?}")))
 }
 
-/// The replies of a [`Client`] that was split.
-pub struct Replies(BufReader<TcpStream>);
+/// The read half of a [`Client`].
+pub struct ReplyReader(BufReader<TcpStream>);
 
-impl Replies {
-    /// Reads the next one.
+impl ReplyReader {
+    /// Reads the next reply.
     pub fn receive(&mut self) -> io::Result<Reply> {
         read_reply(&mut self.0)
     }
 }
 
-/// A command as an array of bulk strings.
+/// Encodes a command as an array of bulk strings.
 pub fn encode<A: AsRef<[u8]>>(command: &[A]) -> Vec<u8> {
     let mut out = format!("*{}\r\n", command.len()).into_bytes();
-    for word in command {
-        let word = word.as_ref();
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        out.extend_from_slice(word);
+    for arg in command {
+        let arg = arg.as_ref();
+        out.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        out.extend_from_slice(arg);
         out.extend_from_slice(b"\r\n");
     }
     out
 }
 
-fn malformed(what: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.into())
+fn malformed(message: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 
 fn read_reply(reader: &mut impl BufRead) -> io::Result<Reply> {
@@ -162,9 +162,9 @@ fn read_reply(reader: &mut impl BufRead) -> io::Result<Reply> {
     match tag {
         b'+' => Ok(Reply::Simple(text())),
         b'-' => Ok(Reply::Error(text())),
-        b':' => Ok(Reply::Integer(number(rest)?)),
-        b'$' => read_bulk(reader, number(rest)?),
-        b'*' => read_array(reader, number(rest)?),
+        b':' => Ok(Reply::Integer(parse_integer(rest)?)),
+        b'$' => read_bulk(reader, parse_integer(rest)?),
+        b'*' => read_array(reader, parse_integer(rest)?),
         _ => Err(malformed(format!(
             "a reply of unknown type: {:?}",
             String::from_utf8_lossy(&line)
@@ -194,7 +194,7 @@ fn read_bulk(reader: &mut impl BufRead, len: i64) -> io::Result<Reply> {
     }
     let len = usize::try_from(len)
         .ok()
-        .filter(|len| *len <= BULK_BYTES_MAX);
+        .filter(|len| *len <= MAX_BULK_BYTES);
     let len = len.ok_or_else(|| malformed("a bulk string of impossible length"))?;
     let mut bytes = vec![0; len + 2];
     reader.read_exact(&mut bytes)?;
@@ -216,7 +216,7 @@ fn read_array(reader: &mut impl BufRead, len: i64) -> io::Result<Reply> {
     }
 }
 
-fn number(digits: &[u8]) -> io::Result<i64> {
+fn parse_integer(digits: &[u8]) -> io::Result<i64> {
     std::str::from_utf8(digits)
         .ok()
         .and_then(|digits| digits.parse().ok())
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_reply_is_an_error_and_not_a_value() {
+    fn malformed_replies_are_errors() {
         for bytes in [
             &b""[..],
             b"OK\r\n",

@@ -15,31 +15,31 @@ use crate::ports::cluster_port;
 use crate::server::{Server, ServerOptions, binary};
 use crate::{Client, Reply};
 
-/// How long a planned stop of a node may take.
-const STOP_WITHIN: Duration = Duration::from_secs(30);
+/// The time allowed for a node's graceful shutdown.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How to start a cluster.
+/// Options for starting a test cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
     nodes: usize,
     quorum: (u8, u8, u8),
     zones: Vec<String>,
     machines: Vec<Machine>,
-    moves_at_once: Option<usize>,
+    concurrent_moves: Option<usize>,
     server: ServerOptions,
 }
 
-/// Where a node runs, if that is not simply here.
+/// The network location of a node that does not simply run on loopback.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// Its address.
+    /// The address that the node listens on.
     pub host: IpAddr,
     /// The port for clients.
     pub port: u16,
-    /// Where others reach the node, if that is somewhere else.
+    /// The address at which others reach the node, if it differs from `host` and `port`.
     pub announce: Option<SocketAddr>,
-    /// The command by which a program is run there.
-    pub within: Vec<String>,
+    /// The command prefix that runs a program on this machine, such as `nsenter`.
+    pub launcher: Vec<String>,
 }
 
 impl Default for ClusterOptions {
@@ -50,14 +50,14 @@ impl Default for ClusterOptions {
             quorum: (3, 2, 2),
             zones: Vec::new(),
             machines: Vec::new(),
-            moves_at_once: None,
+            concurrent_moves: None,
             server: ServerOptions::default(),
         }
     }
 }
 
 impl ClusterOptions {
-    /// Sets how many nodes there are at first.
+    /// Sets the initial number of nodes.
     #[must_use]
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
@@ -71,35 +71,35 @@ impl ClusterOptions {
         self
     }
 
-    /// Sets the zones that nodes are in, by turns.
+    /// Sets the zones, which are assigned to nodes round-robin.
     #[must_use]
     pub fn zones<Z: Into<String>>(mut self, zones: impl IntoIterator<Item = Z>) -> Self {
         self.zones = zones.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Sets where the nodes run: as many as there will be nodes.
+    /// Sets the machines that the nodes run on, one per node.
     #[must_use]
     pub fn machines(mut self, machines: impl IntoIterator<Item = Machine>) -> Self {
         self.machines = machines.into_iter().collect();
         self
     }
 
-    /// Sets how many ranges a node moves at once, from the start: with more than usual a cluster is settled sooner.
+    /// Sets how many ranges a node moves concurrently. A value above the default makes the cluster converge sooner.
     #[must_use]
-    pub fn moves_at_once(mut self, ranges: usize) -> Self {
-        self.moves_at_once = Some(ranges);
+    pub fn concurrent_moves(mut self, ranges: usize) -> Self {
+        self.concurrent_moves = Some(ranges);
         self
     }
 
-    /// Sets how each server is started.
+    /// Sets the options with which each server starts.
     #[must_use]
     pub fn server(mut self, server: ServerOptions) -> Self {
         self.server = server;
         self
     }
 
-    /// Starts the nodes, in directories under `directory`, and waits until every range is where it belongs.
+    /// Starts the nodes in subdirectories of `directory`, and waits until the cluster has converged.
     pub fn start(self, directory: &Path) -> io::Result<Cluster> {
         let mut cluster = Cluster {
             directory: directory.to_owned(),
@@ -109,15 +109,15 @@ impl ClusterOptions {
         for number in 0..cluster.options.nodes {
             cluster.add()?;
             if number == 0 {
-                cluster.set_moves_at_once()?;
+                cluster.apply_concurrent_moves()?;
             }
         }
-        cluster.await_settled(Duration::from_secs(60))?;
+        cluster.await_converged(Duration::from_secs(60))?;
         Ok(cluster)
     }
 }
 
-/// A running cluster. Nodes are numbered from 0 in the order they came, and keep their numbers.
+/// A running cluster. Nodes are numbered from 0 in the order in which they were added, and keep their numbers.
 pub struct Cluster {
     directory: PathBuf,
     nodes: Vec<Node>,
@@ -125,25 +125,25 @@ pub struct Cluster {
 }
 
 struct Node {
-    /// Where it listens.
+    /// The port that the node listens on.
     port: u16,
-    /// Where it is reached.
+    /// The address at which others reach the node.
     address: SocketAddr,
     id: String,
     server: Option<Server>,
 }
 
 impl Cluster {
-    /// Three nodes with the default options.
+    /// Starts three nodes with the default options.
     pub fn start(directory: &Path) -> io::Result<Self> {
         ClusterOptions::default().start(directory)
     }
 
-    /// Starts one more node, which joins if there are others. Its number.
+    /// Starts another node, which joins any existing ones, and returns its number.
     pub fn add(&mut self) -> io::Result<usize> {
         let number = self.nodes.len();
-        let options = self.options_of(number);
-        let server = options.in_cluster().start(&self.data(number))?;
+        let options = self.node_options(number);
+        let server = options.in_cluster().start(&self.data_dir(number))?;
         let machine = self.options.machines.get(number);
         let announce = machine.and_then(|machine| machine.announce);
         self.nodes.push(Node {
@@ -152,34 +152,38 @@ impl Cluster {
             id: String::new(),
             server: Some(server),
         });
-        self.nodes[number].id = self.learn_id(number)?;
+        self.nodes[number].id = self.await_node_id(number)?;
         Ok(number)
     }
 
-    fn set_moves_at_once(&self) -> io::Result<()> {
-        let Some(ranges) = self.options.moves_at_once else {
+    fn apply_concurrent_moves(&self) -> io::Result<()> {
+        let Some(ranges) = self.options.concurrent_moves else {
             return Ok(());
         };
         let rate = ["rate", "--bytes-per-second", "1gb", "--at-once"];
-        await_some("the rate", Duration::from_secs(30), || {
+        poll_for("the rate", Duration::from_secs(30), || {
             let output = self.trilith(0, &[&rate[..], &[&ranges.to_string()]].concat());
             output.ok()?.status.success().then_some(())
         })
     }
 
-    /// The first node founds the cluster, if its store knows of none; the others join one that runs.
-    fn options_of(&self, number: usize) -> ServerOptions {
+    /// Returns a node's options. Node 0 bootstraps the cluster unless its store already belongs to one; the others join
+    /// through a running node.
+    fn node_options(&self, number: usize) -> ServerOptions {
         let mut options = self.options.server.clone();
         if number == 0 {
             let (n, w, r) = self.options.quorum;
             let [n, w, r] = [n, w, r].map(|number| number.to_string());
             options = options.arguments(["--n", &n, "--w", &w, "--r", &r]);
         } else {
-            options = self.joining(options);
+            options = self.with_join(options);
         }
         if let Some(machine) = self.options.machines.get(number) {
-            let within = machine.within.iter().map(String::as_str);
-            options = options.host(machine.host).port(machine.port).within(within);
+            let launcher = machine.launcher.iter().map(String::as_str);
+            options = options
+                .host(machine.host)
+                .port(machine.port)
+                .launcher(launcher);
             if let Some(announce) = machine.announce {
                 options = options.arguments(["--announce", &announce.to_string()]);
             }
@@ -191,32 +195,32 @@ impl Cluster {
         options.arguments(["--zone", &zones[number % zones.len()]])
     }
 
-    fn joining(&self, options: ServerOptions) -> ServerOptions {
+    fn with_join(&self, options: ServerOptions) -> ServerOptions {
         let contact = self.running().first().copied().unwrap_or(0);
         options.arguments(["--join", &self.address(contact).to_string()])
     }
 
-    /// Sets how servers are started from now on.
+    /// Sets the options for servers that start from now on.
     pub fn set_server(&mut self, server: ServerOptions) {
         self.options.server = server;
     }
 
     /// The directory of a node's store.
-    pub fn data(&self, number: usize) -> PathBuf {
+    pub fn data_dir(&self, number: usize) -> PathBuf {
         self.directory.join(format!("node-{number}"))
     }
 
-    fn learn_id(&self, number: usize) -> io::Result<String> {
-        await_some("an id", Duration::from_secs(30), || {
+    fn await_node_id(&self, number: usize) -> io::Result<String> {
+        poll_for("an id", Duration::from_secs(30), || {
             let status = self.status(number).ok()?;
             status["me"].as_str().map(str::to_owned)
         })
     }
 
-    /// The numbers of those that run.
+    /// Returns the numbers of the running nodes.
     pub fn running(&self) -> Vec<usize> {
-        let runs = |number: &usize| self.nodes[*number].server.is_some();
-        (0..self.nodes.len()).filter(runs).collect()
+        let is_running = |number: &usize| self.nodes[*number].server.is_some();
+        (0..self.nodes.len()).filter(is_running).collect()
     }
 
     /// A node's id.
@@ -224,38 +228,38 @@ impl Cluster {
         &self.nodes[number].id
     }
 
-    /// Where a node speaks RESP, or did.
+    /// Returns a node's client address, even if the node is stopped.
     pub fn address(&self, number: usize) -> SocketAddr {
         self.nodes[number].address
     }
 
-    /// Where all nodes speak RESP, or did.
+    /// Returns the client addresses of all nodes, including stopped ones.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.address).collect()
     }
 
-    /// A new connection to a node.
+    /// Opens a connection to a node.
     pub fn connect(&self, number: usize) -> io::Result<Client> {
         Client::connect(self.address(number))
     }
 
-    /// A node's server, while it runs.
+    /// Returns a node's server, or `None` if it is stopped.
     pub fn server(&self, number: usize) -> Option<&Server> {
         self.nodes[number].server.as_ref()
     }
 
-    /// A node's process.
+    /// Returns a node's process id, or `None` if it is stopped.
     pub fn pid(&self, number: usize) -> Option<u32> {
         self.nodes[number].server.as_ref().map(Server::pid)
     }
 
-    /// What a node has printed.
+    /// Returns a running node's log output.
     pub fn output(&self, number: usize) -> String {
         let server = self.nodes[number].server.as_ref();
         server.map(Server::output).unwrap_or_default()
     }
 
-    /// Ends a node as `kill -9` does.
+    /// Kills a node with SIGKILL.
     pub fn kill(&mut self, number: usize) -> io::Result<()> {
         match self.nodes[number].server.take() {
             Some(server) => server.kill(),
@@ -263,19 +267,19 @@ impl Cluster {
         }
     }
 
-    /// Ends all nodes as `kill -9` does, as nearly at once as threads can.
+    /// Kills all nodes with SIGKILL, in parallel.
     pub fn kill_all(&mut self) -> io::Result<()> {
         let servers = self.nodes.iter_mut().filter_map(|node| node.server.take());
-        at_once(servers, Server::kill).map(drop)
+        run_parallel(servers, Server::kill).map(drop)
     }
 
-    /// Holds a node's process up until it is told to [go on](Self::resume). It still counts as running.
+    /// Suspends a node with SIGSTOP until [`resume`](Self::resume) is called. The node still counts as running.
     #[cfg(unix)]
     pub fn pause(&self, number: usize) -> io::Result<()> {
         self.signal(number, "STOP")
     }
 
-    /// Has a node's process go on.
+    /// Resumes a suspended node with SIGCONT.
     #[cfg(unix)]
     pub fn resume(&self, number: usize) -> io::Result<()> {
         self.signal(number, "CONT")
@@ -288,13 +292,13 @@ impl Cluster {
         server.signal(name)
     }
 
-    /// Stops a node as a service manager does.
+    /// Stops a node with SIGTERM, and waits until it has exited successfully.
     #[cfg(unix)]
     pub fn stop(&mut self, number: usize) -> io::Result<()> {
         let Some(server) = self.nodes[number].server.take() else {
             return Ok(());
         };
-        let status = server.terminate(STOP_WITHIN)?;
+        let status = server.terminate(STOP_TIMEOUT)?;
         if status.success() {
             return Ok(());
         }
@@ -303,49 +307,49 @@ impl Cluster {
         )))
     }
 
-    /// Stops all nodes as a service manager does, at once.
+    /// Stops all nodes with SIGTERM, in parallel.
     #[cfg(unix)]
     pub fn stop_all(&mut self) -> io::Result<()> {
         let servers = self.nodes.iter_mut().filter_map(|node| node.server.take());
-        let stop = |server: Server| match server.terminate(STOP_WITHIN)? {
+        let stop = |server: Server| match server.terminate(STOP_TIMEOUT)? {
             status if status.success() => Ok(()),
             status => Err(io::Error::other(format!("a node ended with {status}"))),
         };
-        at_once(servers, stop).map(drop)
+        run_parallel(servers, stop).map(drop)
     }
 
-    /// Starts a node again, with the store and the port that it had.
+    /// Restarts a node with its previous store and port.
     pub fn restart(&mut self, number: usize) -> io::Result<()> {
-        let options = self.options_again(number);
-        self.nodes[number].server = Some(options.start(&self.data(number))?);
+        let options = self.restart_options(number);
+        self.nodes[number].server = Some(options.start(&self.data_dir(number))?);
         Ok(())
     }
 
-    /// Starts a node again with the store that it had, at another port.
-    pub fn restart_elsewhere(&mut self, number: usize) -> io::Result<()> {
+    /// Restarts a node with its previous store, on a new port.
+    pub fn restart_on_new_port(&mut self, number: usize) -> io::Result<()> {
         let node = &mut self.nodes[number];
         node.port = cluster_port()?;
         node.address.set_port(node.port);
         self.restart(number)
     }
 
-    /// Starts a new node in the place of one whose store is gone. It has the same number and address, and another id.
+    /// Starts a replacement for a node whose store was deleted. It has the same number and address, and a new id.
     pub fn replace(&mut self, number: usize) -> io::Result<()> {
-        let mut options = self.options_again(number);
+        let mut options = self.restart_options(number);
         if number == 0 {
-            options = self.joining(options);
+            options = self.with_join(options);
         }
-        self.nodes[number].server = Some(options.start(&self.data(number))?);
-        self.nodes[number].id = self.learn_id(number)?;
+        self.nodes[number].server = Some(options.start(&self.data_dir(number))?);
+        self.nodes[number].id = self.await_node_id(number)?;
         Ok(())
     }
 
-    /// Starts all nodes again that do not run, at once.
+    /// Restarts all stopped nodes in parallel.
     pub fn restart_all(&mut self) -> io::Result<()> {
-        let rests = |number: &usize| self.nodes[*number].server.is_none();
-        let numbers: Vec<usize> = (0..self.nodes.len()).filter(rests).collect();
-        let servers = at_once(numbers.iter().copied(), |number| {
-            self.options_again(number).start(&self.data(number))
+        let is_stopped = |number: &usize| self.nodes[*number].server.is_none();
+        let numbers: Vec<usize> = (0..self.nodes.len()).filter(is_stopped).collect();
+        let servers = run_parallel(numbers.iter().copied(), |number| {
+            self.restart_options(number).start(&self.data_dir(number))
         })?;
         for (number, server) in numbers.into_iter().zip(servers) {
             self.nodes[number].server = Some(server);
@@ -353,46 +357,46 @@ impl Cluster {
         Ok(())
     }
 
-    fn options_again(&self, number: usize) -> ServerOptions {
-        let options = self.options_of(number);
+    fn restart_options(&self, number: usize) -> ServerOptions {
+        let options = self.node_options(number);
         options.in_cluster().port(self.nodes[number].port)
     }
 
-    /// What a node that runs answers at `/readyz`.
+    /// Returns the body of a running node's response to `/readyz`.
     pub fn readiness(&self, number: usize) -> io::Result<String> {
         let server = self.nodes[number].server.as_ref();
         server.ok_or(io::ErrorKind::NotConnected)?.readiness()
     }
 
-    /// What a node says of the cluster.
+    /// Returns a node's reply to `RING STATUS`.
     pub fn status(&self, number: usize) -> io::Result<Value> {
-        self.ring(number, &["RING", "STATUS"])
+        self.query_json(number, &["RING", "STATUS"])
     }
 
-    /// What a node says of its copies.
+    /// Returns a node's reply to `RING RANGES`, which describes its replicas.
     pub fn ranges(&self, number: usize) -> io::Result<Value> {
-        self.ring(number, &["RING", "RANGES"])
+        self.query_json(number, &["RING", "RANGES"])
     }
 
-    fn ring(&self, number: usize, command: &[&str]) -> io::Result<Value> {
+    fn query_json(&self, number: usize, command: &[&str]) -> io::Result<Value> {
         match self.connect(number)?.call(command)? {
             Reply::Bulk(text) => Ok(serde_json::from_slice(&text)?),
             other => Err(io::Error::other(format!("{command:?}: {other:?}"))),
         }
     }
 
-    /// Waits until all running nodes know the same map and every range is where it wants it.
-    pub fn await_settled(&self, limit: Duration) -> io::Result<()> {
-        let settled = await_some("a settled cluster", limit, || {
-            self.is_settled().ok()?.then_some(())
+    /// Waits until all running nodes have the same cluster map, and every range is placed as the map specifies.
+    pub fn await_converged(&self, timeout: Duration) -> io::Result<()> {
+        let result = poll_for("a settled cluster", timeout, || {
+            self.is_converged().ok()?.then_some(())
         });
-        settled.inspect_err(|_| {
+        result.inspect_err(|_| {
             let nodes = self.running().into_iter().map(|node| self.describe(node));
             eprintln!("{}", String::from_iter(nodes));
         })
     }
 
-    /// A node's progress and the end of its log, which tell a slow cluster from a stuck one.
+    /// Returns a node's progress and the tail of its log, to distinguish a slow cluster from a stuck one.
     fn describe(&self, number: usize) -> String {
         let progress = (self.status(number))
             .map(|status| format!("map {}, {}", status["version"], status["progress"]));
@@ -402,13 +406,13 @@ impl Cluster {
         format!("node {number}: {progress:?}\n{last_lines}\n")
     }
 
-    fn is_settled(&self) -> io::Result<bool> {
+    fn is_converged(&self) -> io::Result<bool> {
         let running = self.running();
         let statuses = running.iter().map(|&number| self.status(number));
         let statuses: Vec<Value> = statuses.collect::<io::Result<_>>()?;
-        let sum = |figure: &str| -> u64 {
-            let figures = statuses.iter().map(|status| &status["progress"][figure]);
-            figures.filter_map(Value::as_u64).sum()
+        let sum = |metric: &str| -> u64 {
+            let values = statuses.iter().map(|status| &status["progress"][metric]);
+            values.filter_map(Value::as_u64).sum()
         };
         let Some(first) = statuses.first() else {
             return Ok(false);
@@ -418,65 +422,70 @@ impl Cluster {
             .iter()
             .filter_map(|member| member["masters"].as_u64())
             .sum();
-        let agree = statuses
+        let versions_match = statuses
             .iter()
             .all(|status| status["version"] == first["version"]);
-        let known = |number: &usize| {
+        let is_member = |number: &usize| {
             members
                 .iter()
                 .any(|member| member["id"] == *self.id(*number))
         };
-        let joined = running.iter().all(known);
-        // Meta is one range more.
-        Ok(agree && joined && sum("mastered") == ranges + 1 && sum("in_place") == ranges + 1)
+        let all_joined = running.iter().all(is_member);
+        // The meta range adds one.
+        Ok(versions_match
+            && all_joined
+            && sum("mastered") == ranges + 1
+            && sum("in_place") == ranges + 1)
     }
 
-    /// Runs `trilith cluster ARGUMENTS --at` a node.
+    /// Runs `trilith cluster ARGUMENTS --at ADDRESS` with a node's address.
     pub fn trilith(&self, number: usize, arguments: &[&str]) -> io::Result<Output> {
-        let at = self.address(number).to_string();
-        trilith(arguments, &at)
+        let address = self.address(number).to_string();
+        trilith(arguments, &address)
     }
 }
 
-/// Does the same with each, as nearly at once as threads can; what came of them, in their order.
-fn at_once<I: Send, O: Send>(
+/// Runs `action` on each item in its own thread, and returns the results in order.
+fn run_parallel<I: Send, O: Send>(
     items: impl Iterator<Item = I>,
-    act: impl Fn(I) -> io::Result<O> + Sync,
+    action: impl Fn(I) -> io::Result<O> + Sync,
 ) -> io::Result<Vec<O>> {
-    let act = &act;
+    let action = &action;
     std::thread::scope(|scope| {
-        let threads: Vec<_> = items.map(|item| scope.spawn(move || act(item))).collect();
-        let ended = |thread: std::thread::ScopedJoinHandle<'_, io::Result<O>>| {
+        let threads: Vec<_> = items
+            .map(|item| scope.spawn(move || action(item)))
+            .collect();
+        let join = |thread: std::thread::ScopedJoinHandle<'_, io::Result<O>>| {
             let panicked = |_| Err(io::Error::other("a thread panicked"));
             thread.join().unwrap_or_else(panicked)
         };
-        threads.into_iter().map(ended).collect()
+        threads.into_iter().map(join).collect()
     })
 }
 
-/// Runs `trilith cluster ARGUMENTS --at ADDRESS`, which has to end by itself.
-pub fn trilith(arguments: &[&str], at: &str) -> io::Result<Output> {
+/// Runs `trilith cluster ARGUMENTS --at ADDRESS`, and waits for it to exit, without a timeout.
+pub fn trilith(arguments: &[&str], address: &str) -> io::Result<Output> {
     Command::new(binary()?)
         .arg("cluster")
         .args(arguments)
-        .args(["--at", at])
+        .args(["--at", address])
         .stdin(Stdio::null())
         .output()
 }
 
-/// Tries until there is something.
-pub fn await_some<T>(
-    what: &str,
-    limit: Duration,
-    mut look: impl FnMut() -> Option<T>,
+/// Calls `poll` every 50 ms until it returns a value. The timeout error includes `description`.
+pub fn poll_for<T>(
+    description: &str,
+    timeout: Duration,
+    mut poll: impl FnMut() -> Option<T>,
 ) -> io::Result<T> {
     let start = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return Ok(found);
         }
-        if start.elapsed() > limit {
-            let text = format!("no sign of {what} within {limit:?}");
+        if start.elapsed() > timeout {
+            let text = format!("no sign of {description} within {timeout:?}");
             return Err(io::Error::new(io::ErrorKind::TimedOut, text));
         }
         sleep(Duration::from_millis(50));

@@ -1,8 +1,7 @@
-//! What the tests that cross the crates share: the real server as a process, and a client small enough
-//! to be trusted.
+//! The harness for cross-crate tests: runs the real server as a process, and provides a minimal client.
 //!
-//! Nothing here knows the engine. A test that starts a process sees only what a user sees: a command
-//! line, a port and a directory.
+//! The harness does not use the engine. Like a user, a test that starts a process sees only a command line, a port and a
+//! directory.
 
 pub mod client;
 pub mod cluster;

@@ -1,5 +1,4 @@
-//! Namespaces of Linux: a test that runs again in some of its own has mounts and a network that nobody else sees, and
-//! nothing of them is left when it ends, however it ends.
+//! Reruns a test in its own Linux namespaces. Its mounts and network are private, and are removed however the test ends.
 
 use std::env;
 use std::io;
@@ -8,35 +7,37 @@ use std::thread;
 
 use crate::server::binary;
 
-/// Set where a test has been run again.
-const INSIDE: &str = "TRILITH_TEST_INSIDE";
+/// The environment variable that marks the rerun inside the namespaces.
+const INSIDE_VAR: &str = "TRILITH_TEST_INSIDE";
 
-/// Set in order to see what tests do where there are no namespaces.
-const WITHOUT: &str = "TRILITH_TEST_NO_NAMESPACES";
+/// The environment variable that makes tests behave as if namespaces were unavailable.
+const NO_NAMESPACES_VAR: &str = "TRILITH_TEST_NO_NAMESPACES";
 
-/// Where a test finds itself.
-pub enum Place {
-    /// In namespaces of its own: go on.
+/// The result of [`enter`], which determines whether the test continues.
+pub enum NamespaceStatus {
+    /// The test is running in its own namespaces, and should continue.
     Inside,
-    /// It has been run again in namespaces, to its end, and has passed: nothing is left to do.
+    /// The test has already passed in a child process with its own namespaces, and should return.
     Done,
-    /// There are none to be had here. The reason is for [`skip`](crate::skip).
-    Outside(String),
+    /// Namespaces are unavailable. Pass the reason to [`skip`](crate::skip).
+    Unavailable(String),
 }
 
-/// Runs the current test again in namespaces, unless that is where it is. It is an error if it fails there.
+/// Reruns the current test in new namespaces, unless it is already inside them. Returns an error if the rerun fails.
 ///
 /// Call it on the test's own thread, which has the test's name.
-pub fn enter() -> io::Result<Place> {
-    if env::var_os(INSIDE).is_some() {
+pub fn enter() -> io::Result<NamespaceStatus> {
+    if env::var_os(INSIDE_VAR).is_some() {
         set_up()?;
-        return Ok(Place::Inside);
+        return Ok(NamespaceStatus::Inside);
     }
-    if env::var_os(WITHOUT).is_some() {
-        return Ok(Place::Outside(format!("{WITHOUT} is set")));
+    if env::var_os(NO_NAMESPACES_VAR).is_some() {
+        return Ok(NamespaceStatus::Unavailable(format!(
+            "{NO_NAMESPACES_VAR} is set"
+        )));
     }
-    let Some(mut unshare) = namespaces() else {
-        return Ok(Place::Outside(
+    let Some(mut unshare) = unshare_command() else {
+        return Ok(NamespaceStatus::Unavailable(
             "unshare cannot create namespaces here".into(),
         ));
     };
@@ -45,58 +46,61 @@ pub fn enter() -> io::Result<Place> {
     let output = unshare
         .arg(env::current_exe()?)
         .args(["--exact", test, "--include-ignored", "--nocapture"])
-        .env(INSIDE, "1")
+        .env(INSIDE_VAR, "1")
         .env("TRILITH_BIN", binary()?)
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
         .output()?;
     // Indented, or `tests/all` would count the test twice.
-    let printed = String::from_utf8_lossy(&output.stdout);
-    printed.lines().for_each(|line| println!("    {line}"));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    stdout.lines().for_each(|line| println!("    {line}"));
     let text = match output.status {
         status if !status.success() => format!("{test} in namespaces ended with {status}"),
-        _ if printed.contains("running 0 tests") => format!("there is no test named {test}"),
-        _ => return Ok(Place::Done),
+        _ if stdout.contains("running 0 tests") => format!("there is no test named {test}"),
+        _ => return Ok(NamespaceStatus::Done),
     };
     Err(io::Error::other(text))
 }
 
-/// `unshare` with what works: as root, or as a user that may act as root.
-fn namespaces() -> Option<Command> {
-    let all = "--net --mount --pid --mount-proc --fork --kill-child";
-    let user = format!("--user --map-root-user {all}");
-    let of = |flags: &str| {
+/// Returns a working `unshare` command, either as root or with a user namespace, or `None` if both fail.
+fn unshare_command() -> Option<Command> {
+    let root_flags = "--net --mount --pid --mount-proc --fork --kill-child";
+    let user_flags = format!("--user --map-root-user {root_flags}");
+    let with_flags = |flags: &str| {
         let mut unshare = Command::new("unshare");
         unshare.args(flags.split(' '));
         unshare
     };
     let works = |flags: &&str| {
-        let probe = of(flags)
+        let probe = with_flags(flags)
             .args(["ip", "link", "set", "lo", "up"])
             .stdin(Stdio::null())
             .output();
         probe.is_ok_and(|output| output.status.success())
     };
-    [all, &user].into_iter().find(works).map(of)
+    [root_flags, &user_flags]
+        .into_iter()
+        .find(works)
+        .map(with_flags)
 }
 
 fn set_up() -> io::Result<()> {
-    // `ip netns` keeps its names there.
+    // `ip netns` keeps its namespace files under /run.
     run("mount -t tmpfs tmpfs /run")?;
     run("ip link set lo up")
 }
 
-/// Runs a command of words without spaces, which has to succeed.
+/// Runs a command line that is split at spaces, and returns an error if it fails.
 pub fn run(command: &str) -> io::Result<()> {
-    let mut words = command.split(' ');
-    let program = words.next().unwrap_or_default();
+    let mut args = command.split(' ');
+    let program = args.next().unwrap_or_default();
     let output = Command::new(program)
-        .args(words)
+        .args(args)
         .stdin(Stdio::null())
         .output()?;
     if output.status.success() {
         return Ok(());
     }
-    let told = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(format!("{command}: {told}")))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(io::Error::other(format!("{command}: {stderr}")))
 }

@@ -1,5 +1,5 @@
-//! A network of namespaces: a machine each, on cables that end in one switch or the other. A machine on the switch that
-//! is apart hears nobody but the tests' own clients.
+//! A virtual network with one namespace per machine. Each machine's veth link attaches to one of two bridges. A machine on
+//! the `apart` bridge is reachable only by the test's clients.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,37 +8,39 @@ use std::path::Path;
 use crate::cluster::Machine;
 use crate::namespaces::run;
 
-/// Where the clients are, on both switches.
-const CLIENTS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
+/// The address of the test's clients, on both bridges.
+const CLIENT_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 
-/// Of both switches, so that machines find the clients where they were.
-const SWITCH: &str = "02:00:00:00:00:fe";
+/// Both bridges share this MAC address, so that a machine that moves between them still reaches the clients.
+const BRIDGE_MAC: &str = "02:00:00:00:00:fe";
 
 /// The port of every node.
 const PORT: u16 = 7000;
 
-/// What names stand for, within the namespaces.
-const NAMES: &str = "/run/hosts";
+/// The file that is mounted over /etc/hosts inside the namespaces.
+const HOSTS_FILE: &str = "/run/hosts";
 
-/// See the module.
+/// Simulated machines on a bridged network, which a test can partition and renumber.
 pub struct Network {
-    /// The last part of each machine's address.
-    machines: Vec<u8>,
+    /// The last octet of each machine's address.
+    octets: Vec<u8>,
 }
 
 impl Network {
-    /// Lays it out, in namespaces that nobody else uses.
+    /// Creates the network. The caller must be in private namespaces.
     pub fn new(machines: u8) -> io::Result<Self> {
-        for (switch, bits) in [("together", 24), ("apart", 32)] {
+        for (bridge, prefix_len) in [("together", 24), ("apart", 32)] {
             run(&format!(
-                "ip link add {switch} address {SWITCH} type bridge"
+                "ip link add {bridge} address {BRIDGE_MAC} type bridge"
             ))?;
-            run(&format!("ip addr add {CLIENTS}/{bits} dev {switch}"))?;
-            run(&format!("ip link set {switch} up"))?;
+            run(&format!(
+                "ip addr add {CLIENT_ADDRESS}/{prefix_len} dev {bridge}"
+            ))?;
+            run(&format!("ip link set {bridge} up"))?;
         }
-        let machines: Vec<u8> = (1..=machines).collect();
-        for (machine, &number) in machines.iter().enumerate() {
-            let (name, host) = (format!("machine-{machine}"), host(number));
+        let octets: Vec<u8> = (1..=machines).collect();
+        for (machine, &octet) in octets.iter().enumerate() {
+            let (name, host) = (format!("machine-{machine}"), address_of(octet));
             run(&format!("ip netns add {name}"))?;
             run(&format!(
                 "ip link add cable-{machine} type veth peer name eth0 netns {name}"
@@ -48,62 +50,64 @@ impl Network {
             run(&format!("ip -n {name} link set eth0 up"))?;
             run(&format!("ip -n {name} link set lo up"))?;
         }
-        Ok(Self { machines })
+        Ok(Self { octets })
     }
 
-    /// Where nodes can run.
+    /// Returns the machines on which a cluster's nodes can run.
     pub fn machines(&self) -> Vec<Machine> {
-        let machine = |(machine, &number): (usize, &u8)| Machine {
-            host: IpAddr::V4(host(number)),
+        let machine = |(machine, &octet): (usize, &u8)| Machine {
+            host: IpAddr::V4(address_of(octet)),
             port: PORT,
             announce: None,
-            within: vec![
+            launcher: vec![
                 "nsenter".into(),
                 format!("--net=/run/netns/machine-{machine}"),
             ],
         };
-        self.machines.iter().enumerate().map(machine).collect()
+        self.octets.iter().enumerate().map(machine).collect()
     }
 
-    /// Gives the machines other addresses, by their last parts.
-    pub fn move_to(&mut self, numbers: &[u8]) -> io::Result<()> {
-        for (machine, &number) in numbers.iter().enumerate() {
-            let (name, host) = (format!("machine-{machine}"), host(number));
+    /// Assigns new addresses to the machines, given as last octets.
+    pub fn renumber(&mut self, octets: &[u8]) -> io::Result<()> {
+        for (machine, &octet) in octets.iter().enumerate() {
+            let (name, host) = (format!("machine-{machine}"), address_of(octet));
             run(&format!("ip -n {name} addr flush dev eth0"))?;
             run(&format!("ip -n {name} addr add {host}/24 dev eth0"))?;
         }
-        self.machines = numbers.to_vec();
+        self.octets = octets.to_vec();
         Ok(())
     }
 
-    /// Has names stand for the machines, wherever they are now: those of each machine with spaces between them.
-    pub fn name(&self, names: impl Fn(usize) -> String) -> io::Result<()> {
-        let machines = self.machines.iter().enumerate();
+    /// Maps host names to the machines' current addresses. `names` returns a machine's names, separated by spaces.
+    pub fn set_host_names(&self, names: impl Fn(usize) -> String) -> io::Result<()> {
+        let machines = self.octets.iter().enumerate();
         let lines =
-            machines.map(|(machine, &number)| format!("{} {}\n", host(number), names(machine)));
-        let is_first = !Path::new(NAMES).exists();
-        std::fs::write(NAMES, lines.collect::<String>())?;
+            machines.map(|(machine, &octet)| format!("{} {}\n", address_of(octet), names(machine)));
+        let is_first = !Path::new(HOSTS_FILE).exists();
+        std::fs::write(HOSTS_FILE, lines.collect::<String>())?;
         match is_first {
-            true => run(&format!("mount --bind {NAMES} /etc/hosts")),
+            true => run(&format!("mount --bind {HOSTS_FILE} /etc/hosts")),
             false => Ok(()),
         }
     }
 
-    /// Takes a machine away from the others. Clients still reach it.
-    pub fn cut(&self, machine: usize) -> io::Result<()> {
-        let host = host(self.machines[machine]);
+    /// Isolates a machine from the other machines. Clients can still reach it.
+    pub fn isolate(&self, machine: usize) -> io::Result<()> {
+        let host = address_of(self.octets[machine]);
         run(&format!("ip link set cable-{machine} master apart"))?;
-        run(&format!("ip route add {host}/32 dev apart src {CLIENTS}"))
+        run(&format!(
+            "ip route add {host}/32 dev apart src {CLIENT_ADDRESS}"
+        ))
     }
 
-    /// Puts it back.
-    pub fn mend(&self, machine: usize) -> io::Result<()> {
-        let host = host(self.machines[machine]);
+    /// Reconnects an isolated machine to the others.
+    pub fn reconnect(&self, machine: usize) -> io::Result<()> {
+        let host = address_of(self.octets[machine]);
         run(&format!("ip link set cable-{machine} master together"))?;
         run(&format!("ip route del {host}/32 dev apart"))
     }
 }
 
-fn host(number: u8) -> Ipv4Addr {
-    Ipv4Addr::new(10, 77, 0, number)
+fn address_of(octet: u8) -> Ipv4Addr {
+    Ipv4Addr::new(10, 77, 0, octet)
 }

@@ -7,11 +7,12 @@ use std::sync::{Mutex, PoisonError};
 
 use socket2::{Domain, Socket, Type};
 
-/// The ports that clusters choose from, and how many of them a process leases at a time.
+/// The ports from which nodes get their client ports.
 const CLUSTER_PORTS: Range<u16> = 10_000..15_000;
+/// The number of ports that a process leases at a time.
 const BLOCK_PORTS: u16 = 50;
 
-/// Nodes of a cluster speak to each other on a port that is higher by this.
+/// The offset of a node's cluster bus port from its client port.
 pub const BUS_OFFSET: u16 = 10_000;
 
 /// A port that the system has chosen. Another process may take it before it is used.
@@ -29,10 +30,10 @@ fn probe(port: u16) -> io::Result<u16> {
     Ok(address.map_or(port, |address| address.port()))
 }
 
-/// A port that is free together with its bus. Both lie below those that systems give to outgoing connections, one
-/// of which might take the bus's between now and then, or while its node is down.
+/// Returns a free client port whose cluster bus port is also free. Both are below the ephemeral range, where an outgoing
+/// connection could take the bus port before the node starts or while it is down.
 pub fn cluster_port() -> io::Result<u16> {
-    static PORTS: Mutex<Ports> = Mutex::new(Ports {
+    static PORTS: Mutex<PortPool> = Mutex::new(PortPool {
         unused: 0..0,
         leases: Vec::new(),
     });
@@ -47,14 +48,15 @@ pub fn cluster_port() -> io::Result<u16> {
     }
 }
 
-/// The ports of this process. No other test program uses them, not even while their nodes are down.
-struct Ports {
+/// The ports leased by this process. No other test program uses them, even while this one's nodes are down.
+struct PortPool {
     unused: Range<u16>,
-    /// A block is leased by binding its first port for UDP, which the system undoes when the process ends.
+    /// The leased blocks. A lease is a UDP socket bound to the block's first port, which the system releases when the
+    /// process exits.
     leases: Vec<(u16, UdpSocket)>,
 }
 
-impl Ports {
+impl PortPool {
     fn lease_block(&mut self) -> io::Result<()> {
         let lease = |first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?));
         match CLUSTER_PORTS.step_by(BLOCK_PORTS.into()).find_map(lease) {

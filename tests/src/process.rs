@@ -1,4 +1,4 @@
-//! What the system tells of a process, such as how much memory a server has, and what it lets processes have.
+//! Inspects processes through /proc, sends them signals, and raises file descriptor limits.
 
 use std::fs::{read_dir, read_to_string};
 use std::io;
@@ -6,18 +6,18 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The unit in which Linux tells programs of time, whatever it counts in itself.
+/// The unit of CPU times in /proc (USER_HZ), which is independent of the kernel's own tick.
 const TICK: Duration = Duration::from_millis(10);
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Resident memory now, in bytes.
+/// Returns a process's current resident memory, in bytes.
 pub fn resident_bytes(pid: u32) -> io::Result<u64> {
     status_bytes(pid, "VmRSS:")
 }
 
-/// Resident memory at most so far, in bytes.
-pub fn most_resident_bytes(pid: u32) -> io::Result<u64> {
+/// Returns a process's peak resident memory, in bytes.
+pub fn peak_resident_bytes(pid: u32) -> io::Result<u64> {
     status_bytes(pid, "VmHWM:")
 }
 
@@ -26,27 +26,28 @@ fn status_bytes(pid: u32, field: &str) -> io::Result<u64> {
     let mut lines = status.lines();
     let line = lines.find_map(|line| line.strip_prefix(field));
     let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.map(|kib| kib << 10).ok_or_else(|| untold(pid, field))
+    kib.map(|kib| kib << 10)
+        .ok_or_else(|| missing_field(pid, field))
 }
 
-/// How long processors have worked for it and for its children that have ended, in the system too.
+/// Returns the user and system CPU time of a process and of its children that have exited.
 pub fn processor_time(pid: u32) -> io::Result<Duration> {
     let stat = read_to_string(format!("/proc/{pid}/stat"))?;
-    // The program's name, in parentheses, may have blanks in it. Behind it, the 12th to 15th are meant.
+    // The program name, in parentheses, may contain spaces. The CPU times are the 12th to 15th fields after it.
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let ticks = fields.split(' ').skip(11).take(4).map(str::parse::<u32>);
     let ticks = ticks.sum::<Result<u32, _>>();
-    Ok(TICK * ticks.map_err(|_| untold(pid, "how long it has worked"))?)
+    Ok(TICK * ticks.map_err(|_| missing_field(pid, "CPU time"))?)
 }
 
-/// Whether one of its threads runs, waits for a processor or the disk, or has a child.
+/// Whether any thread of a process is runnable, is waiting for the disk, or has a child process.
 pub fn is_busy(pid: u32) -> io::Result<bool> {
     let mut threads = read_dir(format!("/proc/{pid}/task"))?.flatten();
     Ok(threads.any(|thread| {
         // The thread may have ended meanwhile.
         let read = |file| read_to_string(thread.path().join(file)).unwrap_or_default();
-        let is_at_work = |(_, fields): (&str, &str)| fields.starts_with(['R', 'D']);
-        read("stat").rsplit_once(") ").is_some_and(is_at_work) || !read("children").is_empty()
+        let is_active = |(_, fields): (&str, &str)| fields.starts_with(['R', 'D']);
+        read("stat").rsplit_once(") ").is_some_and(is_active) || !read("children").is_empty()
     }))
 }
 
@@ -71,7 +72,8 @@ pub fn signal(pid: u32, name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// A thread in an uninterruptible wait does not count, because it stops before it returns from the kernel.
+/// Whether any thread is still running or sleeping. A thread in an uninterruptible wait does not count, because it stops
+/// before it returns from the kernel.
 fn has_unstopped_thread(pid: u32) -> bool {
     let threads = read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
     threads.flatten().any(|thread| {
@@ -80,20 +82,21 @@ fn has_unstopped_thread(pid: u32) -> bool {
     })
 }
 
-/// How many descriptors it has open.
-pub fn descriptors(pid: u32) -> io::Result<usize> {
+/// Returns the number of file descriptors that a process has open.
+pub fn open_descriptors(pid: u32) -> io::Result<usize> {
     Ok(read_dir(format!("/proc/{pid}/fd"))?.count())
 }
 
-/// Lets this process, and those that it starts from now on, have so many descriptors; how many it is, where the system
-/// does not allow that.
-pub fn allow_descriptors(wanted: u64) -> io::Result<u64> {
+/// Raises the file descriptor limit of this process and its future children to `wanted`, or as far as the system allows.
+/// Returns the resulting limit.
+pub fn raise_descriptor_limit(wanted: u64) -> io::Result<u64> {
     let pid = std::process::id();
     let (soft, hard) = descriptor_limits(pid)?;
     if soft >= wanted {
         return Ok(soft);
     }
-    // As with signals, one call is not worth a dependency. A process that may not raise the hard limit may go up to it.
+    // Runs prlimit, because one system call is not worth a dependency. If the hard limit cannot be raised, the soft limit
+    // is raised up to it.
     for (soft, hard) in [(wanted, hard.max(wanted)), (hard.min(wanted), hard)] {
         let mut prlimit = Command::new("prlimit");
         prlimit.args(["--pid", &pid.to_string()]);
@@ -117,11 +120,11 @@ fn descriptor_limits(pid: u32) -> io::Result<(u64, u64)> {
     };
     next()
         .zip(next())
-        .ok_or_else(|| untold(pid, "how many files it may open"))
+        .ok_or_else(|| missing_field(pid, "open file limit"))
 }
 
-fn untold(pid: u32, what: &str) -> io::Error {
-    io::Error::other(format!("the system does not tell of process {pid}: {what}"))
+fn missing_field(pid: u32, field: &str) -> io::Error {
+    io::Error::other(format!("missing in /proc for process {pid}: {field}"))
 }
 
 #[cfg(all(test, target_os = "linux"))]
@@ -129,14 +132,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_tells_of_this_process() {
+    fn reads_this_process_from_proc() {
         let pid = std::process::id();
         let resident = resident_bytes(pid).unwrap();
-        assert!(resident > 1 << 20 && most_resident_bytes(pid).unwrap() >= resident);
-        assert!(descriptors(pid).unwrap() >= 3);
+        assert!(resident > 1 << 20 && peak_resident_bytes(pid).unwrap() >= resident);
+        assert!(open_descriptors(pid).unwrap() >= 3);
         assert!(is_busy(pid).unwrap());
         let before = processor_time(pid).unwrap();
         while processor_time(pid).unwrap() == before {}
-        assert!(allow_descriptors(64).unwrap() >= 64);
+        assert!(raise_descriptor_limit(64).unwrap() >= 64);
     }
 }

@@ -1,4 +1,5 @@
-//! A Redis or Valkey server as a child process, which never outlives its handle, and the tools that come with it.
+//! Runs a Redis or Valkey server as a child process that never outlives its handle, and locates the tools installed with
+//! it.
 
 use std::fs::File;
 use std::io;
@@ -8,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::cluster::await_some;
+use crate::cluster::poll_for;
 use crate::ports::ephemeral_port;
 use crate::{Client, Reply, skip, source};
 
-/// How long it may take to start and to load what is there.
-const START: Duration = Duration::from_secs(60);
+/// The time allowed for starting and loading existing data.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A current server that tests compare with. tests/needs.sh installs them.
+/// A recent reference server that tests compare with. tests/needs.sh installs these servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Oracle {
     /// Redis 8.8.
@@ -25,7 +26,7 @@ pub enum Oracle {
 }
 
 impl Oracle {
-    /// The path of one of its programs, by Redis's name for it, such as `redis-cli`.
+    /// Returns the path of one of the server's programs, given its Redis name, such as `redis-cli`.
     pub fn program(self, name: &str) -> PathBuf {
         let directory = match self {
             Self::Redis => "target/oracles/redis/bin",
@@ -34,7 +35,7 @@ impl Oracle {
         source::root().join(directory).join(name)
     }
 
-    /// Whether it is installed. If not, the test is reported as skipped.
+    /// Whether the server is installed. If not, the test is reported as skipped.
     pub fn is_installed(self) -> bool {
         let program = self.program("redis-server");
         if !program.exists() {
@@ -43,7 +44,7 @@ impl Oracle {
         program.exists()
     }
 
-    /// Starts it as [`RedisServer::start`] starts the system's server.
+    /// Starts this server, as [`RedisServer::start`] starts the system's.
     pub fn start<A: AsRef<str>>(
         self,
         directory: &Path,
@@ -53,7 +54,7 @@ impl Oracle {
     }
 }
 
-/// A running server.
+/// A running Redis or Valkey process, which is killed on drop.
 pub struct RedisServer {
     child: Child,
     address: SocketAddr,
@@ -62,7 +63,7 @@ pub struct RedisServer {
 
 impl RedisServer {
     /// Starts the system's server on a free loopback port with its files in `directory`, and waits until it has loaded
-    /// them. `arguments` are those of its command line.
+    /// them. `arguments` are appended to its command line.
     pub fn start<A: AsRef<str>>(directory: &Path, arguments: &[A]) -> io::Result<Self> {
         Self::spawn(Path::new("redis-server"), directory, arguments)
     }
@@ -95,8 +96,8 @@ impl RedisServer {
     }
 
     fn await_pong(&mut self) -> io::Result<()> {
-        await_some("a PONG of redis-server", START, || {
-            // One that has ended will never answer.
+        poll_for("a PONG of redis-server", START_TIMEOUT, || {
+            // Stop polling if the process has exited.
             if let Ok(Some(status)) = self.child.try_wait() {
                 return Some(Err(io::Error::other(format!(
                     "redis-server ended with {status}:\n{}",
@@ -108,7 +109,7 @@ impl RedisServer {
         })?
     }
 
-    /// Where it speaks RESP.
+    /// Returns the server's client address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -118,12 +119,12 @@ impl RedisServer {
         self.child.id()
     }
 
-    /// A new connection.
+    /// Opens a connection to the server.
     pub fn connect(&self) -> io::Result<Client> {
         Client::connect(self.address)
     }
 
-    /// What it has printed so far.
+    /// Returns the server's log output so far.
     pub fn output(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -131,7 +132,7 @@ impl RedisServer {
 
 impl Drop for RedisServer {
     fn drop(&mut self) {
-        // Already gone is what is wanted; there is nobody to tell anything else.
+        // Ignore errors: the process may have exited already, and `drop` cannot report others.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -158,13 +159,13 @@ pub fn has_version(wanted: impl RangeBounds<(u32, u32)>) -> bool {
 }
 
 fn installed_version() -> Result<(u32, u32), String> {
-    let ask = |tool: &str| {
+    let run_version = |tool: &str| {
         let output = Command::new(tool).arg("--version").output();
         output.map_err(|_| format!("{tool} is not installed"))
     };
-    ask("redis-check-rdb")?;
-    ask("redis-check-aof")?;
-    let text = String::from_utf8_lossy(&ask("redis-server")?.stdout).into_owned();
+    run_version("redis-check-rdb")?;
+    run_version("redis-check-aof")?;
+    let text = String::from_utf8_lossy(&run_version("redis-server")?.stdout).into_owned();
     let parsed = text.split_once("v=").and_then(|(_, numbers)| {
         let mut numbers = numbers.split(['.', ' ']).map(str::parse);
         Some((numbers.next()?.ok()?, numbers.next()?.ok()?))

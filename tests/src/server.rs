@@ -1,7 +1,7 @@
 //! The real server binary as a child process on free loopback ports.
 //!
-//! A server never outlives its handle: dropping it kills the process by its own id. The binary is the one
-//! in `TRILITH_BIN`, else the one that cargo builds in this workspace.
+//! A server never outlives its handle: dropping the handle kills the process by its pid. The binary is `TRILITH_BIN` if
+//! that is set, and is otherwise built by cargo in this workspace.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -14,21 +14,21 @@ use std::time::{Duration, Instant};
 use crate::ports::{cluster_port, ephemeral_port};
 use crate::{Client, Reply};
 
-/// A port that was free a moment ago may be taken by now: how often another one is tried.
+/// The number of start attempts. A port that was just free may be taken before the server binds it.
 const PORT_ATTEMPTS: usize = 5;
 
-/// How to start a server.
+/// Options for starting a server process.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
     appendfsync: &'static str,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
-    start_limit: Duration,
+    start_timeout: Duration,
     host: IpAddr,
     bind: Option<IpAddr>,
     port: Option<u16>,
     in_cluster: bool,
-    within: Vec<String>,
+    launcher: Vec<String>,
     program: Option<PathBuf>,
 }
 
@@ -38,12 +38,12 @@ impl Default for ServerOptions {
             appendfsync: "always",
             arguments: Vec::new(),
             environment: Vec::new(),
-            start_limit: Duration::from_secs(30),
+            start_timeout: Duration::from_secs(30),
             host: Ipv4Addr::LOCALHOST.into(),
             bind: None,
             port: None,
             in_cluster: false,
-            within: Vec::new(),
+            launcher: Vec::new(),
             program: None,
         }
     }
@@ -57,7 +57,7 @@ impl ServerOptions {
         self
     }
 
-    /// Adds arguments behind those that every server gets.
+    /// Appends command-line arguments after the default ones.
     #[must_use]
     pub fn arguments<A: Into<String>>(mut self, arguments: impl IntoIterator<Item = A>) -> Self {
         self.arguments.extend(arguments.into_iter().map(Into::into));
@@ -66,87 +66,87 @@ impl ServerOptions {
 
     /// Sets a variable in the server's environment.
     #[must_use]
-    pub fn variable(mut self, name: &str, value: impl Into<String>) -> Self {
+    pub fn env(mut self, name: &str, value: impl Into<String>) -> Self {
         self.environment.push((name.to_owned(), value.into()));
         self
     }
 
-    /// How long the server may take until its first `PONG`.
+    /// Sets how long the server may take to send its first `PONG`.
     #[must_use]
-    pub fn start_limit(mut self, limit: Duration) -> Self {
-        self.start_limit = limit;
+    pub fn start_timeout(mut self, timeout: Duration) -> Self {
+        self.start_timeout = timeout;
         self
     }
 
-    /// Sets the port for clients, instead of any that is free.
+    /// Sets a fixed client port instead of a free one.
     #[must_use]
     pub fn port(mut self, port: u16) -> Self {
         self.port = Some(port);
         self
     }
 
-    /// Sets the address to listen on, instead of the loopback's; with a port, for none is looked for there.
+    /// Sets the address to listen on instead of loopback. Also set a port, because free ports are probed only on loopback.
     #[must_use]
     pub fn host(mut self, host: IpAddr) -> Self {
         self.host = host;
         self
     }
 
-    /// Has the server listen on another address than the one where it is reached, such as all that there are.
+    /// Sets a bind address that differs from the one clients connect to, such as the wildcard address.
     #[must_use]
     pub fn bind(mut self, bind: IpAddr) -> Self {
         self.bind = Some(bind);
         self
     }
 
-    /// Runs the server by a command that becomes it, such as `nsenter`.
+    /// Starts the server through a command that execs it, such as `nsenter`.
     #[must_use]
-    pub fn within<A: Into<String>>(mut self, command: impl IntoIterator<Item = A>) -> Self {
-        self.within = command.into_iter().map(Into::into).collect();
+    pub fn launcher<A: Into<String>>(mut self, command: impl IntoIterator<Item = A>) -> Self {
+        self.launcher = command.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Runs another program than this workspace's, such as an earlier version.
+    /// Runs the given binary, such as an earlier version, instead of this workspace's.
     #[must_use]
     pub fn program(mut self, program: &Path) -> Self {
         self.program = Some(program.to_owned());
         self
     }
 
-    /// Chooses a port for which the one that other nodes use is free too.
+    /// Chooses a client port whose cluster bus port is also free.
     #[must_use]
     pub fn in_cluster(mut self) -> Self {
         self.in_cluster = true;
         self
     }
 
-    /// Starts a server on the store in `data` and waits until it answers.
+    /// Starts a server on the store in `data`, and waits until it replies to PING.
     pub fn start(&self, data: &Path) -> io::Result<Server> {
-        let mut last = None;
+        let mut last_error = None;
         for _ in 0..PORT_ATTEMPTS {
             match self.start_once(data) {
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => last = Some(error),
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => last_error = Some(error),
                 other => return other,
             }
         }
-        Err(last.unwrap_or_else(|| io::Error::other("no port was free")))
+        Err(last_error.unwrap_or_else(|| io::Error::other("no port was free")))
     }
 
-    fn ports(&self) -> io::Result<(u16, u16)> {
-        let (any, http_port) = (cluster_port()?, ephemeral_port()?);
+    fn choose_ports(&self) -> io::Result<(u16, u16)> {
+        let (free_port, http_port) = (cluster_port()?, ephemeral_port()?);
         let port = match self.port {
             Some(port) => port,
             None if self.in_cluster => cluster_port()?,
-            None => any,
+            None => free_port,
         };
         Ok((port, http_port))
     }
 
     fn start_once(&self, data: &Path) -> io::Result<Server> {
-        let (port, http_port) = self.ports()?;
+        let (port, http_port) = self.choose_ports()?;
         let log = data.with_extension("server.log");
         let output = File::create(&log)?;
-        // Tests come from wherever they are, and have no passwords.
+        // Tests may connect from non-loopback addresses, without a password.
         let is_protected = if self.host.is_loopback() { "yes" } else { "no" };
         let child = self
             .command()?
@@ -170,17 +170,17 @@ impl ServerOptions {
             http: SocketAddr::from((Ipv4Addr::LOCALHOST, http_port)),
             log,
         };
-        server.await_pong(self.start_limit)?;
+        server.await_pong(self.start_timeout)?;
         Ok(server)
     }
 
-    /// The binary, by way of what it runs within.
+    /// Builds the command that runs the binary, through the launcher if there is one.
     fn command(&self) -> io::Result<Command> {
         let binary = match &self.program {
             Some(program) => program,
             None => binary()?,
         };
-        let Some((program, arguments)) = self.within.split_first() else {
+        let Some((program, arguments)) = self.launcher.split_first() else {
             return Ok(Command::new(binary));
         };
         let mut command = Command::new(program);
@@ -189,7 +189,7 @@ impl ServerOptions {
     }
 }
 
-/// A running server.
+/// A running Trilith server process, which is killed on drop.
 pub struct Server {
     child: Child,
     address: SocketAddr,
@@ -203,22 +203,22 @@ impl Server {
         ServerOptions::default().start(data)
     }
 
-    /// A new connection.
+    /// Opens a connection to the server.
     pub fn connect(&self) -> io::Result<Client> {
         Client::connect(self.address)
     }
 
-    /// Where it speaks RESP.
+    /// Returns the server's client address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where it speaks HTTP.
+    /// Returns the server's HTTP address.
     pub fn http_address(&self) -> SocketAddr {
         self.http
     }
 
-    /// The body of its response to `/readyz`: `ready`, or the reason why not.
+    /// Returns the body of the server's response to `/readyz`: `ready`, or the reason why it is not.
     pub fn readiness(&self) -> io::Result<String> {
         let mut stream = TcpStream::connect(self.http)?;
         stream.set_read_timeout(Some(Duration::from_secs(30)))?;
@@ -240,68 +240,68 @@ impl Server {
         self.child.id()
     }
 
-    /// What it has printed so far.
+    /// Returns the server's log output so far.
     pub fn output(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Ends the process at once, as `kill -9` does, and waits until it is gone.
+    /// Kills the process with SIGKILL, and waits until it has exited.
     pub fn kill(mut self) -> io::Result<()> {
         self.kill_now()
     }
 
-    /// As [`Server::kill`], for a caller that still wants to read what it printed.
+    /// Like [`Server::kill`], but keeps the handle so that the caller can read the log.
     pub fn kill_now(&mut self) -> io::Result<()> {
         self.child.kill()?;
         self.child.wait().map(drop)
     }
 
-    /// Asks the process to stop, as a service manager does, and waits for it.
+    /// Sends SIGTERM, and waits until the process has exited.
     #[cfg(unix)]
-    pub fn terminate(mut self, limit: Duration) -> io::Result<ExitStatus> {
+    pub fn terminate(mut self, timeout: Duration) -> io::Result<ExitStatus> {
         self.signal("TERM")?;
-        self.await_exit(limit)
+        self.await_exit(timeout)
     }
 
-    /// Sends the process the signal of this name, such as `STOP`.
+    /// Sends the named signal, such as `STOP`, to the process.
     #[cfg(unix)]
     pub fn signal(&self, name: &str) -> io::Result<()> {
         crate::process::signal(self.pid(), name)
     }
 
     /// Sends SHUTDOWN and waits for the process to end.
-    pub fn shutdown(mut self, limit: Duration) -> io::Result<ExitStatus> {
-        // The server answers only when it refuses; otherwise the connection just ends.
+    pub fn shutdown(mut self, timeout: Duration) -> io::Result<ExitStatus> {
+        // The server replies only if it rejects the command. Otherwise the connection closes.
         if let Ok(Reply::Error(error)) = self.connect()?.call(&["SHUTDOWN"]) {
             return Err(io::Error::other(format!("SHUTDOWN was refused: {error}")));
         }
-        self.await_exit(limit)
+        self.await_exit(timeout)
     }
 
-    /// Waits for the process to end by itself; kills it and fails when it does not.
-    pub fn await_exit(&mut self, limit: Duration) -> io::Result<ExitStatus> {
+    /// Waits for the process to exit. On a timeout, kills it and returns an error.
+    pub fn await_exit(&mut self, timeout: Duration) -> io::Result<ExitStatus> {
         let start = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait()? {
                 return Ok(status);
             }
-            if start.elapsed() > limit {
+            if start.elapsed() > timeout {
                 self.child.kill()?;
                 self.child.wait()?;
-                let text = format!("still running after {limit:?}:\n{}", self.output());
+                let text = format!("still running after {timeout:?}:\n{}", self.output());
                 return Err(io::Error::new(io::ErrorKind::TimedOut, text));
             }
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 
-    fn await_pong(&mut self, limit: Duration) -> io::Result<()> {
+    fn await_pong(&mut self, timeout: Duration) -> io::Result<()> {
         let start = Instant::now();
         loop {
             if let Ok(mut client) = self.connect()
                 && client.call(&["PING"]).is_ok_and(|reply| is_alive(&reply))
             {
-                // Someone else's server on our port must not pass for ours.
+                // The reply may have come from another server on the same port.
                 if self.child.try_wait()?.is_none() {
                     return Ok(());
                 }
@@ -318,8 +318,8 @@ impl Server {
                     format!("ended with {status}:\n{output}"),
                 ));
             }
-            if start.elapsed() > limit {
-                let text = format!("no PONG within {limit:?}:\n{}", self.output());
+            if start.elapsed() > timeout {
+                let text = format!("no PONG within {timeout:?}:\n{}", self.output());
                 return Err(io::Error::new(io::ErrorKind::TimedOut, text));
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -327,7 +327,7 @@ impl Server {
     }
 }
 
-/// Whether this answer to a PING is that of a server at work: one may want a password first.
+/// Whether a reply to PING shows a running server, which may require authentication first.
 fn is_alive(reply: &Reply) -> bool {
     match reply {
         Reply::Simple(text) => text == "PONG",
@@ -338,13 +338,13 @@ fn is_alive(reply: &Reply) -> bool {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Already gone is what is wanted; there is nobody to tell anything else.
+        // Ignore errors: the process may have exited already, and `drop` cannot report others.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// The server binary: `TRILITH_BIN`, or what cargo builds (once in each test process).
+/// Returns the path of the server binary: `TRILITH_BIN`, or the result of a cargo build that runs once per test process.
 pub fn binary() -> io::Result<&'static Path> {
     static BINARY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let found = BINARY.get_or_init(|| match std::env::var_os("TRILITH_BIN") {
@@ -357,10 +357,10 @@ pub fn binary() -> io::Result<&'static Path> {
 }
 
 fn build() -> io::Result<PathBuf> {
-    // Programs lie in target/PROFILE, and tests in its subdirectory deps.
+    // Binaries are in target/PROFILE, and tests in its subdirectory deps.
     let program = std::env::current_exe()?;
     let profile = (program.ancestors().skip(1))
-        .find(|folder| !folder.ends_with("deps"))
+        .find(|directory| !directory.ends_with("deps"))
         .ok_or_else(|| io::Error::other("no target directory"))?;
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(crate::source::root()).args([
@@ -369,11 +369,12 @@ fn build() -> io::Result<PathBuf> {
         "--package",
         "trilith-server",
     ]);
-    // The folder of the profile `dev` is called debug.
+    // The directory of the `dev` profile is named debug.
     if let Some(name) = profile.file_name().filter(|name| *name != "debug") {
         cargo.arg("--profile").arg(name);
     }
-    // Cargo set these for this test. The build script of `ring` watches them, so each run would compile the server again.
+    // Cargo set these variables for this test. The build script of `ring` depends on them, so each run would recompile the
+    // server.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {

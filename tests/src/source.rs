@@ -1,10 +1,9 @@
-//! The repository's own files, as the tidy test and the corpora see them.
+//! Locates the repository's root, and lists its source files.
 
 use std::path::{Path, PathBuf};
 
-/// What no one wrote by hand, or what holds test inputs; the store is what `cargo run` leaves. (In a worktree, `.git` is a
-/// file.)
-const NOT_SOURCE: [&str; 9] = [
+/// Names to skip: generated files, test inputs, and the store that `cargo run` creates. In a worktree, `.git` is a file.
+const IGNORED_NAMES: [&str; 9] = [
     ".git",
     "target",
     "trilith-data",
@@ -21,16 +20,16 @@ pub fn root() -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     tests
         .parent()
-        .expect("the tests crate lies in the repository")
+        .expect("the tests crate is inside the repository")
         .to_path_buf()
 }
 
 /// One text file of the repository.
 #[derive(Clone, Debug)]
 pub struct SourceFile {
-    /// From the root, with `/` on every system.
+    /// The path from the repository's root, with `/` on every system.
     pub path: String,
-    /// What it holds.
+    /// The file's contents.
     pub text: String,
 }
 
@@ -38,8 +37,8 @@ pub struct SourceFile {
 pub fn files() -> Vec<SourceFile> {
     let root = root();
     let mut found = Vec::new();
-    let mut open = vec![root.clone()];
-    while let Some(directory) = open.pop() {
+    let mut pending = vec![root.clone()];
+    while let Some(directory) = pending.pop() {
         let entries = std::fs::read_dir(&directory).expect("the repository can be read");
         for entry in entries {
             let path = entry.expect("the repository can be read").path();
@@ -47,15 +46,15 @@ pub fn files() -> Vec<SourceFile> {
                 .file_name()
                 .and_then(|name| name.to_str())
                 .unwrap_or_default();
-            if NOT_SOURCE.contains(&name) {
+            if IGNORED_NAMES.contains(&name) {
                 continue;
             }
             if path.is_dir() && !path.is_symlink() {
-                open.push(path);
+                pending.push(path);
             } else if let Ok(text) = std::fs::read_to_string(&path) {
                 let path = path
                     .strip_prefix(&root)
-                    .expect("it was found under the root");
+                    .expect("the path is under the root");
                 let path = path.to_string_lossy().replace('\\', "/");
                 found.push(SourceFile { path, text });
             }

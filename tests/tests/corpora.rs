@@ -1,13 +1,13 @@
-//! Every input that a fuzzer ever found worth keeping, and every kind of real file, once more.
+//! Replays the fuzz corpora: every input that a fuzzer has retained, and every kind of real file.
 
 use std::ops::Range;
 
 use trilith_fuzz::{mutate, replay};
 
-/// The seeds of the mutations that each target gets. `TRILITH_MUTATIONS=FROM..TO` asks for others.
+/// The seeds of the mutations for each target. `TRILITH_MUTATIONS=FROM..TO` overrides them.
 fn seeds() -> Range<u64> {
     std::env::var("TRILITH_MUTATIONS").map_or(0..200, |text| {
-        let (from, to) = text.split_once("..").expect("it is FROM..TO");
+        let (from, to) = text.split_once("..").expect("expected FROM..TO");
         from.parse().expect("it is FROM..TO")..to.parse().expect("it is FROM..TO")
     })
 }
@@ -18,8 +18,8 @@ macro_rules! corpus {
         fn $target() {
             let replayed = replay(stringify!($target), trilith_fuzz::$target);
             assert!(replayed.files >= $files_min, "{replayed:?}");
-            // Some seeds are made to be refused; when most are, the format has moved on.
-            assert!(replayed.understood * 10 >= replayed.seeds * 8, "{replayed:?}");
+            // Some seeds are deliberately invalid. If many are rejected, the format has changed.
+            assert!(replayed.valid_seeds * 10 >= replayed.seeds * 8, "{replayed:?}");
             let panicked = mutate(stringify!($target), trilith_fuzz::$target, seeds());
             assert!(panicked.is_empty(), "mutations {panicked:?}");
         }

@@ -1,4 +1,4 @@
-//! What takes effect together is seen together, by other clients and after `kill -9`, whatever slots its keys are in.
+//! Atomic operations appear atomic to other clients and after `kill -9`, even across slots.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-/// In five slots.
+/// Keys in five different slots.
 const KEYS: [&str; 5] = ["apple", "banana", "cherry", "date", "elder"];
 
 fn number(reply: &Reply) -> i64 {
@@ -26,8 +26,8 @@ fn numbers(reply: Reply) -> Vec<i64> {
 }
 
 fn mget(client: &mut Client) -> io::Result<Reply> {
-    let words: Vec<&str> = ["MGET"].into_iter().chain(KEYS).collect();
-    client.call(&words)
+    let args: Vec<&str> = ["MGET"].into_iter().chain(KEYS).collect();
+    client.call(&args)
 }
 
 fn mset(value: usize) -> Vec<String> {
@@ -45,18 +45,18 @@ fn start() -> (tempfile::TempDir, Server) {
 }
 
 #[test]
-fn a_counter_that_fifty_clients_hammer_is_exact() {
+fn fifty_concurrent_clients_lose_no_increment() {
     const CLIENTS: usize = 50;
-    const EACH: usize = 400;
+    const INCREMENTS_PER_CLIENT: usize = 400;
     let (_directory, server) = start();
     thread::scope(|scope| {
         for client in 0..CLIENTS {
             let server = &server;
             scope.spawn(move || {
                 let mut connection = server.connect().unwrap();
-                for _ in 0..EACH / 4 {
-                    // By itself, in a pipeline, and in transactions of one slot and of two.
-                    let own = format!("own {client}");
+                for _ in 0..INCREMENTS_PER_CLIENT / 4 {
+                    // As a single command, in a pipeline, and in transactions on one slot and on two.
+                    let own_key = format!("own {client}");
                     connection.call(&["INCR", "counter"]).unwrap();
                     let pipeline = [
                         vec!["INCR", "counter"],
@@ -65,7 +65,7 @@ fn a_counter_that_fifty_clients_hammer_is_exact() {
                         vec!["EXEC"],
                         vec!["MULTI"],
                         vec!["INCR", "counter"],
-                        vec!["INCR", &own],
+                        vec!["INCR", &own_key],
                         vec!["EXEC"],
                     ];
                     let replies = connection.pipeline(&pipeline).unwrap();
@@ -75,19 +75,19 @@ fn a_counter_that_fifty_clients_hammer_is_exact() {
         }
     });
     let counter = server.connect().unwrap().call(&["GET", "counter"]).unwrap();
-    assert_eq!(number(&counter), (CLIENTS * EACH) as i64);
+    assert_eq!(number(&counter), (CLIENTS * INCREMENTS_PER_CLIENT) as i64);
 }
 
-/// Moves one from an account to another, if nobody has touched either.
+/// Transfers one unit between two accounts. Returns false if another client modified either.
 fn transfer(client: &mut Client, from: &str, to: &str) -> io::Result<bool> {
     client.call(&["WATCH", from, to])?;
     let balances = [client.call(&["GET", from])?, client.call(&["GET", to])?];
-    let [less, more] = [number(&balances[0]) - 1, number(&balances[1]) + 1];
-    let (less, more) = (less.to_string(), more.to_string());
+    let [debited, credited] = [number(&balances[0]) - 1, number(&balances[1]) + 1];
+    let (debited, credited) = (debited.to_string(), credited.to_string());
     let transaction = [
         vec!["MULTI"],
-        vec!["SET", from, &less],
-        vec!["SET", to, &more],
+        vec!["SET", from, &debited],
+        vec!["SET", to, &credited],
         vec!["EXEC"],
     ];
     let replies = client.pipeline(&transaction)?;
@@ -99,78 +99,89 @@ fn transfer(client: &mut Client, from: &str, to: &str) -> io::Result<bool> {
 }
 
 #[test]
-fn money_is_neither_made_nor_lost() {
-    const EACH: i64 = 100;
+fn concurrent_transfers_preserve_the_total_balance() {
+    const INITIAL_BALANCE: i64 = 100;
     let (_directory, server) = start();
     server
         .connect()
         .unwrap()
-        .call(&mset(EACH as usize))
+        .call(&mset(INITIAL_BALANCE as usize))
         .unwrap();
-    let ends = Instant::now() + Duration::from_secs(3);
+    let deadline = Instant::now() + Duration::from_secs(3);
     thread::scope(|scope| {
         for client in 0..6 {
             let server = &server;
             scope.spawn(move || {
                 let mut connection = server.connect().unwrap();
                 let (mut done, mut tries) = (0, client);
-                while Instant::now() < ends {
+                while Instant::now() < deadline {
                     let (from, to) = (KEYS[tries % 5], KEYS[(tries * 3 + 1) % 5]);
                     tries += 1;
                     if from != to {
                         done += usize::from(transfer(&mut connection, from, to).unwrap());
                     }
                 }
-                assert!(done > 0, "nobody gets nowhere");
+                assert!(done > 0, "a client completed no transfer");
             });
         }
         scope.spawn(|| {
             let mut connection = server.connect().unwrap();
-            while Instant::now() < ends {
+            while Instant::now() < deadline {
                 let balances = numbers(mget(&mut connection).unwrap());
-                assert_eq!(balances.iter().sum::<i64>(), 5 * EACH, "{balances:?}");
+                assert_eq!(
+                    balances.iter().sum::<i64>(),
+                    5 * INITIAL_BALANCE,
+                    "{balances:?}"
+                );
             }
         });
     });
 }
 
 #[test]
-fn no_reader_sees_an_mset_in_part() {
+fn no_reader_sees_a_partial_mset() {
     let (_directory, server) = start();
     server.connect().unwrap().call(&mset(0)).unwrap();
-    let has_ended = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         for _ in 0..3 {
             scope.spawn(|| {
                 let mut connection = server.connect().unwrap();
                 let mut last = 0;
-                while !has_ended.load(SeqCst) {
-                    let seen = numbers(mget(&mut connection).unwrap());
-                    assert!(seen.iter().all(|&number| number == seen[0]), "{seen:?}");
-                    assert!(seen[0] >= last, "{} after {last}", seen[0]);
-                    // One after the other they may be newer, never older.
+                while !stop.load(SeqCst) {
+                    let values = numbers(mget(&mut connection).unwrap());
+                    assert!(
+                        values.iter().all(|&number| number == values[0]),
+                        "{values:?}"
+                    );
+                    assert!(values[0] >= last, "{} after {last}", values[0]);
+                    // Later single-key reads may return newer values, but never older ones.
                     for key in KEYS {
-                        let now = number(&connection.call(&["GET", key]).unwrap());
-                        assert!(now >= seen[0], "{key} is {now} after {}", seen[0]);
-                        last = last.max(now);
+                        let current = number(&connection.call(&["GET", key]).unwrap());
+                        assert!(
+                            current >= values[0],
+                            "{key} is {current} after {}",
+                            values[0]
+                        );
+                        last = last.max(current);
                     }
                 }
             });
         }
         let mut writer = server.connect().unwrap();
-        let ends = Instant::now() + Duration::from_secs(3);
+        let deadline = Instant::now() + Duration::from_secs(3);
         for value in 1.. {
             assert_eq!(writer.call(&mset(value)).unwrap(), Reply::ok());
-            if Instant::now() > ends {
+            if Instant::now() > deadline {
                 break;
             }
         }
-        has_ended.store(true, SeqCst);
+        stop.store(true, SeqCst);
     });
 }
 
 #[test]
-fn after_kill_9_all_of_a_write_is_there_or_nothing() {
+fn a_multi_slot_write_is_atomic_across_kill_9() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("store");
     let options = ServerOptions::default().appendfsync("no");
@@ -179,15 +190,18 @@ fn after_kill_9_all_of_a_write_is_there_or_nothing() {
         let server = options.start(&data).unwrap();
         let mut client = server.connect().unwrap();
         if round > 0 {
-            let seen = numbers(mget(&mut client).unwrap());
-            assert!(seen.iter().all(|&number| number == seen[0]), "{seen:?}");
-            assert!(seen[0] as usize >= acknowledged, "{seen:?}");
+            let values = numbers(mget(&mut client).unwrap());
+            assert!(
+                values.iter().all(|&number| number == values[0]),
+                "{values:?}"
+            );
+            assert!(values[0] as usize >= acknowledged, "{values:?}");
         }
-        // However busy the machine is, every round has a write to lose.
+        // Ensure that every round has an acknowledged write, however busy the machine is.
         acknowledged += 1;
         assert_eq!(client.call(&mset(acknowledged)).unwrap(), Reply::ok());
         let writer = thread::spawn(move || {
-            // Until the connection breaks; the last one may or may not be there.
+            // Write until the connection breaks. The outcome of the last write is unknown.
             (acknowledged + 1..)
                 .take_while(|&value| matches!(client.call(&mset(value)), Ok(Reply::Simple(_))))
                 .last()

@@ -1,7 +1,8 @@
-//! Tests of the real server, as processes. They are one program, as each program takes seconds to compile and link.
+//! Tests that run the real server as a process. They form one binary, because each binary takes seconds to compile and
+//! link.
 //!
 //! Each module is a suite: `cargo test -p trilith-tests --test processes kill::` runs one.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod archive;
 mod archive_rdb;

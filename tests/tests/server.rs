@@ -1,4 +1,4 @@
-//! The real server as a process: what it keeps when it is stopped, and when it is killed.
+//! The real server as a process: durability across shutdowns and kills, and startup and output failures.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -11,8 +11,8 @@ fn set(i: usize) -> Vec<String> {
     vec!["SET".into(), format!("key:{i:06}"), format!("value of {i}")]
 }
 
-/// Fills a store, ends the server by `end`, starts it again and compares everything.
-fn keeps_everything(appendfsync: &'static str, end: impl FnOnce(Server)) -> io::Result<()> {
+/// Fills a store, stops the server with `stop`, restarts it, and verifies every key.
+fn assert_survives_restart(appendfsync: &'static str, stop: impl FnOnce(Server)) -> io::Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("store");
     let options = ServerOptions::default().appendfsync(appendfsync);
@@ -22,7 +22,7 @@ fn keeps_everything(appendfsync: &'static str, end: impl FnOnce(Server)) -> io::
         .connect()?
         .pipeline(&(0..10_000).map(set).collect::<Vec<_>>())?;
     assert!(replies.iter().all(|reply| *reply == Reply::ok()));
-    end(server);
+    stop(server);
 
     let server = options.start(&data)?;
     let mut client = server.connect()?;
@@ -37,52 +37,54 @@ fn keeps_everything(appendfsync: &'static str, end: impl FnOnce(Server)) -> io::
 }
 
 #[test]
-fn what_was_acknowledged_outlives_kill_9() {
+fn acknowledged_writes_survive_kill_9() {
     for appendfsync in ["always", "everysec", "no"] {
-        keeps_everything(appendfsync, |server| server.kill().unwrap()).unwrap();
+        assert_survives_restart(appendfsync, |server| server.kill().unwrap()).unwrap();
     }
 }
 
 #[test]
-fn what_was_acknowledged_outlives_shutdown() {
-    let end = |server: Server| {
+fn acknowledged_writes_survive_shutdown() {
+    let stop = |server: Server| {
         assert!(server.shutdown(Duration::from_secs(20)).unwrap().success());
     };
-    keeps_everything("everysec", end).unwrap();
+    assert_survives_restart("everysec", stop).unwrap();
 }
 
 #[cfg(unix)]
 #[test]
 fn sigterm_stops_the_server_gracefully() {
-    let end = |server: Server| {
+    let stop = |server: Server| {
         assert!(server.terminate(Duration::from_secs(20)).unwrap().success());
     };
-    keeps_everything("everysec", end).unwrap();
+    assert_survives_restart("everysec", stop).unwrap();
 }
 
-/// Tests that start nodes rely on it: they choose other ports then.
+/// The test harness relies on this error kind to retry with other ports.
 #[test]
-fn a_port_that_is_taken_is_told_from_other_failures() -> io::Result<()> {
+fn a_port_in_use_is_reported_as_addr_in_use() -> io::Result<()> {
     let directory = tempfile::tempdir()?;
     let port = cluster_port()?;
     let _bus = TcpListener::bind((Ipv4Addr::LOCALHOST, port + BUS_OFFSET))?;
     let started = ServerOptions::default()
         .port(port)
         .start(&directory.path().join("store"));
-    let error = started.err().expect("a node without its bus");
+    let error = started
+        .err()
+        .expect("the node started without its cluster bus port");
     assert_eq!(error.kind(), io::ErrorKind::AddrInUse, "{error}");
     Ok(())
 }
 
-/// Runs a program with its output and its log on a full disk.
+/// A command prefix that redirects stdout and stderr to `/dev/full`.
 #[cfg(target_os = "linux")]
-const WITHOUT_OUTPUT: [&str; 4] = ["sh", "-c", r#"exec "$@" >/dev/full 2>&1"#, "sh"];
+const REDIRECT_TO_DEV_FULL: [&str; 4] = ["sh", "-c", r#"exec "$@" >/dev/full 2>&1"#, "sh"];
 
 #[cfg(target_os = "linux")]
 #[test]
 fn a_node_runs_and_stops_when_its_log_cannot_be_written() -> io::Result<()> {
     let directory = tempfile::tempdir()?;
-    let options = ServerOptions::default().within(WITHOUT_OUTPUT);
+    let options = ServerOptions::default().launcher(REDIRECT_TO_DEV_FULL);
     let server = options.start(&directory.path().join("store"))?;
     let script = "redis.log(redis.LOG_WARNING, 'lost') return 1";
     assert_eq!(
@@ -95,11 +97,11 @@ fn a_node_runs_and_stops_when_its_log_cannot_be_written() -> io::Result<()> {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_report_that_cannot_be_written_is_a_failure_and_no_panic() -> io::Result<()> {
+fn an_unwritable_report_fails_without_a_panic() -> io::Result<()> {
     for arguments in [["sim", "--seconds", "1"], ["bench", "--keys", "10"]] {
         let directory = tempfile::tempdir()?;
-        let status = std::process::Command::new(WITHOUT_OUTPUT[0])
-            .args(&WITHOUT_OUTPUT[1..])
+        let status = std::process::Command::new(REDIRECT_TO_DEV_FULL[0])
+            .args(&REDIRECT_TO_DEV_FULL[1..])
             .arg(trilith_tests::server::binary()?)
             .args(arguments)
             .current_dir(&directory)

@@ -1,8 +1,8 @@
-//! The four rows of N, W and R under everything that can go wrong, simulated by the real binary: three keep
-//! their promise, and of the fourth the simulator must find what it loses.
+//! Simulates the four settings of N, W and R under all faults, with the real binary. Three must be linearizable and lose no
+//! writes; for the fourth, the simulator must detect the losses.
 //!
-//! Seeds are fresh on every run. What fails prints the command that replays it; `TRILITH_SIM_SEED` runs
-//! from that seed on, and `TRILITH_LONG=1` runs fifteen times as many.
+//! Every run uses new seeds, and a failure prints the command that replays it. `TRILITH_SIM_SEED` sets the first seed, and
+//! `TRILITH_LONG=1` runs fifteen times as many.
 
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,7 +13,7 @@ use trilith_tests::server::binary;
 /// Simulated seconds of each run.
 const SECONDS: &str = "60";
 
-/// A seed that no run before has had, unless one is asked for.
+/// `TRILITH_SIM_SEED` if it is set, and otherwise a new seed derived from the time.
 fn first_seed() -> u64 {
     if let Some(seed) = std::env::var("TRILITH_SIM_SEED")
         .ok()
@@ -27,8 +27,8 @@ fn first_seed() -> u64 {
     since.as_secs() * 1000
 }
 
-/// How many seeds each row is run with.
-fn seeds() -> u64 {
+/// The number of seeds for each setting of N, W and R.
+fn seed_count() -> u64 {
     if std::env::var_os("TRILITH_LONG").is_some() {
         300
     } else {
@@ -36,7 +36,7 @@ fn seeds() -> u64 {
     }
 }
 
-/// The last lines of `trilith sim`, one object a seed.
+/// Runs `trilith sim --json`, and returns one report per seed.
 fn simulate(args: &[&str]) -> Vec<Value> {
     let output = Command::new(binary().expect("the binary builds"))
         .arg("sim")
@@ -57,14 +57,15 @@ fn simulate(args: &[&str]) -> Vec<Value> {
     reports
 }
 
-/// Runs a row with half of the seeds under each of two durabilities, five nodes and every fault.
-fn run_row([n, w, r]: [&str; 3]) -> Vec<(String, Value)> {
-    let half = seeds() / 2;
+/// Simulates a setting on five nodes with all faults, half of the seeds with each fsync policy. Returns each report with
+/// its replay command.
+fn run_setting([n, w, r]: [&str; 3]) -> Vec<(String, Value)> {
+    let half = seed_count() / 2;
     let first = first_seed();
     let mut reports = Vec::new();
     for (from, sync) in [(first, "always"), (first + half, "everysec")] {
         let (from, count) = (from.to_string(), half.to_string());
-        let row = [
+        let setting = [
             "--n",
             n,
             "--w",
@@ -78,14 +79,14 @@ fn run_row([n, w, r]: [&str; 3]) -> Vec<(String, Value)> {
             "--seed",
             &from,
         ];
-        let found = simulate(&[&row[..], &["--seeds", &count]].concat());
-        assert_eq!(found.len() as u64, half, "{row:?}");
+        let found = simulate(&[&setting[..], &["--seeds", &count]].concat());
+        assert_eq!(found.len() as u64, half, "{setting:?}");
         for report in found {
-            let line = format!(
+            let replay = format!(
                 "trilith sim --seed {} --seconds {SECONDS} --n {n} --w {w} --r {r} --sync {sync}",
                 report["seed"]
             );
-            reports.push((line, report));
+            reports.push((replay, report));
         }
     }
     reports
@@ -97,17 +98,17 @@ fn count(report: &Value, field: &str) -> u64 {
         .unwrap_or_else(|| panic!("no {field}: {report}"))
 }
 
-fn assert_promise_holds(row: [&str; 3]) {
+fn assert_guarantees(setting: [&str; 3]) {
     let (mut acknowledged, mut popped, mut locked) = (0, 0, 0);
     let mut transactions = [("multi", 0), ("watched", 0), ("scripts", 0), ("audits", 0)];
-    for (line, report) in run_row(row) {
+    for (replay, report) in run_setting(setting) {
         let is_clean = report["violations"].as_array().is_some_and(Vec::is_empty);
-        assert!(is_clean, "{line}\n{:#}", report["violations"]);
-        assert_eq!(report["linearizable"], Value::Bool(true), "{line}");
+        assert!(is_clean, "{replay}\n{:#}", report["violations"]);
+        assert_eq!(report["linearizable"], Value::Bool(true), "{replay}");
         assert_eq!(
             (count(&report, "lost"), count(&report, "stale")),
             (0, 0),
-            "{line}"
+            "{replay}"
         );
         acknowledged += count(&report, "acknowledged");
         popped += count(&report, "popped");
@@ -116,36 +117,38 @@ fn assert_promise_holds(row: [&str; 3]) {
             *total += count(&report["transactions"], kind);
         }
     }
-    // A cluster that answers nobody keeps every promise.
-    assert!(acknowledged > 1_000 * seeds(), "{acknowledged}");
-    assert!(popped > 100 * seeds(), "{popped}");
-    assert!(locked > 10 * seeds(), "{locked}");
-    let are_enough = transactions.iter().all(|&(_, total)| total > 10 * seeds());
-    assert!(are_enough, "{transactions:?}");
+    // A cluster that serves no requests would pass the checks above vacuously.
+    assert!(acknowledged > 1_000 * seed_count(), "{acknowledged}");
+    assert!(popped > 100 * seed_count(), "{popped}");
+    assert!(locked > 10 * seed_count(), "{locked}");
+    let has_enough = transactions
+        .iter()
+        .all(|&(_, total)| total > 10 * seed_count());
+    assert!(has_enough, "{transactions:?}");
 }
 
 #[test]
 fn balanced_ranges_are_linearizable() {
-    assert_promise_holds(["3", "2", "2"]);
+    assert_guarantees(["3", "2", "2"]);
 }
 
 #[test]
 fn ranges_with_the_safest_writes_are_linearizable() {
-    assert_promise_holds(["3", "3", "1"]);
+    assert_guarantees(["3", "3", "1"]);
 }
 
 #[test]
 fn ranges_with_fast_writes_are_linearizable() {
-    assert_promise_holds(["3", "1", "3"]);
+    assert_guarantees(["3", "1", "3"]);
 }
 
 #[test]
-fn what_asynchronous_ranges_lose_is_found_and_named() {
-    let reports = run_row(["3", "1", "1"]);
-    for (line, report) in &reports {
-        // Also that what is lost stands in a lost-writes file, unless a crash took its name along.
+fn losses_of_asynchronous_ranges_are_detected_and_recorded() {
+    let reports = run_setting(["3", "1", "1"]);
+    for (replay, report) in &reports {
+        // This also checks that each lost write is listed in a lost-writes file, unless a crash destroyed the record of it.
         let is_clean = report["violations"].as_array().is_some_and(Vec::is_empty);
-        assert!(is_clean, "{line}\n{:#}", report["violations"]);
+        assert!(is_clean, "{replay}\n{:#}", report["violations"]);
     }
     let total = |field| {
         reports
@@ -163,39 +166,39 @@ fn a_single_node_is_linearizable_in_either_mode() {
     for (seed, mode) in (first_seed()..).zip(["--mode standalone", "--ranges 256"]) {
         let args = format!("--nodes 1 --n 1 --w 1 --r 1 {mode} --seconds 20 --seed {seed}");
         let report = simulate(&Vec::from_iter(args.split(' '))).remove(0);
-        let line = format!("trilith sim {args}");
-        assert_eq!(report["violations"], Value::Array(Vec::new()), "{line}");
-        assert_eq!(report["linearizable"], Value::Bool(true), "{line}");
-        assert!(count(&report["transactions"], "scripts") > 0, "{line}");
+        let replay = format!("trilith sim {args}");
+        assert_eq!(report["violations"], Value::Array(Vec::new()), "{replay}");
+        assert_eq!(report["linearizable"], Value::Bool(true), "{replay}");
+        assert!(count(&report["transactions"], "scripts") > 0, "{replay}");
     }
 }
 
-/// The price of fast writes: what a leader that was cut off acknowledged alone is lost with its disk.
+/// The cost of W = 1: writes that a partitioned leader acknowledged by itself are lost with its disk.
 #[test]
-fn what_fast_writes_lose_with_a_leaders_disk_is_found() {
+fn fast_writes_lost_with_a_leaders_disk_are_detected() {
     let run = |seed: u64| {
         let args = format!(
             "--n 3 --w 1 --r 3 --faults disk-swap,partition --beyond --seconds 30 --seed {seed}"
         );
         simulate(&Vec::from_iter(args.split(' ')))
     };
-    let is_found =
+    let shows_loss =
         |report: Value| count(&report, "lost") > 0 && report["linearizable"] == Value::Bool(false);
-    assert!((first_seed()..).take(60).flat_map(run).any(is_found));
+    assert!((first_seed()..).take(60).flat_map(run).any(shows_loss));
 }
 
-/// The price of the safest writes: none are taken while a replica is away. Nothing else is amiss.
+/// The cost of W = N: no write is accepted while a replica is down. All guarantees still hold.
 #[test]
-fn the_safest_writes_wait_for_a_replica_that_is_away() {
-    let away = |w: &str, r: &str| {
-        let row = ["--nodes", "3", "--n", "3", "--w", w, "--r", r];
+fn the_safest_writes_are_unavailable_while_a_replica_is_down() {
+    let with_outage = |w: &str, r: &str| {
+        let setting = ["--nodes", "3", "--n", "3", "--w", w, "--r", r];
         let fault = ["--schedule", "crash@2000+16000:7", "--seconds", "20"];
-        simulate(&[&row[..], &fault[..]].concat()).remove(0)
+        simulate(&[&setting[..], &fault[..]].concat()).remove(0)
     };
-    let (balanced, safest) = (away("2", "2"), away("3", "1"));
-    let done = |report: &Value| count(report, "acknowledged");
+    let (balanced, safest) = (with_outage("2", "2"), with_outage("3", "1"));
+    let acknowledged = |report: &Value| count(report, "acknowledged");
     assert!(
-        3 * done(&safest) < 2 * done(&balanced),
+        3 * acknowledged(&safest) < 2 * acknowledged(&balanced),
         "{safest:#} {balanced:#}"
     );
     for report in [balanced, safest] {
@@ -239,23 +242,26 @@ fn a_seed_gives_the_same_run_in_another_process() {
     assert_ne!(first[0], first[1]);
 }
 
-/// What a page's link carries is replayed by the binary, from the command line, a file or standard input.
+/// The binary replays the script from a link of the browser demo, given on the command line or in a file.
 #[test]
-fn a_script_of_a_page_is_replayed_and_judged() {
+fn a_demo_script_is_replayed_and_checked() {
     let script = "trilith-ring 1; nodes=3 quorum=3,1,1 seed=5; 900000 load 50 20 uniform 30 16; \
         1500000 kill 2; 1600000 ask 1 0/0 SET user:001 Alex; 2500000 end";
     let path = std::env::temp_dir().join(format!("trilith-script-{}", std::process::id()));
     std::fs::write(&path, script.replace("; ", "\n")).unwrap();
-    let one = simulate(&["--script", script]);
-    let other = simulate(&["--script", &path.to_string_lossy()]);
+    let from_argument = simulate(&["--script", script]);
+    let from_file = simulate(&["--script", &path.to_string_lossy()]);
     std::fs::remove_file(&path).unwrap();
-    assert_eq!(one, other);
-    assert!(one[0]["acknowledged"].as_u64() > Some(10), "{one:?}");
-    assert_eq!(one[0]["promises"], Value::Bool(false));
-    let refused = Command::new(binary().expect("the binary builds"))
+    assert_eq!(from_argument, from_file);
+    assert!(
+        from_argument[0]["acknowledged"].as_u64() > Some(10),
+        "{from_argument:?}"
+    );
+    assert_eq!(from_argument[0]["promises"], Value::Bool(false));
+    let rejected = Command::new(binary().expect("the binary builds"))
         .args(["sim", "--script", "trilith-ring 1; 5 fly 2"])
         .output()
         .unwrap();
-    assert!(!refused.status.success());
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("fly 2"));
+    assert!(!rejected.status.success());
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("fly 2"));
 }

@@ -1,4 +1,4 @@
-//! A node whose files are removed or corrupted reports that, and does no further harm.
+//! A node whose files are removed or corrupted reports the fault, and causes no further data loss.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use std::{fs, io};
 
 use trilith::random::Random;
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Reply, Server, ServerOptions, server};
 
 use crate::archive::live::{await_info, info};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn options() -> ServerOptions {
     let options = ServerOptions::default().appendfsync("everysec");
@@ -28,7 +28,8 @@ fn call(server: &Server, command: &[&str]) -> io::Result<Reply> {
 
 #[cfg(unix)]
 #[test]
-fn a_node_whose_directory_was_moved_stops_and_leaves_its_successor_alone() -> io::Result<()> {
+fn a_node_whose_directory_was_moved_stops_and_never_touches_its_successors_files() -> io::Result<()>
+{
     let root = tempfile::tempdir()?;
     let (data, moved) = (root.path().join("data"), root.path().join("moved"));
     let old = start(&data)?;
@@ -38,16 +39,16 @@ fn a_node_whose_directory_was_moved_stops_and_leaves_its_successor_alone() -> io
     call(&new, &["SET", "new", "1"])?;
 
     let is_reported = |text: &String| text.contains("removed, moved or emptied");
-    await_some("the reason in /readyz", LIMIT, || {
+    poll_for("the reason in /readyz", TIMEOUT, || {
         old.readiness().ok().filter(is_reported)
     })?;
     assert!(is_reported(&old.output()));
     for command in [&["SET", "late", "1"][..], &["SAVE"]] {
         assert!(matches!(call(&old, command)?, Reply::Error(_)));
     }
-    assert!(new.shutdown(LIMIT)?.success());
+    assert!(new.shutdown(TIMEOUT)?.success());
     let manifest = fs::read(data.join("META"))?;
-    assert!(!old.terminate(LIMIT)?.success());
+    assert!(!old.terminate(TIMEOUT)?.success());
     assert_eq!(fs::read(data.join("META"))?, manifest);
     for (data, key) in [(data, "new"), (moved, "old")] {
         let keys = call(&start(&data)?, &["KEYS", "*"])?;
@@ -56,20 +57,20 @@ fn a_node_whose_directory_was_moved_stops_and_leaves_its_successor_alone() -> io
     Ok(())
 }
 
-/// What `trilith` prints with these arguments.
-fn tool(arguments: &[&str]) -> io::Result<String> {
+/// Runs `trilith` and returns its stdout and stderr.
+fn run_tool(arguments: &[&str]) -> io::Result<String> {
     let output = Command::new(server::binary()?).args(arguments).output()?;
     Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-/// Text that compression leaves as it is.
-fn noise(bytes: usize) -> String {
+/// Returns random text, which stays verbatim in compressed blocks.
+fn random_text(bytes: usize) -> String {
     let mut random = Random::new(bytes as u64);
     let letters = (0..bytes).map(|_| char::from(b'0' + random.below(64) as u8));
     letters.collect()
 }
 
-/// The file with this extension that has `text`, its content, and the offset of the text.
+/// Returns the path and content of the file with this extension that contains `text`, and the text's offset.
 fn find(data: &Path, extension: &str, text: &str) -> io::Result<(PathBuf, Vec<u8>, usize)> {
     for entry in fs::read_dir(data)? {
         let path = entry?.path();
@@ -88,18 +89,21 @@ fn find(data: &Path, extension: &str, text: &str) -> io::Result<(PathBuf, Vec<u8
 fn a_corrupt_read_is_reported_and_the_advice_repairs_it() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let data = root.path().join("data");
-    let values = [("small", noise(300)), ("large", noise(20_000))];
+    let values = [("small", random_text(300)), ("large", random_text(20_000))];
     let node = start(&data)?;
     for (key, value) in &values {
         call(&node, &["SET", key, value])?;
     }
-    // The node's own records, which it reads at startup, get other blocks.
+    // Filler keys push the node's internal records, which it reads at startup, into other blocks.
     for number in 0..500 {
-        call(&node, &["SET", &format!("k{number}"), &noise(100 + number)])?;
+        call(
+            &node,
+            &["SET", &format!("k{number}"), &random_text(100 + number)],
+        )?;
     }
     call(&node, &["COMPACT"])?;
     assert_eq!(info(&mut node.connect()?, "corruption")?, "");
-    assert!(node.shutdown(LIMIT)?.success());
+    assert!(node.shutdown(TIMEOUT)?.success());
     for (_, value) in &values {
         let (path, mut content, at) = find(&data, "table", &value[100..130])?;
         content[at] ^= 4;
@@ -126,14 +130,14 @@ fn a_corrupt_read_is_reported_and_the_advice_repairs_it() -> io::Result<()> {
     client.pipeline(&vec![vec!["GET", "small"]; 200])?;
     assert_eq!(info(&mut client, "corrupt_files")?, "2");
     assert!(info(&mut client, "corruption")?.contains("checksum"));
-    let status = tool(&["cluster", "status", "--at", &node.address().to_string()])?;
+    let status = run_tool(&["cluster", "status", "--at", &node.address().to_string()])?;
     assert!(status.contains("stored data is corrupt"), "{status}");
     assert_eq!(node.readiness()?, "ready");
     let lines = node.output().matches("read corrupt data").count();
     assert!((2..10).contains(&lines), "{}", node.output());
-    assert!(node.shutdown(LIMIT)?.success());
+    assert!(node.shutdown(TIMEOUT)?.success());
 
-    let advice = tool(&["verify", data.to_str().unwrap()])?;
+    let advice = run_tool(&["verify", data.to_str().unwrap()])?;
     let flag = advice
         .split_whitespace()
         .find(|word| word.starts_with("--recover"));
@@ -155,8 +159,10 @@ fn a_node_reports_how_much_a_truncated_wal_has_lost() -> io::Result<()> {
     }
     await_info(&mut client, "aof_buffer_length", "0")?;
     // The buffer is emptied just before it is written.
-    let folder = data.join("archive/appendonlydir");
-    await_some("the AOF", LIMIT, || find(&folder, "aof", "value-9").ok())?;
+    let aof_directory = data.join("archive/appendonlydir");
+    poll_for("the AOF", TIMEOUT, || {
+        find(&aof_directory, "aof", "value-9").ok()
+    })?;
     node.kill()?;
     let (path, content, at) = find(&data, "segment", "value-7")?;
     fs::write(path, &content[..at])?;
@@ -168,12 +174,12 @@ fn a_node_reports_how_much_a_truncated_wal_has_lost() -> io::Result<()> {
     assert!(log.contains("lost_entries=3 "), "{log}");
 
     await_info(&mut node.connect()?, "aof_rewrite_in_progress", "0")?;
-    assert!(node.shutdown(LIMIT)?.success());
+    assert!(node.shutdown(TIMEOUT)?.success());
     let mut words = log.split_whitespace();
     let time = words.find_map(|word| word.strip_prefix("archived_until="));
     let restored = root.path().join("restored");
     let [from, into] = [&data, &restored].map(|path| path.to_str().unwrap());
-    let said = tool(&[
+    let output = run_tool(&[
         "restore",
         "--from",
         from,
@@ -185,7 +191,7 @@ fn a_node_reports_how_much_a_truncated_wal_has_lost() -> io::Result<()> {
     assert_eq!(
         call(&start(&restored)?, &["DBSIZE"])?,
         Reply::Integer(10),
-        "{said}"
+        "{output}"
     );
     Ok(())
 }

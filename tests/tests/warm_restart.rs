@@ -1,23 +1,23 @@
-//! The real server comes back warm: what was in use is in memory soon after a restart.
+//! Warm restart of the real server: hot keys are back in memory soon after it starts.
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
 const KEYS: usize = 20_000;
-const HOT: usize = 1_000;
-/// How long what is due after a second may take on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
+const HOT_KEYS: usize = 1_000;
+/// Generous timeout for work that is due after a second, to allow for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn options(seconds: &str) -> ServerOptions {
+fn options(interval_secs: &str) -> ServerOptions {
     ServerOptions::default()
         .appendfsync("everysec")
-        // Small, so that most of what is written leaves memory for tables.
-        .arguments(["--memory", "8mb", "--warm-restart", seconds])
-        // The first sweep after a start reads a record of each range, and those reads count as cold too.
+        // A small budget, so that most written keys are evicted and exist only in SSTables.
+        .arguments(["--memory", "8mb", "--warm-restart", interval_secs])
+        // One range only: the first sweep after startup reads a record of each range, and those count as cold reads.
         .arguments(["--mode", "standalone"])
 }
 
@@ -29,8 +29,8 @@ fn value(i: usize) -> String {
     format!("{i:0200}")
 }
 
-/// A figure of INFO.
-fn figure(client: &mut Client, name: &str) -> io::Result<u64> {
+/// Returns a numeric field of `INFO store`.
+fn metric(client: &mut Client, name: &str) -> io::Result<u64> {
     let Reply::Bulk(text) = client.call(&["INFO", "store"])? else {
         return Err(io::Error::other("INFO has no text"));
     };
@@ -42,31 +42,35 @@ fn figure(client: &mut Client, name: &str) -> io::Result<u64> {
         .ok_or_else(|| io::Error::other(format!("INFO has no {name}")))
 }
 
-fn await_figure(client: &mut Client, name: &str, is_it: impl Fn(u64) -> bool) -> io::Result<()> {
-    await_some(name, LIMIT, || match figure(client, name) {
-        Ok(found) => is_it(found).then_some(Ok(())),
+fn await_metric(
+    client: &mut Client,
+    name: &str,
+    predicate: impl Fn(u64) -> bool,
+) -> io::Result<()> {
+    poll_for(name, TIMEOUT, || match metric(client, name) {
+        Ok(found) => predicate(found).then_some(Ok(())),
         Err(error) => Some(Err(error)),
     })?
 }
 
-/// Keys far apart, the last ones excepted: those are in the log, and come back by themselves.
-fn hot() -> impl Iterator<Item = usize> {
-    (0..HOT).map(|i| i * (KEYS - 5_000) / HOT)
+/// Indexes of the hot keys, evenly spread. Excludes the last keys written, which WAL replay restores to memory anyway.
+fn hot_keys() -> impl Iterator<Item = usize> {
+    (0..HOT_KEYS).map(|i| i * (KEYS - 5_000) / HOT_KEYS)
 }
 
-/// Reads what is hot. How many reads memory could not answer.
+/// Reads the hot keys and returns the number of cold reads.
 fn read_hot(client: &mut Client) -> io::Result<u64> {
-    let before = figure(client, "cold_reads")?;
-    let gets: Vec<_> = hot().map(|i| vec!["GET".to_owned(), key(i)]).collect();
-    for (i, reply) in hot().zip(client.pipeline(&gets)?) {
+    let before = metric(client, "cold_reads")?;
+    let gets: Vec<_> = hot_keys().map(|i| vec!["GET".to_owned(), key(i)]).collect();
+    for (i, reply) in hot_keys().zip(client.pipeline(&gets)?) {
         assert_eq!(reply, Reply::bulk(value(i)), "key {i}");
     }
-    Ok(figure(client, "cold_reads")? - before)
+    Ok(metric(client, "cold_reads")? - before)
 }
 
-/// A server whose hot keys are in memory, and in use.
-fn in_use(data: &Path, seconds: &str) -> io::Result<(Server, Client)> {
-    let server = options(seconds).start(data)?;
+/// Starts and populates a server, then reads the hot keys until they are cached.
+fn start_warmed(data: &Path, interval_secs: &str) -> io::Result<(Server, Client)> {
+    let server = options(interval_secs).start(data)?;
     let mut client = server.connect()?;
     let sets: Vec<_> = (0..KEYS)
         .map(|i| vec!["SET".to_owned(), key(i), value(i)])
@@ -76,90 +80,93 @@ fn in_use(data: &Path, seconds: &str) -> io::Result<(Server, Client)> {
             assert_eq!(reply, Reply::ok());
         }
     }
-    // A few rounds: what is read for the first time is cached, or noted as worth it.
+    // Several rounds, because a first read may only mark a key as a candidate for caching.
     for _ in 0..4 {
         read_hot(&mut client)?;
     }
     Ok((server, client))
 }
 
-/// Waits until what is hot has been noted. Notes before that one may have been made while not all was in use yet.
-fn await_note(client: &mut Client) -> io::Result<()> {
-    await_figure(client, "warm_restart_keys_noted", |keys| {
-        keys as usize >= HOT - HOT / 20
+/// Waits until the saved list covers the hot keys. Earlier lists may predate the reads of some of them.
+fn await_hot_keys_saved(client: &mut Client) -> io::Result<()> {
+    await_metric(client, "warm_restart_keys_noted", |keys| {
+        keys as usize >= HOT_KEYS - HOT_KEYS / 20
     })
 }
 
-/// Starts again, and waits until what was noted is back.
-fn back(data: &Path, seconds: &str) -> io::Result<(Server, Client)> {
-    let server = options(seconds).start(data)?;
+/// Restarts the server and waits until the saved hot keys are reloaded.
+fn restart(data: &Path, interval_secs: &str) -> io::Result<(Server, Client)> {
+    let server = options(interval_secs).start(data)?;
     let mut client = server.connect()?;
-    await_figure(&mut client, "warm_restart_in_progress", |is| is == 0)?;
+    await_metric(&mut client, "warm_restart_in_progress", |flag| flag == 0)?;
     Ok((server, client))
 }
 
 #[test]
-fn a_server_that_was_stopped_answers_what_was_in_use_from_memory() -> io::Result<()> {
+fn hot_keys_are_served_from_memory_after_a_graceful_restart() -> io::Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("store");
-    let (server, _) = in_use(&data, "300")?;
+    let (server, _) = start_warmed(&data, "300")?;
     assert!(server.terminate(Duration::from_secs(20))?.success());
     assert!(data.join("archive/warm/hot.keys").exists());
 
-    let (server, mut client) = back(&data, "300")?;
-    let loaded = figure(&mut client, "warm_restart_keys_loaded")?;
-    assert!(loaded as usize > HOT / 2, "{loaded} keys were read back");
+    let (server, mut client) = restart(&data, "300")?;
+    let loaded = metric(&mut client, "warm_restart_keys_loaded")?;
+    assert!(
+        loaded as usize > HOT_KEYS / 2,
+        "{loaded} keys were read back"
+    );
     let cold = read_hot(&mut client)?;
-    assert!(cold as usize <= HOT / 20, "{cold} reads of tables");
-    let metrics = metrics(&server)?;
+    assert!(cold as usize <= HOT_KEYS / 20, "{cold} cold reads");
+    let metrics = fetch_metrics(&server)?;
     assert!(
         metrics.contains(&format!("trilith_warm_restart_keys_loaded_total {loaded}")),
         "{metrics}"
     );
 
-    // The same without.
+    // Control: the same restart with warm restart disabled.
     drop(client);
     assert!(server.terminate(Duration::from_secs(20))?.success());
-    let (_server, mut client) = back(&data, "0")?;
-    assert_eq!(figure(&mut client, "warm_restart_keys_loaded")?, 0);
+    let (_server, mut client) = restart(&data, "0")?;
+    assert_eq!(metric(&mut client, "warm_restart_keys_loaded")?, 0);
     let cold = read_hot(&mut client)?;
-    assert!(cold as usize > HOT / 2, "{cold} reads of tables");
+    assert!(cold as usize > HOT_KEYS / 2, "{cold} cold reads");
     Ok(())
 }
 
 #[test]
-fn a_server_that_was_killed_is_as_warm_as_its_last_note() -> io::Result<()> {
+fn a_killed_server_reloads_the_last_saved_hot_keys() -> io::Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("store");
-    let (server, mut client) = in_use(&data, "1")?;
-    await_note(&mut client)?;
+    let (server, mut client) = start_warmed(&data, "1")?;
+    await_hot_keys_saved(&mut client)?;
     server.kill()?;
 
-    let (_server, mut client) = back(&data, "1")?;
+    let (_server, mut client) = restart(&data, "1")?;
     let cold = read_hot(&mut client)?;
-    assert!(cold as usize <= HOT / 20, "{cold} reads of tables");
+    assert!(cold as usize <= HOT_KEYS / 20, "{cold} cold reads");
     Ok(())
 }
 
 #[test]
-fn a_note_that_is_damaged_does_not_keep_a_server_from_starting() -> io::Result<()> {
+fn a_corrupt_hot_key_file_does_not_prevent_startup() -> io::Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("store");
-    let (server, mut client) = in_use(&data, "1")?;
-    await_note(&mut client)?;
+    let (server, mut client) = start_warmed(&data, "1")?;
+    await_hot_keys_saved(&mut client)?;
     server.kill()?;
     std::fs::write(data.join("archive/warm/hot.keys"), b"TRLHOTKY and so on")?;
 
-    let (server, mut client) = back(&data, "300")?;
-    assert_eq!(figure(&mut client, "warm_restart_keys_loaded")?, 0);
+    let (server, mut client) = restart(&data, "300")?;
+    assert_eq!(metric(&mut client, "warm_restart_keys_loaded")?, 0);
     read_hot(&mut client)?;
-    // The loader logs after INFO shows that it has ended, and its thread has the lowest priority.
-    await_some("a warning that names hot.keys", LIMIT, || {
+    // The loader is low-priority background work, and logs only after INFO shows that it has finished.
+    poll_for("a warning that names hot.keys", TIMEOUT, || {
         server.output().contains("hot.keys").then_some(())
     })
 }
 
-fn metrics(server: &Server) -> io::Result<String> {
+fn fetch_metrics(server: &Server) -> io::Result<String> {
     use std::io::{Read, Write};
     let mut stream = std::net::TcpStream::connect(server.http_address())?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;

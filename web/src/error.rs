@@ -4,9 +4,9 @@ use js_sys::Reflect;
 use trilith::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 
-use crate::storage::doing;
+use crate::storage::operation;
 
-/// The kind's name in the interface: one word.
+/// Returns the one-word `code` under which JavaScript sees an error kind.
 fn code_of(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::ReadOnly => "read-only",
@@ -16,20 +16,20 @@ fn code_of(kind: ErrorKind) -> &'static str {
     }
 }
 
-/// The exact reason, if it has a remedy of its own.
+/// Returns the error's `reason`, for causes that have a specific remedy.
 fn reason_of(error: &Error) -> Option<&'static str> {
     Some(match error.doing() {
-        doing::BLOCKED => "blocked",
-        doing::REFUSED => "refused",
-        doing::DELETED => "deleted",
-        doing::VERSION_CHANGE => "versionchange",
-        doing::TAKEOVER => "takeover",
-        doing::QUOTA => "quota",
+        operation::BLOCKED => "blocked",
+        operation::REJECTED => "refused",
+        operation::DELETED => "deleted",
+        operation::VERSION_CHANGE => "versionchange",
+        operation::TAKEOVER => "takeover",
+        operation::QUOTA => "quota",
         _ => return None,
     })
 }
 
-/// An `Error` with `code`, and `reason`, `object` and `offset` where they are known.
+/// Converts to a JavaScript `Error` with `code`, plus `reason`, `object` and `offset` where available.
 pub(crate) fn to_js(error: &Error) -> JsValue {
     let thrown = js_sys::Error::new(&error.to_string());
     thrown.set_name("TrilithError");

@@ -1,4 +1,4 @@
-//! The options of `open`.
+//! Parses the JavaScript options of `open`.
 
 use std::time::Duration;
 
@@ -41,17 +41,17 @@ extern "C" {
     pub type StoreOptions;
 }
 
-const MEMORY_BYTES: usize = 32 << 20;
-const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The cache for a database's rows gets this fraction of all memory: one part in 16.
-const ROWS_SHARE: usize = 16;
+const DEFAULT_MEMORY_BYTES: usize = 32 << 20;
+const DEFAULT_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The IndexedDB row cache gets 1/16 of the memory budget.
+const ROW_CACHE_DIVISOR: usize = 16;
 
 fn invalid(detail: impl Into<String>) -> Error {
     Error::new(ErrorKind::Invalid, "opening the store", detail)
 }
 
-fn number(of: &JsValue, name: &str) -> Result<Option<f64>> {
-    let value = property(of, name);
+fn number(object: &JsValue, name: &str) -> Result<Option<f64>> {
+    let value = property(object, name);
     if value.is_undefined() {
         return Ok(None);
     }
@@ -61,12 +61,14 @@ fn number(of: &JsValue, name: &str) -> Result<Option<f64>> {
     }
 }
 
-/// The engine's options.
-pub(crate) fn options_of(given: &JsValue) -> Result<Options> {
-    let bytes = |name| number(given, name).map(|number| number.map(|number| number as usize));
-    let memory_bytes = bytes("memoryBytes")?.unwrap_or(MEMORY_BYTES).max(1 << 20);
+/// Converts JavaScript's `StoreOptions` to the engine's options.
+pub(crate) fn parse_options(js_options: &JsValue) -> Result<Options> {
+    let bytes = |name| number(js_options, name).map(|number| number.map(|number| number as usize));
+    let memory_bytes = bytes("memoryBytes")?
+        .unwrap_or(DEFAULT_MEMORY_BYTES)
+        .max(1 << 20);
     let defaults = Options::default();
-    let sync = match property(given, "sync") {
+    let sync = match property(js_options, "sync") {
         sync if sync.is_undefined() => defaults.sync,
         sync => match sync.as_string().as_deref() {
             Some("always") => Sync::Always,
@@ -79,7 +81,7 @@ pub(crate) fn options_of(given: &JsValue) -> Result<Options> {
     };
     Ok(Options {
         sync,
-        memory_bytes: memory_bytes - memory_bytes / ROWS_SHARE,
+        memory_bytes: memory_bytes - memory_bytes / ROW_CACHE_DIVISOR,
         memtable_bytes: bytes("memtableBytes")?,
         large_value_bytes: bytes("largeValueBytes")?.unwrap_or(defaults.large_value_bytes),
         segment_bytes: bytes("segmentBytes")?.unwrap_or(memory_bytes / 8) as u64,
@@ -87,21 +89,22 @@ pub(crate) fn options_of(given: &JsValue) -> Result<Options> {
     })
 }
 
-/// The storage in the options.
-pub(crate) fn storage_of(given: &JsValue) -> Result<WebStorage> {
-    let storage = property(given, "storage");
+/// Creates the storage backend that the options select.
+pub(crate) fn create_storage(js_options: &JsValue) -> Result<WebStorage> {
+    let storage = property(js_options, "storage");
     if storage.is_undefined() || storage.as_string().is_some_and(|name| name == "memory") {
         return Ok(WebStorage::Memory(MemoryStorage::new()));
     }
-    let releases = property(given, "releases").dyn_into::<js_sys::Array>();
+    let releases = property(js_options, "releases").dyn_into::<js_sys::Array>();
     let releases = releases.unwrap_or_default();
     if let Some(name) = property(&storage, "indexedDB").as_string() {
-        let memory_bytes = number(given, "memoryBytes")?.unwrap_or(MEMORY_BYTES as f64);
-        let timeout = match number(given, "openTimeoutMs")? {
+        let memory_bytes =
+            number(js_options, "memoryBytes")?.unwrap_or(DEFAULT_MEMORY_BYTES as f64);
+        let timeout = match number(js_options, "openTimeoutMs")? {
             Some(ms) => Duration::from_millis(ms as u64),
-            None => OPEN_TIMEOUT,
+            None => DEFAULT_OPEN_TIMEOUT,
         };
-        let cache_bytes = memory_bytes as usize / ROWS_SHARE;
+        let cache_bytes = memory_bytes as usize / ROW_CACHE_DIVISOR;
         return Ok(WebStorage::IndexedDb(IndexedDb::new(
             name,
             cache_bytes,

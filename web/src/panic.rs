@@ -11,7 +11,7 @@ thread_local! {
     static CALLBACK: RefCell<Option<js_sys::Function>> = const { RefCell::new(None) };
 }
 
-/// Sets the hook. Called when the module starts.
+/// Installs the panic hook. Called when the module starts.
 pub(crate) fn install() {
     std::panic::set_hook(Box::new(|info| {
         if POISONED.replace(true) {

@@ -1,4 +1,4 @@
-//! Runs a client's requests as far as that needs no node. Many arguments are parsed only when their command runs.
+//! Runs the client requests that need no node. Many arguments are parsed only when their command runs.
 
 use std::cell::LazyCell;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl Host for FixedHost {
     }
 }
 
-/// The shared state of a server without clients.
+/// Creates the shared session state of a server without clients.
 pub(crate) fn hub() -> Arc<Hub> {
     let settings = Settings {
         max_push_bytes: 1024,
@@ -50,16 +50,16 @@ pub(crate) fn hub() -> Arc<Hub> {
 }
 
 /// Runs requests on one of [`KEYSPACES`]. Returns whether any of them was accepted.
-pub(crate) fn serve(requests: Vec<Vec<Bytes>>, which: u8) -> bool {
-    let mut keyspace = LazyCell::new(|| KEYSPACES[usize::from(which) % KEYSPACES.len()].clone());
+pub(crate) fn serve(requests: Vec<Vec<Bytes>>, selector: u8) -> bool {
+    let mut keyspace = LazyCell::new(|| KEYSPACES[usize::from(selector) % KEYSPACES.len()].clone());
     let mut client = LazyCell::new(|| {
         let hub = hub();
         let entry = hub.connect(Origin::Local("fuzz".into()), -1);
         Client::new(&hub, entry, Mode::Standalone)
     });
-    let mut understood = false;
-    for mut words in requests {
-        understood |= match parse(&mut words) {
+    let mut any_accepted = false;
+    for mut args in requests {
+        any_accepted |= match parse(&mut args) {
             Ok(Parsed::Store(Command::Scan(scan))) => {
                 check_cursor(scan.cursor);
                 true
@@ -68,30 +68,30 @@ pub(crate) fn serve(requests: Vec<Vec<Bytes>>, which: u8) -> bool {
                 !command.keys().any(|key| is_long_string(&mut keyspace, key))
                     && run_intact(&mut keyspace, &command) != Reply::WRONG_TYPE
             }
-            Ok(Parsed::Session(session)) => answer(&mut client, session, &mut words),
+            Ok(Parsed::Session(session)) => is_accepted(&mut client, session, &mut args),
             Err(_) => false,
         };
     }
-    understood
+    any_accepted
 }
 
 /// Whether the arguments of a connection or server command are accepted.
-fn answer(client: &mut Client, session: Session, words: &mut [Bytes]) -> bool {
+fn is_accepted(client: &mut Client, session: Session, args: &mut [Bytes]) -> bool {
     match session {
         Session::ReplConf => {
-            let reply = Handshake::default().configure(&words[1..]);
-            acknowledged_offset(words).is_some() || reply == Some(Reply::OK)
+            let reply = Handshake::default().configure(&args[1..]);
+            acknowledged_offset(args).is_some() || reply == Some(Reply::OK)
         }
-        Session::Sentinel => subcommand(words).is_ok(),
-        Session::Publish | Session::SPublish => PubSubMessage::parse(session, words).is_ok(),
+        Session::Sentinel => subcommand(args).is_ok(),
+        Session::Publish | Session::SPublish => PubSubMessage::parse(session, args).is_ok(),
         _ => !matches!(
-            client.handle(session, words),
+            client.handle(session, args),
             HostAction::Reply(Reply::Error(_))
         ),
     }
 }
 
-/// Any number is a SCAN cursor, and its position can be issued again.
+/// Checks that any number resolves as a SCAN cursor, and that its position survives being reissued.
 fn check_cursor(cursor: u64) {
     let mut cursors = Cursors::default();
     let issuer = issuer_of(cursor).unwrap_or(0) % SCAN_ISSUERS;

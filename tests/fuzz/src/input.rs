@@ -1,9 +1,9 @@
-//! Fuzz input as what the engine reads.
+//! Adapts fuzz input to the engine's interfaces.
 
 use bytes::Bytes;
 use trilith::{Error, Reader, Result};
 
-/// Bytes as a file of the store.
+/// A storage `Reader` over bytes in memory.
 #[derive(Clone, Debug)]
 pub(crate) struct SliceReader(Bytes);
 
@@ -38,7 +38,7 @@ impl Reader for SliceReader {
     }
 }
 
-/// The first byte, which steers the target, and the rest. No byte counts as 0.
+/// Splits off the first byte, which selects the target's behaviour. Empty input yields 0.
 pub(crate) fn split_first_byte(data: &[u8]) -> (u8, &[u8]) {
     data.split_first()
         .map_or((0, data), |(&first, rest)| (first, rest))

@@ -15,7 +15,7 @@ use trilith::slot::{range_of_slot, slot_of};
 
 use crate::input::split_first_byte;
 
-/// The time of every command.
+/// The timestamp at which commands run.
 pub const NOW_MS: u64 = 1_700_000_000_000;
 
 /// The earliest deadline of a field in [`KEYSPACES`].
@@ -24,8 +24,8 @@ pub const FIELD_DEADLINE_MS: u64 = NOW_MS + 1000;
 /// The memory quota of a command. It is smaller than a node's, so that the fuzzer spends little time on large values.
 const QUOTA_BYTES: u64 = 4 << 20;
 
-/// A few elements make a tree of several levels, and a long one gets nodes of its own.
-pub const TINY: Limits = Limits {
+/// Limits so small that a few elements form a multi-level tree, and a long element gets its own chunks.
+pub const TINY_LIMITS: Limits = Limits {
     packed_bytes: 0,
     chunk_bytes: 64,
 };
@@ -52,7 +52,7 @@ pub const COMMANDS: [(&str, &str); 7] = [
 ];
 
 /// Values with optional structures: field deadlines, detached subtrees, an index for CLAIM, and extents that are not split.
-/// Each has a row of [`COMMANDS`], commands that add the structure, and commands that use it.
+/// Each entry is an index into [`COMMANDS`], commands that add the structure, and commands that use it.
 #[rustfmt::skip]
 pub const VARIANTS: [(usize, &str, &str); 5] = [
     (4, "HEXPIRE k 1 FIELDS 4 e1 e2 e3 e4; HEXPIRE k 9 FIELDS 9 e5 e6 e7 e8 e11 e12 e13 e14 e15",
@@ -66,20 +66,27 @@ pub const VARIANTS: [(usize, &str, &str); 5] = [
     (6, "SETRANGE k 9000 x; BITOP NOT k k", "GET k; BITPOS k 0 100 5000; SETRANGE k 4090 abcdefghij; DELEX k IFEQ x"),
 ];
 
-/// Commands for a key of any type. With another database and a new large collection, they use the census too.
-const ANY_TYPE: &str =
+/// Commands for a key of any type. They also use the census, through another database and a new large collection.
+const ANY_TYPE_COMMANDS: &str =
     "OBJECT ENCODING k; DUMP k; COPY k {k}c; COPY k k DB 1; RENAME k {k}r; DEL {k}r {k}c; DBSIZE";
 
 /// Commands for both ends of a string, whose cost does not depend on its length.
-const LONG_STRING: &str = "GETRANGE k 90 2000; GETRANGE k -2000 -1; BITCOUNT k -5000 -1; SETBIT k 9000 1; \
+const LONG_STRING_COMMANDS: &str = "GETRANGE k 90 2000; GETRANGE k -2000 -1; BITCOUNT k -5000 -1; SETBIT k 9000 1; \
     BITFIELD k INCRBY u9 1020 1; APPEND k x; OBJECT ENCODING k; RENAME k {k}r; DEL {k}r";
 
 /// For each row of [`COMMANDS`] and then of [`VARIANTS`], a keyspace in which `k` is packed, and one in which it is large.
 pub static KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
-    let both = |add, count| [filled(add, Limits::default(), 9), filled(add, TINY, count)];
-    let plain = COMMANDS.into_iter().flat_map(|(add, _)| both(add, 30));
+    let packed_and_large = |add, count| {
+        [
+            filled_keyspace(add, Limits::default(), 9),
+            filled_keyspace(add, TINY_LIMITS, count),
+        ]
+    };
+    let plain = COMMANDS
+        .into_iter()
+        .flat_map(|(add, _)| packed_and_large(add, 30));
     let variants = VARIANTS.into_iter().flat_map(|(row, change, _)| {
-        both(COMMANDS[row].0, 80).map(|mut keyspace| {
+        packed_and_large(COMMANDS[row].0, 80).map(|mut keyspace| {
             assert!(run(&mut keyspace, change), "{change}");
             keyspace
         })
@@ -87,7 +94,7 @@ pub static KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
     plain.chain(variants).collect()
 });
 
-fn filled(add: &str, limits: Limits, count: u32) -> MemoryKeyspace {
+fn filled_keyspace(add: &str, limits: Limits, count: u32) -> MemoryKeyspace {
     let mut keyspace = MemoryKeyspace::default();
     keyspace.limits = limits;
     for number in 1..=count {
@@ -98,48 +105,48 @@ fn filled(add: &str, limits: Limits, count: u32) -> MemoryKeyspace {
     keyspace
 }
 
-/// The commands in a text, with `; ` between them.
+/// Parses commands that are separated by `; `.
 pub fn commands(lines: &str) -> impl Iterator<Item = Command> {
     lines.split("; ").map(|line| {
-        let words = line.split(' ').map(|word| word.as_bytes().to_vec().into());
-        command(words.collect()).unwrap_or_else(|| panic!("{line} is no command"))
+        let args = line.split(' ').map(|arg| arg.as_bytes().to_vec().into());
+        parse_command(args.collect()).unwrap_or_else(|| panic!("{line} is not a command"))
     })
 }
 
-fn command(mut words: Vec<Bytes>) -> Option<Command> {
-    match parse(&mut words) {
+fn parse_command(mut args: Vec<Bytes>) -> Option<Command> {
+    match parse(&mut args) {
         Ok(Parsed::Store(command)) => Some(command),
         _ => None,
     }
 }
 
-/// Whether a command has found a damaged record, which would stop a store.
-fn has_failed(reply: &Reply) -> bool {
+/// Whether the reply reports a corrupt record, which would stop a store.
+fn is_corruption(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(text) if text.starts_with("ERR Failed"))
 }
 
 /// Runs a command on a keyspace that is intact, and asserts that it finds no corruption.
 pub(crate) fn run_intact(keyspace: &mut MemoryKeyspace, command: &Command) -> Reply {
     let reply = fuzz::run(keyspace, command, NOW_MS, QUOTA_BYTES);
-    assert!(!has_failed(&reply), "{command:?}: {reply:?}");
+    assert!(!is_corruption(&reply), "{command:?}: {reply:?}");
     reply
 }
 
-/// Runs all commands. Returns whether none has found a corrupt record.
+/// Runs all commands. Returns false if any of them found a corrupt record.
 fn run(keyspace: &mut MemoryKeyspace, lines: &str) -> bool {
     run_at(keyspace, lines, NOW_MS)
 }
 
 fn run_at(keyspace: &mut MemoryKeyspace, lines: &str, now_ms: u64) -> bool {
     let replies = commands(lines).map(|command| fuzz::run(keyspace, &command, now_ms, QUOTA_BYTES));
-    replies.filter(has_failed).count() == 0
+    replies.filter(is_corruption).count() == 0
 }
 
-/// The entries that a leader logs for `k` in the background. No command reads detached subtrees.
-pub fn upkeep() -> [Bytes; 3] {
+/// Returns the maintenance entries that a leader logs for `k` in the background. No command reads detached subtrees.
+pub fn maintenance_payloads() -> [Bytes; 3] {
     [
-        prune_payload(TINY, 0, b"k"),
-        expire_fields_payload(TINY, 0, &[(FIELD_DEADLINE_MS, "k".into())]),
+        prune_payload(TINY_LIMITS, 0, b"k"),
+        expire_fields_payload(TINY_LIMITS, 0, &[(FIELD_DEADLINE_MS, "k".into())]),
         evict_payload(0, &[(0, "k".into())]),
     ]
 }
@@ -151,22 +158,22 @@ fn apply(keyspace: &mut MemoryKeyspace, payload: &Bytes) -> bool {
 /// Whether a key holds a string that is too long to be read whole in every run. A few bytes of input can describe a valid
 /// string of 512 MiB, because missing extents are zeros.
 pub(crate) fn is_long_string(keyspace: &mut MemoryKeyspace, key: &Bytes) -> bool {
-    command(vec!["STRLEN".into(), key.clone()]).is_some_and(
+    parse_command(vec!["STRLEN".into(), key.clone()]).is_some_and(
         |strlen| matches!(keyspace.run(&strlen, NOW_MS), Reply::Int(len) if len > 256 << 10),
     )
 }
 
-/// Uses `k` in every way that suits a row of [`KEYSPACES`]. Returns whether its records are intact.
+/// Runs all commands for one row of [`KEYSPACES`] on `k`. Returns whether the key's records are intact.
 fn exercise(mut keyspace: MemoryKeyspace, row: usize) -> bool {
     if is_long_string(&mut keyspace, &"k".into()) {
-        return run(&mut keyspace, LONG_STRING);
+        return run(&mut keyspace, LONG_STRING_COMMANDS);
     }
-    let mut is_intact = run(&mut keyspace.clone(), ANY_TYPE);
+    let mut is_intact = run(&mut keyspace.clone(), ANY_TYPE_COMMANDS);
     let Some(variant) = row.checked_sub(COMMANDS.len()) else {
         return is_intact & run(&mut keyspace, COMMANDS[row].1);
     };
     let (row, _, lines) = VARIANTS[variant];
-    let (mut maintained, [prune, expire, evict]) = (keyspace.clone(), upkeep());
+    let (mut maintained, [prune, expire, evict]) = (keyspace.clone(), maintenance_payloads());
     for payload in [&prune, &prune, &prune, &expire, &evict] {
         is_intact &= apply(&mut maintained, payload);
     }
@@ -175,20 +182,21 @@ fn exercise(mut keyspace: MemoryKeyspace, row: usize) -> bool {
     is_intact & run_at(&mut keyspace, COMMANDS[row].1, FIELD_DEADLINE_MS + 1)
 }
 
-/// In the first byte of an input of [`records`]: the rest is XORed into the record. That yields nearly valid forms of every
-/// record, also of those without a seed.
-pub const PATCH: u8 = 0x80;
+/// Flag in the first byte of a [`records`] input: the remaining bytes are XORed into the record instead of replacing it.
+/// This yields nearly valid forms of every record, including records without a seed.
+pub const PATCH_FLAG: u8 = 0x80;
 
-/// Two bytes choose one of [`KEYSPACES`] and one of its records. The rest replaces that record, and commands use it.
+/// Replaces one record of one of [`KEYSPACES`] with the input, and runs commands on the result. The first two bytes select
+/// the keyspace and the record.
 pub fn records(data: &[u8]) -> bool {
-    let (how, data) = split_first_byte(data);
-    let (record, bytes) = split_first_byte(data);
-    let which = usize::from(how & !PATCH) % KEYSPACES.len();
-    let mut keyspace = KEYSPACES[which].clone();
+    let (selector, data) = split_first_byte(data);
+    let (record_index, bytes) = split_first_byte(data);
+    let index = usize::from(selector & !PATCH_FLAG) % KEYSPACES.len();
+    let mut keyspace = KEYSPACES[index].clone();
     let mut records = fuzz::records(&mut keyspace);
-    let record = records.swap_remove(usize::from(record) % records.len());
+    let record = records.swap_remove(usize::from(record_index) % records.len());
     let mask = bytes.iter().chain(std::iter::repeat(&0));
-    *record = match how & PATCH {
+    *record = match selector & PATCH_FLAG {
         0 => Bytes::copy_from_slice(bytes),
         _ => record
             .iter()
@@ -196,29 +204,30 @@ pub fn records(data: &[u8]) -> bool {
             .map(|(byte, mask)| byte ^ mask)
             .collect(),
     };
-    let is_sound = exercise(keyspace, which / 2);
+    let is_intact = exercise(keyspace, index / 2);
     // Any client can store any string.
-    assert!(is_sound || which / 2 != Type::String as usize);
-    is_sound
+    assert!(is_intact || index / 2 != Type::String as usize);
+    is_intact
 }
 
-/// By the first byte the content of a payload of FUNCTION DUMP or of DUMP, which gets the checksum that it should have.
-/// What RESTORE accepts must not damage the store.
+/// Decodes a FUNCTION DUMP or DUMP payload, depending on the first byte, after adding a valid checksum. A payload that
+/// RESTORE accepts must not corrupt the store.
 pub fn dump(data: &[u8]) -> bool {
-    let (how, content) = split_first_byte(data);
-    // Those of Redis 7.0 to 7.4, Valkey 9, and Redis 8.8.
-    let payload = fuzz::with_dump_footer(content, [10, 11, 12, 80, 14][usize::from(how / 4 % 5)]);
-    if how % 4 == 0 {
-        let again = |codes: Vec<Bytes>| {
+    let (selector, content) = split_first_byte(data);
+    // The RDB versions of Redis 7.0 to 7.4, Valkey 9, and Redis 8.8.
+    let payload =
+        fuzz::with_dump_footer(content, [10, 11, 12, 80, 14][usize::from(selector / 4 % 5)]);
+    if selector % 4 == 0 {
+        let check_round_trip = |codes: Vec<Bytes>| {
             assert_eq!(read_libraries(&dump_libraries(&codes)).ok(), Some(codes))
         };
-        return read_libraries(&payload).map(again).is_ok();
+        return read_libraries(&payload).map(check_round_trip).is_ok();
     }
     let mut keyspace = MemoryKeyspace::default();
-    if how % 4 == 1 {
-        keyspace.limits = TINY;
+    if selector % 4 == 1 {
+        keyspace.limits = TINY_LIMITS;
     }
-    let Some(restore) = command(vec![
+    let Some(restore) = parse_command(vec![
         "RESTORE".into(),
         "k".into(),
         "0".into(),
@@ -227,8 +236,8 @@ pub fn dump(data: &[u8]) -> bool {
         return false;
     };
     let reply = keyspace.run(&restore, NOW_MS);
-    assert!(!has_failed(&reply), "{reply:?}");
-    assert!(run(&mut keyspace.clone(), ANY_TYPE));
+    assert!(!is_corruption(&reply), "{reply:?}");
+    assert!(run(&mut keyspace.clone(), ANY_TYPE_COMMANDS));
     let mut other = keyspace.clone();
     for (_, _, lines) in VARIANTS {
         assert!(run(&mut other, lines), "{lines}");
@@ -244,26 +253,26 @@ pub fn range() -> u16 {
     range_of_slot(slot_of(b"k"))
 }
 
-/// A step of building a value beside `k`.
-pub fn build_step(steps: u64) -> Bytes {
+/// Returns the payload of a `BuildIncrement` in the range of `k`.
+pub fn build_increment(increments: u64) -> Bytes {
     build_increment_payload(&BuildIncrement {
         database: 0,
         id: 2,
         stamp: BuildStamp {
             owner: 7,
-            increments: steps,
+            increments,
         },
         chunks: vec![(1, Some("node".into())), (2, None)],
     })
 }
 
-/// The payload of a log entry, which is applied to the large form of each of [`VARIANTS`] during a build. A command gets
-/// a fixed quota, because its payload may allow it any amount of memory.
+/// Applies the input, as a log entry's payload, to the large form of each of [`VARIANTS`] while a value is being built.
+/// Commands get a fixed quota, because a payload can specify any amount of memory.
 pub fn payload(data: &[u8]) -> bool {
-    static BUILDING: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
+    static MID_BUILD_KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
         let large = KEYSPACES[2 * COMMANDS.len() + 1..].iter().step_by(2);
         let begin = |mut keyspace| {
-            assert!(apply(&mut keyspace, &build_step(0)));
+            assert!(apply(&mut keyspace, &build_increment(0)));
             keyspace
         };
         large.cloned().map(begin).collect()
@@ -271,10 +280,13 @@ pub fn payload(data: &[u8]) -> bool {
     let payload = Bytes::copy_from_slice(data);
     inspect(&payload);
     let command = command_in(&payload);
-    BUILDING.iter().cloned().all(|mut keyspace| match &command {
-        Some(command) => !run_intact(&mut keyspace, command).is_over_quota(),
-        None => apply(&mut keyspace, &payload),
-    })
+    MID_BUILD_KEYSPACES
+        .iter()
+        .cloned()
+        .all(|mut keyspace| match &command {
+            Some(command) => !run_intact(&mut keyspace, command).is_over_quota(),
+            None => apply(&mut keyspace, &payload),
+        })
 }
 
 /// Calls the partial decoders that a replica uses before it applies an entry.

@@ -1,4 +1,4 @@
-//! The target for what the Lua sandbox decodes.
+//! Fuzz target for the Lua sandbox's decoders.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use trilith_server::script::{Host, Library, Limits, Program, StopReason};
 
 use crate::input::split_first_byte;
 
-/// Each gets the two parts of the input, and returns 1 if it has understood them. A failed assertion is an error reply.
+/// One script per decoder. Each receives the two parts of the input, and returns 1 if they are valid. A failed assertion
+/// becomes an error reply.
 const SCRIPTS: [&str; 4] = [
     "local ok, value = pcall(cjson.decode, ARGV[1] .. ARGV[2])
     if not ok then return 0 end
@@ -37,15 +38,16 @@ const SCRIPTS: [&str; 4] = [
     return pcall(string.find, text, pattern) and 1 or 0",
 ];
 
-static PROGRAMS: LazyLock<[Program; 4]> =
-    LazyLock::new(|| SCRIPTS.map(|body| Program::compile(body.as_bytes()).expect("it compiles")));
+static PROGRAMS: LazyLock<[Program; 4]> = LazyLock::new(|| {
+    SCRIPTS.map(|body| Program::compile(body.as_bytes()).expect("the script compiles"))
+});
 
-/// Answers every command with its words.
-struct Echo;
+/// A script host that replies to every command with its arguments.
+struct EchoHost;
 
-impl Host for Echo {
-    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, StopReason> {
-        Ok(Reply::Array(words.drain(..).map(Reply::Bulk).collect()))
+impl Host for EchoHost {
+    fn call(&mut self, args: &mut Vec<Bytes>) -> Result<Reply, StopReason> {
+        Ok(Reply::Array(args.drain(..).map(Reply::Bulk).collect()))
     }
 
     fn held_bytes(&self) -> usize {
@@ -59,20 +61,23 @@ impl Host for Echo {
     fn log(&mut self, _: u8, _: &[u8]) {}
 }
 
-/// By the first byte JSON, MessagePack, a format of `struct` and its data, a pattern and its text, a script, or a
-/// library of functions. The second byte is the length of the format or the pattern.
+/// Decodes JSON, MessagePack, a `struct` format with data, a pattern with text, a script, or a function library, depending
+/// on the first byte. The second byte is the length of the format or pattern.
 pub fn lua(data: &[u8]) -> bool {
-    let (how, data) = split_first_byte(data);
-    let (cut, data) = split_first_byte(data);
-    let parts = data.split_at(usize::from(cut).min(data.len()));
+    let (selector, data) = split_first_byte(data);
+    let (first_len, data) = split_first_byte(data);
+    let parts = data.split_at(usize::from(first_len).min(data.len()));
     let arguments = [parts.0, parts.1].map(Bytes::copy_from_slice);
     let limits = Limits::new(Duration::from_millis(100), 8 << 20);
-    let run = |program: &Program| program.run(&[], &arguments, &mut Echo, &limits);
-    match how % 6 {
+    let run = |program: &Program| program.run(&[], &arguments, &mut EchoHost, &limits);
+    match selector % 6 {
         4 => Program::compile(data).is_ok_and(|program| run(&program).is_ok()),
-        5 => Library::load(data)
-            .is_ok_and(|library| library.run(0, &[], &arguments, &mut Echo, &limits).is_ok()),
-        which => run(&PROGRAMS[usize::from(which)]).is_ok_and(|reply| {
+        5 => Library::load(data).is_ok_and(|library| {
+            library
+                .run(0, &[], &arguments, &mut EchoHost, &limits)
+                .is_ok()
+        }),
+        index => run(&PROGRAMS[usize::from(index)]).is_ok_and(|reply| {
             assert!(!reply.is_error(), "{reply:?}");
             reply == Reply::Int(1)
         }),

@@ -1,4 +1,4 @@
-//! Targets for what a node or a tool reads besides data: the cluster's state, settings, backups, and a source to follow.
+//! Fuzz targets for metadata that a node or tool reads: cluster state, settings, backups, and a replication source.
 
 use std::sync::LazyLock;
 
@@ -20,8 +20,8 @@ use trilith_server::{bus, files, operate, server};
 use crate::input::split_first_byte;
 use crate::peers;
 
-/// The map of a cluster with so many members.
-pub fn map(members: u64) -> ClusterMap {
+/// Returns a cluster map with `members` nodes.
+pub fn cluster_map(members: u64) -> ClusterMap {
     let address = |id: u64| format!("127.0.0.{id}:6379");
     let mut map = ClusterMap::single_node(NodeId(1), address(1), "here".into(), Quorum::SINGLE);
     for id in 2..=members {
@@ -31,14 +31,20 @@ pub fn map(members: u64) -> ClusterMap {
     map
 }
 
-/// By the first byte the cluster's map, a proposal to change it, the map as JSON, a range's configuration, the news in
-/// a heartbeat, a published message, or a payload within a packet.
+/// Decodes the cluster map, a proposal to change it, the map as JSON, a range's configuration, a heartbeat's payload, a
+/// Pub/Sub message, or a payload within a packet, depending on the first byte.
 pub fn cluster(data: &[u8]) -> bool {
-    let (how, data) = split_first_byte(data);
-    match how % 13 {
-        0 => decode_map(data).ok().flatten().inspect(survives).is_some(),
+    let (selector, data) = split_first_byte(data);
+    match selector % 13 {
+        0 => decode_map(data)
+            .ok()
+            .flatten()
+            .inspect(assert_round_trip)
+            .is_some(),
         1 => proposal(data),
-        2 => serde_json::from_slice(data).inspect(survives).is_ok(),
+        2 => serde_json::from_slice(data)
+            .inspect(assert_round_trip)
+            .is_ok(),
         3 => Configuration::decode(data).is_ok(),
         4 => bus::fuzz::is_gossip(data),
         5 => bus::fuzz::is_message(data),
@@ -52,16 +58,16 @@ pub fn cluster(data: &[u8]) -> bool {
     }
 }
 
-fn survives(map: &ClusterMap) {
-    let again = decode_map(&encode_map(map)).expect("what was encoded decodes");
-    assert_eq!(again.as_ref(), Some(map));
+fn assert_round_trip(map: &ClusterMap) {
+    let decoded = decode_map(&encode_map(map)).expect("an encoded map decodes");
+    assert_eq!(decoded.as_ref(), Some(map));
 }
 
 fn proposal(data: &[u8]) -> bool {
-    static BEFORE: LazyLock<[Bytes; 2]> = LazyLock::new(|| {
+    static INITIAL_MAPS: LazyLock<[Bytes; 2]> = LazyLock::new(|| {
         [
-            encode_map(&map(3)),
-            encode_map(&map(3).with_mode(Mode::Standalone)),
+            encode_map(&cluster_map(3)),
+            encode_map(&cluster_map(3).with_mode(Mode::Standalone)),
         ]
     });
     let entry = Entry {
@@ -71,19 +77,19 @@ fn proposal(data: &[u8]) -> bool {
         seed: 0,
         content: Content::Command(Bytes::copy_from_slice(data)),
     };
-    BEFORE.iter().all(|before| {
+    INITIAL_MAPS.iter().all(|before| {
         let (after, reply) = apply_entry(Some(before.clone()), &entry).expect("no entry fails");
-        decode_map(&after).expect("an entry leaves a sound map");
+        decode_map(&after).expect("an entry leaves a valid map");
         reply != Reply::error("ERR malformed change to the cluster map")
     })
 }
 
-/// By the first byte a configuration file, the value of a setting, the file LOCK.node, an ACL file, or a pinned
-/// certificate.
+/// Parses a configuration file, a setting's value, LOCK.node, an ACL file, or a pinned certificate, depending on the first
+/// byte.
 pub fn settings(data: &[u8]) -> bool {
-    let (how, data) = split_first_byte(data);
+    let (selector, data) = split_first_byte(data);
     let text = String::from_utf8_lossy(data);
-    match how % 5 {
+    match selector % 5 {
         0 => server::fuzz::config_file(&text),
         1 => server::fuzz::value(&text) | live_settings::fuzz::check_value(&text),
         2 => files::fuzz::lock_note(&text),
@@ -92,50 +98,51 @@ pub fn settings(data: &[u8]) -> bool {
     }
 }
 
-/// By the first byte a backup's manifest, the list of an unfinished backup, or what a node reports about a range.
+/// Parses a backup's manifest, an unfinished backup's file list, or a node's report on a range, depending on the first
+/// byte.
 pub fn backup(data: &[u8]) -> bool {
-    let (how, data) = split_first_byte(data);
-    match how % 3 {
+    let (selector, data) = split_first_byte(data);
+    match selector % 3 {
         0 => backup_fuzz::manifest(data),
         1 => backup_fuzz::journal(data),
         _ => backup_fuzz::header(data),
     }
 }
 
-/// By the first byte the state file of `trilith follow`, the beginning of a replication, or its stream, whose commands
-/// are prepared as there.
+/// Parses the state file of `trilith follow`, a replication handshake, or a replication stream, depending on the first
+/// byte. The stream's commands are rewritten as `trilith follow` rewrites them.
 pub fn follow(data: &[u8]) -> bool {
-    let (how, mut data) = split_first_byte(data);
-    if how % 4 == 0 {
+    let (selector, mut data) = split_first_byte(data);
+    if selector % 4 == 0 {
         return trilith_server::follow::fuzz::state(data);
     }
-    if how % 4 == 2 {
-        let piece_bytes = 1 << (how / 8 % 16);
-        return trilith_server::follow::fuzz::handshake(data, piece_bytes, how & 4 != 0);
+    if selector % 4 == 2 {
+        let piece_bytes = 1 << (selector / 8 % 16);
+        return trilith_server::follow::fuzz::handshake(data, piece_bytes, selector & 4 != 0);
     }
-    let mut understood = false;
+    let mut is_valid = false;
     while let Ok(Some((message, len))) = read_reply(data) {
         assert!(
             matches!(read_reply(&data[..len - 1]), Ok(None)),
-            "a message that is cut short is incomplete"
+            "a truncated message is incomplete"
         );
         data = &data[len..];
         let Reply::Array(items) = message else {
             continue;
         };
-        let words = items.into_iter().filter_map(|item| match item {
-            Reply::Bulk(word) => Some(word),
+        let args = items.into_iter().filter_map(|item| match item {
+            Reply::Bulk(arg) => Some(arg),
             _ => None,
         });
         let mut command = aof::Command {
             offset: 0,
-            args: words.collect(),
+            args: args.collect(),
             long_value: None,
         };
         if !command.args.is_empty() {
             to_client_form(&mut command);
-            understood |= parse(&mut command.args).is_ok();
+            is_valid |= parse(&mut command.args).is_ok();
         }
     }
-    understood
+    is_valid
 }

@@ -1,4 +1,4 @@
-//! Requests and replies between nodes. Packets carry them as opaque payloads, so the `bus` target does not reach them.
+//! Requests and responses between nodes. Packets carry them as opaque payloads, so the `bus` target does not reach them.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -16,11 +16,11 @@ use trilith_frontend::broadcast::Broadcast;
 use trilith_frontend::scripting;
 use trilith_session::pubsub::EventClasses;
 
-/// Decodes exported scripts, and stands in for them. The `lua` target covers their code.
+/// A script service that only decodes exported scripts. The `lua` target covers running them.
 #[derive(Debug)]
-struct Stub;
+struct ScriptStub;
 
-impl Service for Stub {
+impl Service for ScriptStub {
     fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
         Box::pin(async move {
             match scripting::fuzz::decodes_call(&exported) {
@@ -31,7 +31,7 @@ impl Service for Stub {
     }
 }
 
-impl Script for Stub {
+impl Script for ScriptStub {
     fn keys(&self) -> &[Bytes] {
         &[]
     }
@@ -55,19 +55,19 @@ impl Script for Stub {
     }
 }
 
-/// A forwarded script, transaction or watch.
+/// Decodes a forwarded script, transaction or WATCH.
 pub(crate) fn call(data: &[u8]) -> bool {
-    block_on(fuzz::is_valid_call(data, &Stub))
+    block_on(fuzz::is_valid_call(data, &ScriptStub))
 }
 
-/// The result of a forwarded watch of two keys.
+/// Decodes the result of a forwarded WATCH of two keys.
 pub(crate) fn watch_result(data: &[u8]) -> bool {
     round_trip::<(NodeId, Reply)>(data).is_some_and(|(_, reply)| {
         WatchedKey::from_reply(0, &["a".into(), "b".into()], reply).is_ok()
     })
 }
 
-/// Several requests to all nodes, because announcements of subscribers depend on earlier ones.
+/// Decodes a sequence of broadcasts, because a subscriber announcement depends on the earlier ones.
 pub(crate) fn broadcasts(data: &[u8]) -> bool {
     let Some(requests) = round_trip::<Vec<Broadcast>>(data) else {
         return false;
@@ -81,10 +81,10 @@ pub(crate) fn broadcasts(data: &[u8]) -> bool {
     requests.into_iter().all(|request| match request {
         Broadcast::Subscribers {
             node,
-            run_id: process,
+            run_id,
             announcement,
         } => {
-            channels.receive_announcement(node, process, announcement);
+            channels.receive_announcement(node, run_id, announcement);
             channels.receivers(&published) > 0
         }
         Broadcast::KeyspaceEvents(bits) => !EventClasses::from_bits(bits).to_string().is_empty(),
@@ -93,23 +93,23 @@ pub(crate) fn broadcasts(data: &[u8]) -> bool {
     })
 }
 
-/// The pages that another node sends, whichever reply they are requested for.
-struct Fetched(Mutex<std::vec::IntoIter<Vec<Reply>>>);
+/// A fixed sequence of pages from another node, shared by all paged parts of a reply.
+struct PageQueue(Mutex<std::vec::IntoIter<Vec<Reply>>>);
 
-impl Pages for Fetched {
+impl Pages for PageQueue {
     fn next(&self) -> Pin<Box<dyn Task<trilith::Result<Vec<Reply>>> + '_>> {
-        let page = self.0.lock().expect("no holder panics").next();
+        let page = self.0.lock().expect("the lock is not poisoned").next();
         Box::pin(async { Ok(page.unwrap_or_default()) })
     }
 }
 
-/// A reply and the pages of its long parts, which are encoded for a client in both protocols.
+/// Decodes a reply and the pages of its long parts, and encodes them for a client in RESP2 and RESP3.
 pub(crate) fn paged_reply(data: &[u8]) -> bool {
     let Some((reply, pages)) = round_trip::<(Reply, Vec<Vec<Reply>>)>(data) else {
         return false;
     };
-    let is_sent = |protocol| {
-        let pages: Arc<dyn Pages> = Arc::new(Fetched(Mutex::new(pages.clone().into_iter())));
+    let encodes = |protocol| {
+        let pages: Arc<dyn Pages> = Arc::new(PageQueue(Mutex::new(pages.clone().into_iter())));
         let mut reply = reply.clone();
         reply.attach_pages(&mut |_| Arc::clone(&pages));
         std::hint::black_box(reply.logical_bytes());
@@ -121,5 +121,5 @@ pub(crate) fn paged_reply(data: &[u8]) -> bool {
         }
         true
     };
-    is_sent(Protocol::Resp2) & is_sent(Protocol::Resp3)
+    encodes(Protocol::Resp2) & encodes(Protocol::Resp3)
 }

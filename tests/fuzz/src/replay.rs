@@ -1,4 +1,4 @@
-//! Replaying corpora: the files of `corpus/TARGET`, in order of name.
+//! Replays the files of `corpus/TARGET` in name order.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -6,65 +6,65 @@ use std::path::{Path, PathBuf};
 
 use trilith::random::Random;
 
-/// What came of a replay.
+/// File counts from the replay of one corpus.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Replayed {
+pub struct ReplayStats {
     /// Files in the corpus.
     pub files: usize,
-    /// Files that the real encoders wrote.
+    /// Seed files, which the real encoders wrote.
     pub seeds: usize,
-    /// Those of them that the target understood.
-    pub understood: usize,
+    /// Seed files that the target accepted as valid.
+    pub valid_seeds: usize,
 }
 
-fn files(name: &str) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+fn corpus_files(name: &str) -> Vec<PathBuf> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("corpus")
         .join(name);
-    let entries = std::fs::read_dir(&folder).expect("every target has a corpus");
+    let entries = std::fs::read_dir(&directory).expect("every target has a corpus");
     let mut files: Vec<_> = entries
-        .map(|entry| entry.expect("it can be listed").path())
+        .map(|entry| entry.expect("the corpus can be listed").path())
         .collect();
     files.sort();
     files
 }
 
-/// Runs `target` over every file of its corpus. A file that panics is the last that is printed. The target must
-/// understand every `valid-*` file, which may be the only one to reach its decoder.
-pub fn replay(name: &str, target: impl Fn(&[u8]) -> bool) -> Replayed {
-    let files = files(name);
-    let mut replayed = Replayed {
+/// Runs `target` on every file of its corpus. Prints each path first, so the last one identifies a panic. The target must
+/// accept every `valid-*` file, which may be the only input that reaches its decoder.
+pub fn replay(name: &str, target: impl Fn(&[u8]) -> bool) -> ReplayStats {
+    let files = corpus_files(name);
+    let mut stats = ReplayStats {
         files: files.len(),
-        ..Replayed::default()
+        ..ReplayStats::default()
     };
     let mut rejected = Vec::new();
     for file in &files {
         println!("{}", file.display());
-        let understood = target(&std::fs::read(file).expect("it can be read"));
+        let is_valid = target(&std::fs::read(file).expect("the file is readable"));
         let name = file.file_name().unwrap_or_default().to_string_lossy();
-        if name.starts_with("valid-") && !understood {
+        if name.starts_with("valid-") && !is_valid {
             rejected.push(name);
         } else if name.starts_with("seed-") {
-            replayed.seeds += 1;
-            replayed.understood += usize::from(understood);
+            stats.seeds += 1;
+            stats.valid_seeds += usize::from(is_valid);
         }
     }
-    assert!(rejected.is_empty(), "not understood: {rejected:?}");
-    replayed
+    assert!(rejected.is_empty(), "rejected: {rejected:?}");
+    stats
 }
 
-/// Runs `target` over one mutation of its corpus for each seed, and prints each input first. Returns the seeds at which
-/// it has panicked, so that one run shows all faults.
+/// Runs `target` on one mutated corpus file per seed, and prints each input first. Returns all seeds that caused a panic,
+/// so that one run shows every failure.
 #[must_use]
 pub fn mutate(name: &str, target: impl Fn(&[u8]) -> bool, seeds: Range<u64>) -> Vec<u64> {
-    let read = |file| std::fs::read(file).expect("it can be read");
-    let inputs: Vec<_> = files(name).into_iter().map(read).collect();
+    let read = |file| std::fs::read(file).expect("the file is readable");
+    let inputs: Vec<_> = corpus_files(name).into_iter().map(read).collect();
     let panics = |&seed: &u64| {
         let mut random = Random::new(seed);
         let mut input = inputs[random.index(inputs.len())].clone();
         for _ in 0..=random.below(3) {
             let other = &inputs[random.index(inputs.len())];
-            change(&mut input, other, &mut random);
+            mutate_once(&mut input, other, &mut random);
         }
         println!("{seed}: {}", input.escape_ascii());
         catch_unwind(AssertUnwindSafe(|| target(&input))).is_err()
@@ -72,7 +72,7 @@ pub fn mutate(name: &str, target: impl Fn(&[u8]) -> bool, seeds: Range<u64>) -> 
     seeds.filter(panics).collect()
 }
 
-fn change(input: &mut Vec<u8>, other: &[u8], random: &mut Random) {
+fn mutate_once(input: &mut Vec<u8>, other: &[u8], random: &mut Random) {
     let at = random.index(input.len() + 1);
     let end = input.len().min(at + 1);
     let (end, bytes) = match random.below(8) {

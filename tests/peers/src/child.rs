@@ -1,5 +1,5 @@
-//! Each engine runs in a process of its own, so that memory, bytes written and background threads are
-//! counted apart; the parent tells them by lines of JSON which workload to run when.
+//! Runs each engine in its own process, so that memory, bytes written and background threads are counted separately. The
+//! parent sends the workloads as lines of JSON.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use trilith_server::bench::{PhaseReport, Target, TargetOptions, Workload};
 
 use crate::engines::Engine;
 
-/// The first line a child reads.
+/// The configuration that a child process reads from its first line of input.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Setup {
     pub engine: Engine,
@@ -21,19 +21,19 @@ pub struct Setup {
     pub settings: Settings,
 }
 
-/// Every further line; the answer to each is one line too.
+/// A request to run a workload: one line of input after the setup. The reply is also one line.
 #[derive(Serialize, Deserialize)]
-struct Order {
+struct Request {
     workload: Workload,
     extent: RunLimits,
 }
 
-/// An engine at work.
+/// The parent's handle to a child process that runs one engine.
 pub struct EngineProcess {
     pub engine: Engine,
     child: Child,
-    orders: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    requests: Option<ChildStdin>,
+    replies: BufReader<ChildStdout>,
 }
 
 impl EngineProcess {
@@ -45,44 +45,44 @@ impl EngineProcess {
             .stdout(Stdio::piped())
             .spawn()
             .map_err(describe)?;
-        let (orders, answers) = (child.stdin.take(), child.stdout.take());
+        let (requests, replies) = (child.stdin.take(), child.stdout.take());
         let mut process = Self {
             engine: setup.engine,
             child,
-            orders,
-            answers: BufReader::new(answers.ok_or("the child has no output")?),
+            requests,
+            replies: BufReader::new(replies.ok_or("the child has no output")?),
         };
         process.send(setup)?;
         Ok(process)
     }
 
     pub fn run(&mut self, workload: Workload, extent: RunLimits) -> Result<PhaseReport, String> {
-        self.send(&Order { workload, extent })?;
+        self.send(&Request { workload, extent })?;
         let mut line = String::new();
-        self.answers
+        self.replies
             .read_line(&mut line)
             .map_err(|error| error.to_string())?;
-        let answer: Result<PhaseReport, String> = serde_json::from_str(&line)
+        let reply: Result<PhaseReport, String> = serde_json::from_str(&line)
             .map_err(|error| format!("{} died in {workload}: {error}", self.engine))?;
-        answer.map_err(|error| format!("{} in {workload}: {error}", self.engine))
+        reply.map_err(|error| format!("{} in {workload}: {error}", self.engine))
     }
 
     fn send(&mut self, message: &impl Serialize) -> Result<(), String> {
         let line = serde_json::to_string(message).map_err(|error| error.to_string())?;
-        let orders = self.orders.as_mut().ok_or("the child takes no orders")?;
-        writeln!(orders, "{line}").map_err(|error| format!("{}: {error}", self.engine))
+        let requests = self.requests.as_mut().ok_or("the child takes no orders")?;
+        writeln!(requests, "{line}").map_err(|error| format!("{}: {error}", self.engine))
     }
 }
 
 impl Drop for EngineProcess {
     fn drop(&mut self) {
-        // The end of its input ends the child, which closes its store first.
-        self.orders = None;
+        // At the end of its input, the child closes its store and exits.
+        self.requests = None;
         let _ = self.child.wait();
     }
 }
 
-/// What a child does.
+/// Runs the child process's request loop.
 pub fn serve() -> Result<(), String> {
     let mut lines = std::io::stdin().lines();
     let first = lines
@@ -99,10 +99,10 @@ pub fn serve() -> Result<(), String> {
     };
     for line in lines {
         let line = line.map_err(|error| error.to_string())?;
-        let order: Order = serde_json::from_str(&line).map_err(|error| error.to_string())?;
-        let answer = store.obey(&order);
-        let answer = serde_json::to_string(&answer).map_err(|error| error.to_string())?;
-        println!("{answer}");
+        let request: Request = serde_json::from_str(&line).map_err(|error| error.to_string())?;
+        let reply = store.handle(&request);
+        let reply = serde_json::to_string(&reply).map_err(|error| error.to_string())?;
+        println!("{reply}");
     }
     Ok(())
 }
@@ -115,13 +115,13 @@ struct Store<'a> {
 }
 
 impl Store<'_> {
-    fn obey(&mut self, order: &Order) -> Result<PhaseReport, String> {
-        // What cannot look anything up has no use for keys to overwrite.
-        if !order.workload.fills() && !self.filled && self.setup.engine.can_read() {
-            self.run(Workload::FillRandom, &order.extent)?;
+    fn handle(&mut self, request: &Request) -> Result<PhaseReport, String> {
+        // An engine that cannot read needs no prefill.
+        if !request.workload.fills() && !self.filled && self.setup.engine.can_read() {
+            self.run(Workload::FillRandom, &request.extent)?;
         }
-        let report = self.run(order.workload, &order.extent)?;
-        self.filled = order.workload != Workload::DeleteRandom;
+        let report = self.run(request.workload, &request.extent)?;
+        self.filled = request.workload != Workload::DeleteRandom;
         Ok(report)
     }
 

@@ -1,4 +1,4 @@
-//! All engines side by side: the same workload on each in turn, several rounds, medians.
+//! Runs each workload on every engine in turn for several rounds, and reports the medians.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -80,7 +80,7 @@ pub fn run(args: &CompareArgs) -> Result<(), String> {
     result
 }
 
-/// Removes what was made here and nothing else.
+/// Removes the engines' directories, and their parent if it is then empty.
 fn remove(directory: &std::path::Path, engines: &[Engine]) {
     for engine in engines {
         let _ = std::fs::remove_dir_all(directory.join(engine.to_string()));
@@ -108,8 +108,8 @@ fn measure(
         })
         .collect::<Result<Vec<_>, _>>()?;
     let extent = args.size.limits(threads);
-    let steps = args.workloads.len() * args.rounds * args.engines.len();
-    let bar = progress_bar(steps as u64, "comparing");
+    let total_runs = args.workloads.len() * args.rounds * args.engines.len();
+    let bar = progress_bar(total_runs as u64, "comparing");
     let mut medians = Medians::new();
     for (row, &workload) in args.workloads.iter().enumerate() {
         let mut runs = vec![Vec::new(); processes.len()];
@@ -136,7 +136,7 @@ fn is_write_only(workload: Workload) -> bool {
     workload.writes() && !workload.is_mixed()
 }
 
-/// A store that does not find what was written is not fast.
+/// Warns if a read workload found the wrong number of keys, which invalidates its throughput.
 fn warn_of_lost_keys(report: &PhaseReport) {
     use Workload::{ReadHot, ReadMissing, ReadRandom, YcsbC};
     let expected = match report.workload {
@@ -152,7 +152,7 @@ fn warn_of_lost_keys(report: &PhaseReport) {
     }
 }
 
-/// The run in the middle by speed; all its other figures are its own.
+/// Returns the run with the median throughput. Its other metrics are not medians.
 fn median(mut runs: Vec<PhaseReport>) -> Option<PhaseReport> {
     runs.sort_by(|a, b| a.operations_per_second.total_cmp(&b.operations_per_second));
     let middle = runs.len() / 2;
@@ -184,13 +184,16 @@ fn print_tables(args: &CompareArgs, threads: usize, medians: &Medians) {
         args,
         medians,
         "operations a second, and the first engine's as a multiple",
-        |this, first| {
-            let ratio = first.operations_per_second / this.operations_per_second;
-            Some(format!("{:.0} ({ratio:.2}x)", this.operations_per_second))
+        |current, first| {
+            let ratio = first.operations_per_second / current.operations_per_second;
+            Some(format!(
+                "{:.0} ({ratio:.2}x)",
+                current.operations_per_second
+            ))
         },
     );
-    print_table(args, medians, "p50 / p99 / p99.99 in us", |this, _| {
-        this.latency.map(|latency| {
+    print_table(args, medians, "p50 / p99 / p99.99 in us", |current, _| {
+        current.latency.map(|latency| {
             format!(
                 "{:.1} / {:.1} / {:.0}",
                 latency.p50_us, latency.p99_us, latency.p99_99_us
@@ -201,15 +204,15 @@ fn print_tables(args: &CompareArgs, threads: usize, medians: &Medians) {
         args,
         medians,
         "write amplification (without the log), on disk, settled in",
-        |this, _| {
-            let tables = this
+        |current, _| {
+            let tables = current
                 .table_write_amplification()
                 .map_or_else(|| "-".to_owned(), |tables| format!("{tables:.2}"));
-            this.write_amplification().map(|all| {
+            current.write_amplification().map(|total| {
                 format!(
-                    "{all:.2} ({tables}) {} {:.1}s",
-                    report::format_bytes(this.disk_bytes),
-                    this.settle_seconds
+                    "{total:.2} ({tables}) {} {:.1}s",
+                    report::format_bytes(current.disk_bytes),
+                    current.settle_seconds
                 )
             })
         },
@@ -218,11 +221,11 @@ fn print_tables(args: &CompareArgs, threads: usize, medians: &Medians) {
         args,
         medians,
         "longest gap in ms, peak resident memory",
-        |this, _| {
+        |current, _| {
             Some(format!(
                 "{:.0} {}",
-                this.longest_gap_ms,
-                report::format_bytes(this.peak_resident_bytes)
+                current.longest_gap_ms,
+                report::format_bytes(current.peak_resident_bytes)
             ))
         },
     );
@@ -243,8 +246,8 @@ fn print_table(
     for (row, workload) in args.workloads.iter().enumerate() {
         let cells = (0..args.engines.len())
             .map(|column| {
-                let this = medians.get(&(row, column))?;
-                cell(this, medians.get(&(row, 0)).unwrap_or(this))
+                let current = medians.get(&(row, column))?;
+                cell(current, medians.get(&(row, 0)).unwrap_or(current))
             })
             .collect::<Vec<_>>();
         if cells.iter().all(Option::is_none) {

@@ -1,4 +1,4 @@
-//! The stores by name.
+//! The storage engines that can be benchmarked.
 
 use std::fmt;
 use std::path::Path;
@@ -6,8 +6,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use trilith_server::bench::{Target, TargetOptions};
 
-use crate::bare::Bare;
 use crate::fjall_target::Fjall;
+use crate::raw_file::RawFile;
 use crate::redb_target::Redb;
 use crate::rocksdb::RocksDb;
 
@@ -34,7 +34,7 @@ impl Engine {
             Self::Rocksdb => Box::new(RocksDb::open(directory, options)?),
             Self::Fjall => Box::new(Fjall::open(directory, options)?),
             Self::Redb => Box::new(Redb::open(directory, options)?),
-            Self::Bare => Box::new(Bare::open(directory, options)?),
+            Self::Bare => Box::new(RawFile::open(directory, options)?),
         })
     }
 

@@ -1,5 +1,5 @@
-//! fjall as a target, with its own defaults but for the budget. It has no working limit on all memtables
-//! together; the cache is set so that three of them fit beside it.
+//! fjall as a benchmark target, with default options except for the memory budget. fjall has no working limit on total
+//! memtable size, so the cache is sized to leave space for three memtables.
 
 use std::path::Path;
 use std::thread;
@@ -39,7 +39,8 @@ impl Fjall {
         })
     }
 
-    /// Without manual persistence a write goes to the kernel by itself; RocksDB's sync is fdatasync too.
+    /// Calls fdatasync if configured, as RocksDB's sync does. Without manual persistence, each write already reaches the
+    /// kernel.
     fn persist(&self) -> Result<(), String> {
         if self.sync == Sync::Always {
             self.database
@@ -64,10 +65,10 @@ impl Target for Fjall {
         self.persist()
     }
 
-    fn get(&self, key: &[u8], each: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
+    fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
         let value = self.keyspace.get(key).map_err(describe)?;
         if let Some(value) = &value {
-            each(value);
+            visit(value);
         }
         Ok(value.is_some())
     }
@@ -81,7 +82,7 @@ impl Target for Fjall {
         &self,
         from: Option<&[u8]>,
         limit: u64,
-        each: &mut dyn FnMut(&[u8], &[u8]),
+        visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<u64, String> {
         let pairs = match from {
             Some(key) => self.keyspace.range(key..),
@@ -90,7 +91,7 @@ impl Target for Fjall {
         let mut count = 0;
         for pair in pairs.take(usize::try_from(limit).unwrap_or(usize::MAX)) {
             let (key, value) = pair.into_inner().map_err(describe)?;
-            each(&key, &value);
+            visit(&key, &value);
             count += 1;
         }
         Ok(count)
@@ -98,19 +99,23 @@ impl Target for Fjall {
 
     fn quiesce(&self) -> Result<(), String> {
         self.keyspace.rotate_memtable_and_wait().map_err(describe)?;
-        // fjall does not say what is pending, so it counts as settled once nothing has moved for a while.
+        // fjall does not report pending compactions, so wait until it has been idle for 20 consecutive polls.
         let mut last = (0, 0);
-        let mut quiet = 0;
-        while quiet < 20 {
-            let now = (
+        let mut idle_polls = 0;
+        while idle_polls < 20 {
+            let current = (
                 self.database.compactions_completed(),
                 self.keyspace.table_count(),
             );
             let busy = self.database.outstanding_flushes() > 0
                 || self.keyspace.sealed_memtable_count() > 0
                 || self.database.active_compactions() > 0;
-            quiet = if busy || now != last { 0 } else { quiet + 1 };
-            last = now;
+            idle_polls = if busy || current != last {
+                0
+            } else {
+                idle_polls + 1
+            };
+            last = current;
             thread::sleep(Duration::from_millis(10));
         }
         Ok(())

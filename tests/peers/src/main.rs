@@ -1,10 +1,10 @@
-//! Trilith beside RocksDB, fjall and redb: the same workloads, the same durability, the same budget.
+//! Compares Trilith with RocksDB, fjall and redb under the same workloads, durability and memory budget.
 
-mod bare;
 mod child;
 mod compare;
 mod engines;
 mod fjall_target;
+mod raw_file;
 mod redb_target;
 mod rocksdb;
 mod rocksdb_ffi;
@@ -17,11 +17,11 @@ use clap::{Parser, Subcommand};
 #[command(about, version)]
 struct Arguments {
     #[command(subcommand)]
-    what: What,
+    what: Action,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Action {
     Compare(compare::CompareArgs),
     /// The child process that `compare` starts for each engine.
     #[command(hide = true)]
@@ -30,8 +30,8 @@ enum What {
 
 fn main() -> ExitCode {
     let result = match Arguments::parse().what {
-        What::Compare(args) => compare::run(&args),
-        What::Engine => child::serve(),
+        Action::Compare(args) => compare::run(&args),
+        Action::Engine => child::serve(),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,7 +1,7 @@
-//! redb as a target: a copy-on-write B-tree, one transaction an operation.
+//! redb as a benchmark target: a copy-on-write B-tree, with one transaction per operation.
 //!
-//! It has no level between nothing and a synced commit: unsynced, a commit is not in the file until a
-//! later synced one, which is less than what the others promise for a written one.
+//! redb has no durability level between none and a synced commit. An unsynced commit reaches the file only with a later
+//! synced one, which is a weaker guarantee than the other engines give for an unsynced write.
 
 use std::path::Path;
 
@@ -64,10 +64,10 @@ impl Target for Redb {
         self.write(self.durability, |table| table.insert(key, value).map(drop))
     }
 
-    fn get(&self, key: &[u8], each: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
+    fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
         let value = self.table()?.get(key).map_err(describe)?;
         if let Some(value) = &value {
-            each(value.value());
+            visit(value.value());
         }
         Ok(value.is_some())
     }
@@ -80,14 +80,14 @@ impl Target for Redb {
         &self,
         from: Option<&[u8]>,
         limit: u64,
-        each: &mut dyn FnMut(&[u8], &[u8]),
+        visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<u64, String> {
         let table = self.table()?;
         let pairs = table.range(from.unwrap_or_default()..).map_err(describe)?;
         let mut count = 0;
         for pair in pairs.take(usize::try_from(limit).unwrap_or(usize::MAX)) {
             let (key, value) = pair.map_err(describe)?;
-            each(key.value(), value.value());
+            visit(key.value(), value.value());
             count += 1;
         }
         Ok(count)

@@ -1,4 +1,4 @@
-//! RocksDB as a target: db_bench's defaults, with the budget, bloom filters and LZ4 that Trilith has too.
+//! RocksDB as a benchmark target: db_bench's defaults, with the same memory budget, Bloom filters and LZ4 as Trilith.
 
 use std::ffi::{CStr, CString, c_char};
 use std::path::Path;
@@ -20,44 +20,44 @@ pub struct RocksDb {
     options: *mut ffi::Options,
     read: *mut ffi::ReadOptions,
     write: *mut ffi::WriteOptions,
-    counts: bool,
+    has_statistics: bool,
 }
 
-// SAFETY: RocksDB documents a DB as safe to use from many threads without more locking, and the option
-// objects are only read once `open` has made them.
+// SAFETY: RocksDB documents a DB as thread-safe without external locking, and the option objects are read-only after `open`
+// has created them.
 unsafe impl Send for RocksDb {}
-// SAFETY: as above.
+// SAFETY: the DB is thread-safe, and the option objects are read-only.
 unsafe impl std::marker::Sync for RocksDb {}
 
 impl RocksDb {
     pub fn open(path: &Path, options: &TargetOptions) -> Result<Self, String> {
         let name =
             CString::new(path.as_os_str().as_encoded_bytes()).map_err(|error| error.to_string())?;
-        // SAFETY: every pointer comes from the creating function right here, is given to functions that
-        // expect its type and is destroyed once; `name` outlives the call.
+        // SAFETY: every pointer is created here, passed only to functions that expect its type, and destroyed once. `name`
+        // outlives the call.
         unsafe {
-            let made = make_options(options);
+            let db_options = make_options(options);
             let mut error = ptr::null_mut();
-            let db = ffi::rocksdb_open(made, name.as_ptr(), &mut error);
+            let db = ffi::rocksdb_open(db_options, name.as_ptr(), &mut error);
             if let Err(error) = check(error) {
-                ffi::rocksdb_options_destroy(made);
+                ffi::rocksdb_options_destroy(db_options);
                 return Err(error);
             }
             let write = ffi::rocksdb_writeoptions_create();
             ffi::rocksdb_writeoptions_set_sync(write, u8::from(options.sync == Sync::Always));
             Ok(Self {
                 db,
-                options: made,
+                options: db_options,
                 read: ffi::rocksdb_readoptions_create(),
                 write,
-                counts: options.detailed_statistics,
+                has_statistics: options.detailed_statistics,
             })
         }
     }
 
     fn property(&self, name: &CStr) -> u64 {
         let mut value = 0;
-        // SAFETY: `name` ends in a zero byte, `value` is written by the call only.
+        // SAFETY: `name` is NUL-terminated, and only this call writes `value`.
         let code = unsafe { ffi::rocksdb_property_int(self.db, name.as_ptr(), &mut value) };
         if code == 0 { value } else { 0 }
     }
@@ -82,8 +82,8 @@ unsafe fn make_options(options: &TargetOptions) -> *mut ffi::Options {
         .memory_bytes
         .saturating_sub(write_buffer * WRITE_BUFFERS)
         .max(8 << 20);
-    // SAFETY: see `open`. The table options take over the filter policy and share the cache, the options
-    // share the rate limiter and copy the table options, so what is not taken over is destroyed here.
+    // SAFETY: see `open`. The table options take ownership of the filter policy and share the cache. The DB options share
+    // the rate limiter and copy the table options. Everything whose ownership is not transferred is destroyed here.
     unsafe {
         let table = ffi::rocksdb_block_based_options_create();
         let lru = ffi::rocksdb_cache_create_lru(cache as usize);
@@ -92,33 +92,33 @@ unsafe fn make_options(options: &TargetOptions) -> *mut ffi::Options {
         ffi::rocksdb_block_based_options_set_block_cache(table, lru);
         ffi::rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1);
 
-        let made = ffi::rocksdb_options_create();
-        ffi::rocksdb_options_set_create_if_missing(made, 1);
-        ffi::rocksdb_options_set_write_buffer_size(made, write_buffer as usize);
-        ffi::rocksdb_options_set_max_write_buffer_number(made, WRITE_BUFFERS as i32);
-        ffi::rocksdb_options_set_max_background_jobs(made, 2);
-        ffi::rocksdb_options_set_compression(made, ffi::LZ4);
-        ffi::rocksdb_options_set_block_based_table_factory(made, table);
+        let db_options = ffi::rocksdb_options_create();
+        ffi::rocksdb_options_set_create_if_missing(db_options, 1);
+        ffi::rocksdb_options_set_write_buffer_size(db_options, write_buffer as usize);
+        ffi::rocksdb_options_set_max_write_buffer_number(db_options, WRITE_BUFFERS as i32);
+        ffi::rocksdb_options_set_max_background_jobs(db_options, 2);
+        ffi::rocksdb_options_set_compression(db_options, ffi::LZ4);
+        ffi::rocksdb_options_set_block_based_table_factory(db_options, table);
         if options.detailed_statistics {
-            ffi::rocksdb_options_enable_statistics(made);
+            ffi::rocksdb_options_enable_statistics(db_options);
         }
         if let Some(rate) = options.compaction_bytes_per_second {
             let limiter = ffi::rocksdb_ratelimiter_create(rate as i64, 100_000, 10);
-            ffi::rocksdb_options_set_ratelimiter(made, limiter);
+            ffi::rocksdb_options_set_ratelimiter(db_options, limiter);
             ffi::rocksdb_ratelimiter_destroy(limiter);
         }
         ffi::rocksdb_block_based_options_destroy(table);
         ffi::rocksdb_cache_destroy(lru);
-        made
+        db_options
     }
 }
 
-/// Turns what RocksDB left in an error pointer into a result.
+/// Converts a RocksDB error pointer to a `Result`, and frees the message.
 unsafe fn check(error: *mut c_char) -> Result<(), String> {
     if error.is_null() {
         return Ok(());
     }
-    // SAFETY: a set error is a string ending in a zero byte that is now ours to free.
+    // SAFETY: a non-null error is a NUL-terminated string that the caller must free.
     unsafe {
         let text = CStr::from_ptr(error).to_string_lossy().into_owned();
         ffi::rocksdb_free(error.cast());
@@ -148,10 +148,10 @@ impl Target for RocksDb {
         }
     }
 
-    fn get(&self, key: &[u8], each: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
+    fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
         let mut error = ptr::null_mut();
-        // SAFETY: the value stays pinned until the slice is destroyed, after `each` has seen it. No value
-        // is a null pointer, which the two functions on slices are not given.
+        // SAFETY: the value stays pinned until the slice is destroyed, after `visit` has returned. A missing key yields a
+        // null pointer, which is never passed to the slice functions.
         unsafe {
             let slice = ffi::rocksdb_get_pinned(
                 self.db,
@@ -166,7 +166,7 @@ impl Target for RocksDb {
             }
             let mut len = 0;
             let value = ffi::rocksdb_pinnableslice_value(slice, &mut len);
-            each(std::slice::from_raw_parts(value.cast(), len));
+            visit(std::slice::from_raw_parts(value.cast(), len));
             ffi::rocksdb_pinnableslice_destroy(slice);
             Ok(true)
         }
@@ -191,10 +191,10 @@ impl Target for RocksDb {
         &self,
         from: Option<&[u8]>,
         limit: u64,
-        each: &mut dyn FnMut(&[u8], &[u8]),
+        visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<u64, String> {
-        // SAFETY: key and value stay where they are until the iterator moves, which it does after `each`
-        // has seen them; they are asked for only while it is valid; it is destroyed once.
+        // SAFETY: the key and value remain valid until the iterator moves, after `visit` has returned. They are read only
+        // while the iterator is valid, and the iterator is destroyed once.
         unsafe {
             let iterator = ffi::rocksdb_create_iterator(self.db, self.read);
             match from {
@@ -206,7 +206,7 @@ impl Target for RocksDb {
                 let (mut key_len, mut value_len) = (0, 0);
                 let key = ffi::rocksdb_iter_key(iterator, &mut key_len);
                 let value = ffi::rocksdb_iter_value(iterator, &mut value_len);
-                each(
+                visit(
                     std::slice::from_raw_parts(key.cast(), key_len),
                     std::slice::from_raw_parts(value.cast(), value_len),
                 );
@@ -225,7 +225,7 @@ impl Target for RocksDb {
 
     fn quiesce(&self) -> Result<(), String> {
         let mut error = ptr::null_mut();
-        // SAFETY: the flush options are made and destroyed here.
+        // SAFETY: the flush options are created and destroyed here.
         unsafe {
             let flush = ffi::rocksdb_flushoptions_create();
             ffi::rocksdb_flushoptions_set_wait(flush, 1);
@@ -233,19 +233,19 @@ impl Target for RocksDb {
             ffi::rocksdb_flushoptions_destroy(flush);
             check(error)?;
         }
-        let mut quiet = 0;
-        while quiet < 3 {
-            quiet = if self.is_busy() { 0 } else { quiet + 1 };
+        let mut idle_polls = 0;
+        while idle_polls < 3 {
+            idle_polls = if self.is_busy() { 0 } else { idle_polls + 1 };
             thread::sleep(Duration::from_millis(10));
         }
         Ok(())
     }
 
     fn write_stats(&self) -> Option<WriteStats> {
-        if !self.counts {
+        if !self.has_statistics {
             return None;
         }
-        // SAFETY: the string ends in a zero byte and is ours to free.
+        // SAFETY: the string is NUL-terminated, and the caller must free it.
         let text = unsafe {
             let string = ffi::rocksdb_options_statistics_get_string(self.options);
             if string.is_null() {
@@ -274,7 +274,7 @@ impl Target for RocksDb {
 
 impl Drop for RocksDb {
     fn drop(&mut self) {
-        // SAFETY: nothing else holds these any more; the database is closed before what it was opened with goes.
+        // SAFETY: no other references to these objects remain, and the database is closed before its options are destroyed.
         unsafe {
             ffi::rocksdb_close(self.db);
             ffi::rocksdb_readoptions_destroy(self.read);

@@ -1,8 +1,8 @@
-//! The part of RocksDB's C interface that is needed here, as RocksDB 7.8 declares it.
+//! The subset of RocksDB 7.8's C API that the benchmark uses.
 
 use std::ffi::{c_char, c_double, c_int, c_uchar};
 
-/// Types of RocksDB's, seen only through pointers.
+/// Declares opaque RocksDB types, which are only used through pointers.
 macro_rules! opaque {
     ($($name:ident)*) => {$(
         #[repr(C)]

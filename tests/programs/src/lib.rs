@@ -1,7 +1,7 @@
-//! Programs that were written against released versions, each as a doc test: it compiles and runs against today's crates.
-//! They lie in `tests/fixtures/VERSION/programs/`, as they were.
+//! Compiles and runs programs written for released versions against the current crates, as doc tests. The programs are kept
+//! unchanged in `tests/fixtures/VERSION/programs/`.
 
-/// Makes a doc test of a program. `how` is what stands behind the fence, such as `no_run` for what takes long.
+/// Turns a program into a doc test. The second argument is the code block's attribute, such as `no_run` for a slow program.
 macro_rules! program {
     ($name:ident, $how:literal, $path:literal) => {
         #[cfg(doctest)]
@@ -45,7 +45,7 @@ program!(
 program!(Embed020, "", "0.2.0/programs/native/examples/embed.rs");
 program!(Pairs020, "", "0.2.0/programs/native/examples/pairs.rs");
 
-/// Makes a doc test of a README's lines, which open `data` in the working directory.
+/// Turns a README example, which opens `data` in the working directory, into a doc test.
 macro_rules! readme {
     ($name:ident, $path:literal) => {
         #[cfg(doctest)]
@@ -62,7 +62,7 @@ macro_rules! readme {
 
 readme!(ReleasedReadme, "../../fixtures/0.1.0/programs/readme.rs");
 readme!(Readme020, "../../fixtures/0.2.0/programs/readme.rs");
-// A test in tests/tests/docs keeps this file equal to the example in today's README.
+// A test in tests/tests/docs keeps this file equal to the example in the current README.
 readme!(Readme, "../readme.txt");
 
 /// The examples of the embedding guide. Each is a whole program that works in a temporary directory.

@@ -1,10 +1,11 @@
 //! A request for each command that reads, over the keys of [`load`](super::load).
 
-/// The hashes, for which `$hash` stands: with live fields of both kinds, with only such as have a TTL, with one, and with none.
+/// The hashes that `$hash` expands to. Their live fields are, in order: with and without a TTL, only with a TTL, a single
+/// one, and none.
 const HASHES: [&str; 4] = ["{d}hash", "{d}timed", "{d}lone", "{d}void"];
 
 #[rustfmt::skip]
-const LINES: &[&str] = &[
+const REQUESTS: &[&str] = &[
     "HGETALL $hash", "HKEYS $hash", "HVALS $hash", "HLEN $hash",
     "HGET $hash 1", "HMGET $hash 0 1 2", "HEXISTS $hash 1", "HSTRLEN $hash 1",
     "HSCAN $hash 0", "HSCAN $hash 0 COUNT 10000000",
@@ -50,11 +51,11 @@ const LINES: &[&str] = &[
     "XGROUP CREATECONSUMER {d}stream unacked idle",
 ];
 
-/// The requests, each with its words separated by spaces.
+/// Returns all requests, with arguments separated by spaces.
 pub fn cases() -> Vec<String> {
     let expand = |line: &&str| match line.contains("$hash") {
         true => HASHES.map(|hash| line.replace("$hash", hash)).to_vec(),
         false => vec![(*line).to_owned()],
     };
-    LINES.iter().flat_map(expand).collect()
+    REQUESTS.iter().flat_map(expand).collect()
 }

@@ -7,23 +7,23 @@ mod load;
 use std::io;
 
 pub use cases::cases;
-pub use load::{Size, load};
+pub use load::{DataSize, load};
 
 use crate::{Client, Reply};
 
 const WRITE: &str = "INCR {d}counter";
 const SCRIPT: &str = "redis.call('incr', KEYS[1]) return redis.call(unpack(ARGV))";
 
-/// What surrounds a request.
+/// The context in which a request is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
-    /// Nothing.
+    /// A request by itself.
     Alone,
-    /// Two writes of a pipeline.
+    /// Between two writes in a pipeline.
     Pipeline,
-    /// A transaction that also writes.
+    /// In a transaction that also writes.
     Transaction,
-    /// A script that also writes.
+    /// In a script that also writes.
     Script,
 }
 
@@ -31,7 +31,7 @@ impl Context {
     /// All contexts.
     pub const ALL: [Self; 4] = [Self::Alone, Self::Pipeline, Self::Transaction, Self::Script];
 
-    /// Whether the server accepts a request here.
+    /// Whether the server accepts the request `case` in this context.
     pub fn allows(self, case: &str) -> bool {
         let is_any = |names: &[&str]| names.iter().any(|name| case.starts_with(name));
         match self {
@@ -41,15 +41,15 @@ impl Context {
         }
     }
 
-    /// Sends a request, and returns its own reply. Fails if any reply is an error.
+    /// Sends a request in this context, and returns the request's reply. Fails if any reply is an error.
     pub fn run(self, client: &mut Client, case: &str) -> io::Result<Reply> {
         let (commands, index) = match self {
-            Self::Alone => (vec![words(case)], 0),
-            Self::Pipeline => ([WRITE, case, WRITE].map(words).to_vec(), 1),
-            Self::Transaction => (["MULTI", WRITE, case, "EXEC"].map(words).to_vec(), 3),
+            Self::Alone => (vec![split_args(case)], 0),
+            Self::Pipeline => ([WRITE, case, WRITE].map(split_args).to_vec(), 1),
+            Self::Transaction => (["MULTI", WRITE, case, "EXEC"].map(split_args).to_vec(), 3),
             Self::Script => {
                 let head = ["EVAL", SCRIPT, "1", "{d}counter"].map(String::from);
-                (vec![[&head[..], &words(case)].concat()], 0)
+                (vec![[&head[..], &split_args(case)].concat()], 0)
             }
         };
         let mut replies = client.pipeline(&commands)?;
@@ -63,7 +63,7 @@ impl Context {
     }
 }
 
-fn words(line: &str) -> Vec<String> {
+fn split_args(line: &str) -> Vec<String> {
     line.split_ascii_whitespace().map(String::from).collect()
 }
 

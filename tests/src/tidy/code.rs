@@ -1,18 +1,17 @@
-//! Rules for Rust code: what is left over, what panics, what a module says of itself.
+//! Rules for Rust code: leftover markers and debugging, panics, use of the operating system, and module comments.
 
 use std::ops::Range;
 
 use crate::source::SourceFile;
 
-use super::{Breach, hold, made_up};
+use super::{Violation, enforce, fake_file};
 
-/// The code of a file without comments and without what is compiled for tests only. What is left out is
-/// blank, so that line numbers stay.
+/// Returns a file's lines without comments and test-only code. Removed lines are blank, to preserve line numbers.
 fn code_outside_tests(file: &SourceFile) -> Vec<String> {
     let mut lines: Vec<String> = file
         .text
         .lines()
-        .map(|line| code_of(line).to_owned())
+        .map(|line| strip_comment(line).to_owned())
         .collect();
     for range in test_items(&file.text) {
         for line in &mut lines[range] {
@@ -22,14 +21,15 @@ fn code_outside_tests(file: &SourceFile) -> Vec<String> {
     lines
 }
 
-/// The lines of each item under `#[cfg(test)]`. rustfmt has put the brace that ends an item under its start.
+/// Returns the line range of each item under `#[cfg(test)]`. Relies on rustfmt aligning an item's closing brace with its
+/// start.
 pub(super) fn test_items(text: &str) -> Vec<Range<usize>> {
     let lines: Vec<&str> = text.lines().collect();
     let mut items = Vec::new();
     let mut at = 0;
     while at < lines.len() {
         let line = lines[at];
-        if !is_for_tests(line) {
+        if !is_cfg_test(line) {
             at += 1;
             continue;
         }
@@ -37,9 +37,9 @@ pub(super) fn test_items(text: &str) -> Vec<Range<usize>> {
         let is_item = |line: &&str| !line.trim_start().starts_with('#');
         let first = at + lines[at..].iter().take_while(|line| !is_item(line)).count();
         // A field or variant ends with a comma.
-        let ends_at_once = (lines.get(first)).is_none_or(|line| line.ends_with([';', ',', '}']));
+        let is_single_line = (lines.get(first)).is_none_or(|line| line.ends_with([';', ',', '}']));
         let rest = lines[first.min(lines.len())..].iter();
-        let last = match ends_at_once {
+        let last = match is_single_line {
             true => first,
             false => {
                 first
@@ -54,20 +54,19 @@ pub(super) fn test_items(text: &str) -> Vec<Range<usize>> {
     items
 }
 
-/// Whether `line` is an attribute that leaves the item under it to tests.
-fn is_for_tests(line: &str) -> bool {
+/// Whether `line` is an attribute that compiles the next item only for tests.
+fn is_cfg_test(line: &str) -> bool {
     let line = line.trim_start();
     line == "#[cfg(test)]" || line.starts_with("#[cfg(all(test, ")
 }
 
-/// The modules that are compiled for tests only, as paths without `.rs`: those declared under
-/// `#[cfg(test)]`.
+/// Returns the modules declared under `#[cfg(test)]`, as paths without `.rs`.
 pub(super) fn test_modules(files: &[SourceFile]) -> Vec<String> {
     let mut found = Vec::new();
     for file in files.iter().filter(|file| file.path.ends_with(".rs")) {
-        let (folder, name) = file.path.rsplit_once('/').unwrap_or(("", &file.path));
-        let inside = match name {
-            "lib.rs" | "main.rs" | "mod.rs" => folder.to_owned(),
+        let (directory, name) = file.path.rsplit_once('/').unwrap_or(("", &file.path));
+        let module_dir = match name {
+            "lib.rs" | "main.rs" | "mod.rs" => directory.to_owned(),
             _ => file.path[..file.path.len() - ".rs".len()].to_owned(),
         };
         let lines: Vec<&str> = file.text.lines().collect();
@@ -77,15 +76,15 @@ pub(super) fn test_modules(files: &[SourceFile]) -> Vec<String> {
                 .strip_suffix(';')
                 .and_then(|line| line.split_once("mod "))
             {
-                found.push(format!("{inside}/{module}"));
+                found.push(format!("{module_dir}/{module}"));
             }
         }
     }
     found
 }
 
-/// A line without its comment. The `//` of a URL in a string has a colon before it, and no blank.
-fn code_of(line: &str) -> &str {
+/// Removes a line's comment. A URL in a string is kept, because no space precedes its `//`.
+fn strip_comment(line: &str) -> &str {
     if line.trim_start().starts_with("//") {
         return "";
     }
@@ -101,8 +100,8 @@ pub(super) fn is_test(path: &str, modules: &[String]) -> bool {
     })
 }
 
-/// The sources that ship: those of the crates, without files that are for tests only.
-fn shipped(files: &[SourceFile]) -> impl Iterator<Item = &SourceFile> {
+/// Returns the source files of the released crates, without test-only files.
+fn production_files(files: &[SourceFile]) -> impl Iterator<Item = &SourceFile> {
     let roots = ["engine/", "native/", "web/src/"];
     let tests = test_modules(files);
     files.iter().filter(move |file| {
@@ -114,25 +113,25 @@ fn shipped(files: &[SourceFile]) -> impl Iterator<Item = &SourceFile> {
     })
 }
 
-fn search<'a>(files: impl Iterator<Item = &'a SourceFile>, words: &[&str]) -> Vec<Breach> {
-    let mut breaches = Vec::new();
+fn search<'a>(files: impl Iterator<Item = &'a SourceFile>, patterns: &[&str]) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for file in files {
         for (number, line) in code_outside_tests(file).iter().enumerate() {
-            for word in words.iter().filter(|word| line.contains(**word)) {
-                breaches.push(Breach::new(
+            for pattern in patterns.iter().filter(|pattern| line.contains(**pattern)) {
+                violations.push(Violation::new(
                     file,
                     number + 1,
-                    format!("{word:?} does not belong here"),
+                    format!("{pattern:?} does not belong here"),
                 ));
             }
         }
     }
-    breaches
+    violations
 }
 
-fn left_open(files: &[SourceFile]) -> Vec<Breach> {
-    // In two parts each, or this file would break its own rule.
-    let words = [
+fn unfinished_markers(files: &[SourceFile]) -> Vec<Violation> {
+    // Each marker is split in two, so that this file does not violate the rule.
+    let patterns = [
         ("TO", "DO"),
         ("FIX", "ME"),
         ("XX", "X"),
@@ -140,46 +139,53 @@ fn left_open(files: &[SourceFile]) -> Vec<Breach> {
         ("unimple", "mented!("),
     ]
     .map(|(a, b)| format!("{a}{b}"));
-    let mut breaches = Vec::new();
-    let text = |path: &str| !path.ends_with(".md") && !path.ends_with("lock.json");
-    for file in files.iter().filter(|file| text(&file.path)) {
+    let mut violations = Vec::new();
+    let is_checked = |path: &str| !path.ends_with(".md") && !path.ends_with("lock.json");
+    for file in files.iter().filter(|file| is_checked(&file.path)) {
         for (number, line) in file.text.lines().enumerate() {
-            for word in words.iter().filter(|word| names_word(line, word)) {
-                breaches.push(Breach::new(file, number + 1, format!("left open: {word}")));
+            for pattern in patterns
+                .iter()
+                .filter(|pattern| contains_word(line, pattern))
+            {
+                violations.push(Violation::new(
+                    file,
+                    number + 1,
+                    format!("unfinished work: {pattern}"),
+                ));
             }
         }
     }
-    breaches
+    violations
 }
 
-/// Whether `word` stands in `line` by itself, and not as a part of a longer one.
-fn names_word(line: &str, word: &str) -> bool {
-    line.match_indices(word).any(|(at, _)| {
-        let touches = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
-        !touches(line[..at].chars().next_back())
-            && (word.ends_with('(') || !touches(line[at + word.len()..].chars().next()))
+/// Whether `pattern` occurs in `line` as a whole word.
+fn contains_word(line: &str, pattern: &str) -> bool {
+    line.match_indices(pattern).any(|(at, _)| {
+        let is_word_char = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
+        !is_word_char(line[..at].chars().next_back())
+            && (pattern.ends_with('(') || !is_word_char(line[at + pattern.len()..].chars().next()))
     })
 }
 
-fn debris(files: &[SourceFile]) -> Vec<Breach> {
+fn debug_macros(files: &[SourceFile]) -> Vec<Violation> {
     search(
         files.iter().filter(|file| file.path.ends_with(".rs")),
         &[concat!("dbg", "!(")],
     )
 }
 
-fn panics(files: &[SourceFile]) -> Vec<Breach> {
+fn unwraps(files: &[SourceFile]) -> Vec<Violation> {
     search(
-        shipped(files),
+        production_files(files),
         &[".unwrap()", "allow(clippy::unwrap_used", "expect(\"\")"],
     )
 }
 
-fn host_in_the_engine(files: &[SourceFile]) -> Vec<Breach> {
-    // Lua is C, and its scripts are limited in real processor time: only the server runs it.
+fn os_access_in_engine(files: &[SourceFile]) -> Vec<Violation> {
+    // The Lua crate is exempt: it wraps C, limits scripts by real CPU time, and runs only in the server.
     let is_portable = |path: &str| path.starts_with("engine/") && !path.starts_with("engine/lua/");
-    let engine = shipped(files).filter(|file| is_portable(&file.path));
-    let words = [
+    let engine = production_files(files).filter(|file| is_portable(&file.path));
+    let patterns = [
         "std::fs",
         "std::net",
         "thread::spawn",
@@ -189,85 +195,89 @@ fn host_in_the_engine(files: &[SourceFile]) -> Vec<Breach> {
         "std::env",
         "tokio",
     ];
-    search(engine, &words)
+    search(engine, &patterns)
 }
 
-fn silent_modules(files: &[SourceFile]) -> Vec<Breach> {
+fn undocumented_modules(files: &[SourceFile]) -> Vec<Violation> {
     let tests = test_modules(files);
-    let silent = |file: &&SourceFile| {
-        let rust = file.path.ends_with(".rs") && !file.path.contains("/fuzz_targets/");
-        rust && !is_test(&file.path, &tests) && !file.text.starts_with("//!")
+    let is_undocumented = |file: &&SourceFile| {
+        let is_checked = file.path.ends_with(".rs") && !file.path.contains("/fuzz_targets/");
+        is_checked && !is_test(&file.path, &tests) && !file.text.starts_with("//!")
     };
-    let breach = |file| Breach::new(file, 1, "does not open with what it is for (//!)");
-    files.iter().filter(silent).map(breach).collect()
+    let violation = |file| Violation::new(file, 1, "does not start with a module comment (//!)");
+    files
+        .iter()
+        .filter(is_undocumented)
+        .map(violation)
+        .collect()
 }
 
 #[test]
-fn nothing_is_left_open() {
-    hold(left_open);
+fn no_unfinished_work_markers() {
+    enforce(unfinished_markers);
     assert_eq!(
-        left_open(&[made_up("a.rs", concat!("// TO", "DO: more"))]).len(),
+        unfinished_markers(&[fake_file("a.rs", concat!("// TO", "DO: more"))]).len(),
         1
     );
     assert_eq!(
-        left_open(&[made_up("a.rs", concat!("to", "do!()"))]).len(),
+        unfinished_markers(&[fake_file("a.rs", concat!("to", "do!()"))]).len(),
         1
     );
     assert_eq!(
-        left_open(&[made_up("a.rs", concat!("let MYTO", "DOS = 1;"))]),
+        unfinished_markers(&[fake_file("a.rs", concat!("let MYTO", "DOS = 1;"))]),
         []
     );
 }
 
 #[test]
-fn nothing_is_left_from_debugging() {
-    hold(debris);
+fn no_debug_macros() {
+    enforce(debug_macros);
     assert_eq!(
-        debris(&[made_up("a.rs", concat!("let x = dbg", "!(y);"))]).len(),
+        debug_macros(&[fake_file("a.rs", concat!("let x = dbg", "!(y);"))]).len(),
         1
     );
 }
 
 #[test]
-fn what_ships_does_not_unwrap() {
-    hold(panics);
+fn production_code_does_not_unwrap() {
+    enforce(unwraps);
     let text = "fn a() { b().unwrap(); }\n";
-    assert_eq!(panics(&[made_up("engine/src/a.rs", text)]).len(), 1);
-    for tested in [
+    assert_eq!(unwraps(&[fake_file("engine/src/a.rs", text)]).len(), 1);
+    for test_code in [
         format!("/// x.unwrap()\n#[cfg(test)]\nmod tests {{\n{text}}}\n"),
         "    #[cfg(all(test, unix))]\n    #[inline]\n    fn a() {\n        b().unwrap();\n    }\n"
             .into(),
     ] {
         assert_eq!(
-            panics(&[made_up("engine/src/a.rs", &tested)]),
+            unwraps(&[fake_file("engine/src/a.rs", &test_code)]),
             [],
-            "{tested}"
+            "{test_code}"
         );
     }
     let after = format!("#[cfg(test)]\nmod tests {{\n}}\n{text}");
-    assert_eq!(panics(&[made_up("engine/src/a.rs", &after)]).len(), 1);
-    let declared = made_up(
+    assert_eq!(unwraps(&[fake_file("engine/src/a.rs", &after)]).len(), 1);
+    let declared = fake_file(
         "engine/src/lsm/mod.rs",
         "#[cfg(test)]\npub(crate) mod testing;\n",
     );
-    let testing = made_up("engine/src/lsm/testing.rs", text);
-    assert_eq!(panics(&[declared, testing]), []);
+    let testing = fake_file("engine/src/lsm/testing.rs", text);
+    assert_eq!(unwraps(&[declared, testing]), []);
 }
 
 #[test]
-fn the_engine_knows_no_operating_system() {
-    hold(host_in_the_engine);
-    let file = made_up("engine/src/a.rs", "use std::fs::File;\n");
-    assert_eq!(host_in_the_engine(&[file]).len(), 1);
-    let file = made_up("engine/src/a.rs", "//! Under tokio, say.\n");
-    assert_eq!(host_in_the_engine(&[file]), []);
+fn the_engine_does_not_use_the_operating_system() {
+    enforce(os_access_in_engine);
+    let file = fake_file("engine/src/a.rs", "use std::fs::File;\n");
+    assert_eq!(os_access_in_engine(&[file]).len(), 1);
+    let file = fake_file("engine/src/a.rs", "//! Under tokio, say.\n");
+    assert_eq!(os_access_in_engine(&[file]), []);
 }
 
 #[test]
-fn every_module_says_what_it_is_for() {
-    hold(silent_modules);
+fn every_module_has_a_doc_comment() {
+    enforce(undocumented_modules);
     assert_eq!(
-        silent_modules(&[made_up("engine/src/a.rs", "use x;\n")]).len(),
+        undocumented_modules(&[fake_file("engine/src/a.rs", "use x;\n")]).len(),
         1
     );
 }

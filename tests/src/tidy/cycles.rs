@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::source::SourceFile;
 
 use super::paths::{Crate, Module, Target, module_path};
-use super::{Breach, DRIVER, hold, made_up};
+use super::{DRIVER_DIR, Violation, enforce, fake_file};
 
-/// The most modules that a cycle in the driver may have.
+/// The maximum number of modules in an import cycle within the driver.
 const MAX_DRIVER_CYCLE: usize = 3;
 
-/// The directories whose children may form no cycle at all.
-const LAYERED: [&str; 3] = ["engine/frontend/src", "native/src", "native/src/server"];
+/// The directories whose child modules must not form any cycle.
+const ACYCLIC_DIRS: [&str; 3] = ["engine/frontend/src", "native/src", "native/src/server"];
 
 /// A use of an item that another file defines.
 struct Import<'c, 'a> {
@@ -28,11 +28,15 @@ struct Import<'c, 'a> {
 fn imports_within<'c, 'a>(library: &'c Crate<'a>, parent: &[&str]) -> Vec<Import<'c, 'a>> {
     let mut imports = Vec::new();
     for from in (library.modules()).filter(|module| module.path.starts_with(parent)) {
-        for mention in from.mentions.iter().filter(|mention| !mention.is_reexport) {
-            if let Some(Target::Item(to, item)) = library.resolve(from, &mention.path)
+        for path_use in from
+            .path_uses
+            .iter()
+            .filter(|path_use| !path_use.is_reexport)
+        {
+            if let Some(Target::Item(to, item)) = library.resolve(from, &path_use.path)
                 && to.path.starts_with(parent)
             {
-                let line = mention.line;
+                let line = path_use.line;
                 imports.push(Import {
                     from,
                     line,
@@ -46,7 +50,7 @@ fn imports_within<'c, 'a>(library: &'c Crate<'a>, parent: &[&str]) -> Vec<Import
 }
 
 /// Reports the cycles of more than `limit` modules. Each file counts as its ancestor whose path has `depth` segments.
-fn cycles(imports: &[Import<'_, '_>], depth: usize, limit: usize) -> Vec<Breach> {
+fn cycles(imports: &[Import<'_, '_>], depth: usize, limit: usize) -> Vec<Violation> {
     let name = |module: &Module<'_>| module.path[..depth.min(module.path.len())].join("::");
     let mut edges: BTreeMap<String, BTreeMap<String, &Import<'_, '_>>> = BTreeMap::new();
     for import in imports {
@@ -78,12 +82,12 @@ fn cycles(imports: &[Import<'_, '_>], depth: usize, limit: usize) -> Vec<Breach>
     let components: BTreeSet<_> = edges.keys().map(cycle_of).collect();
     let describe = |members: &Vec<&String>| {
         let names: Vec<&str> = members.iter().map(|name| name.as_str()).collect();
-        let mut what = format!(
+        let mut message = format!(
             "a cycle of {} modules (at most {limit}): {}",
             names.len(),
             names.join(", ")
         );
-        let closing: Vec<&Import<'_, '_>> = (members.iter())
+        let cycle_imports: Vec<&Import<'_, '_>> = (members.iter())
             .flat_map(|member| &edges[*member])
             .filter_map(|(to, import)| members.contains(&to).then_some(*import))
             .collect();
@@ -92,15 +96,15 @@ fn cycles(imports: &[Import<'_, '_>], depth: usize, limit: usize) -> Vec<Breach>
             line,
             to,
             item,
-        } in &closing
+        } in &cycle_imports
         {
-            what += &format!(
+            message += &format!(
                 "\n    {}:{line} uses {}::{item}",
                 from.file.path,
                 to.path.join("::")
             );
         }
-        Breach::new(closing[0].from.file, closing[0].line, what)
+        Violation::new(cycle_imports[0].from.file, cycle_imports[0].line, message)
     };
     (components.iter())
         .filter(|members| members.len() > limit)
@@ -108,29 +112,32 @@ fn cycles(imports: &[Import<'_, '_>], depth: usize, limit: usize) -> Vec<Breach>
         .collect()
 }
 
-/// Checks the children of `parent`. A folder counts as one module, and the parent's own file as another.
-fn sibling_cycles(library: &Crate<'_>, parent: &[&str], limit: usize) -> Vec<Breach> {
+/// Checks the children of `parent`. A directory counts as one module, and the parent's own file as another.
+fn sibling_cycles(library: &Crate<'_>, parent: &[&str], limit: usize) -> Vec<Violation> {
     cycles(&imports_within(library, parent), parent.len() + 1, limit)
 }
 
-fn driver_cycles(files: &[SourceFile]) -> Vec<Breach> {
-    let (library, driver) = (Crate::containing(DRIVER, files), module_path(DRIVER));
-    let mut breaches = cycles(
+fn driver_cycles(files: &[SourceFile]) -> Vec<Violation> {
+    let (library, driver) = (
+        Crate::containing(DRIVER_DIR, files),
+        module_path(DRIVER_DIR),
+    );
+    let mut violations = cycles(
         &imports_within(&library, &driver),
         usize::MAX,
         MAX_DRIVER_CYCLE,
     );
     for parent in (library.modules()).filter(|module| module.path.starts_with(&driver)) {
-        for breach in sibling_cycles(&library, &parent.path, MAX_DRIVER_CYCLE) {
-            if !breaches.contains(&breach) {
-                breaches.push(breach);
+        for violation in sibling_cycles(&library, &parent.path, MAX_DRIVER_CYCLE) {
+            if !violations.contains(&violation) {
+                violations.push(violation);
             }
         }
     }
-    breaches
+    violations
 }
 
-fn top_level_cycles(files: &[SourceFile]) -> Vec<Breach> {
+fn top_level_cycles(files: &[SourceFile]) -> Vec<Violation> {
     let check = |directory| {
         sibling_cycles(
             &Crate::containing(directory, files),
@@ -138,15 +145,15 @@ fn top_level_cycles(files: &[SourceFile]) -> Vec<Breach> {
             1,
         )
     };
-    LAYERED.into_iter().flat_map(check).collect()
+    ACYCLIC_DIRS.into_iter().flat_map(check).collect()
 }
 
-/// The first line of each message for a driver with these files.
-fn driver_with(files: &[(&str, &str)]) -> Vec<String> {
-    let file = |(name, text): &(&str, &str)| made_up(&format!("{DRIVER}/{name}"), text);
+/// Returns the first line of each violation in a driver that consists of these files.
+fn driver_cycle_messages(files: &[(&str, &str)]) -> Vec<String> {
+    let file = |(name, text): &(&str, &str)| fake_file(&format!("{DRIVER_DIR}/{name}"), text);
     let files: Vec<SourceFile> = files.iter().map(file).collect();
-    let summary = |breach: &Breach| {
-        let line = breach.what.lines().next().unwrap_or_default();
+    let summary = |violation: &Violation| {
+        let line = violation.message.lines().next().unwrap_or_default();
         line.replace("crate::ring::", "").replace("driver::", "")
     };
     driver_cycles(&files).iter().map(summary).collect()
@@ -154,14 +161,14 @@ fn driver_with(files: &[(&str, &str)]) -> Vec<String> {
 
 #[test]
 fn the_driver_has_no_long_cycle() {
-    hold(driver_cycles);
+    enforce(driver_cycles);
 }
 
 #[test]
-fn the_front_end_and_the_server_have_no_cycle_at_the_top() {
-    hold(top_level_cycles);
-    for directory in LAYERED {
-        let file = |name: &str, text| made_up(&format!("{directory}/{name}"), text);
+fn the_front_end_and_the_server_have_no_top_level_cycles() {
+    enforce(top_level_cycles);
+    for directory in ACYCLIC_DIRS {
+        let file = |name: &str, text| fake_file(&format!("{directory}/{name}"), text);
         let files = [
             file("a.rs", "pub struct A(super::b::B);"),
             file("b/mod.rs", "pub struct B(c::C);"),
@@ -171,18 +178,18 @@ fn the_front_end_and_the_server_have_no_cycle_at_the_top() {
             ),
         ];
         assert_eq!(top_level_cycles(&files[1..]), [], "{directory}");
-        let [breach] = &top_level_cycles(&files)[..] else {
-            panic!("not one cycle in {directory}");
+        let [violation] = &top_level_cycles(&files)[..] else {
+            panic!("expected exactly one cycle in {directory}");
         };
         let import = format!("{directory}/b/c.rs:2 uses crate::");
-        assert!(breach.what.contains(&import), "{}", breach.what);
+        assert!(violation.message.contains(&import), "{}", violation.message);
     }
 }
 
 #[test]
 fn every_form_of_import_closes_a_cycle() {
     let closed_by = |text: &str| {
-        driver_with(&[
+        driver_cycle_messages(&[
             (
                 "mod.rs",
                 "mod a;\nuse a::A as Private;\npub use a::{A as Public, a};\npub use a::*;",
@@ -228,9 +235,9 @@ fn every_form_of_import_closes_a_cycle() {
 }
 
 #[test]
-fn cycles_are_found_among_folders_and_among_files() {
-    // The files form a chain, but it returns to the folder where it started.
-    let folders = [
+fn cycles_are_found_among_directories_and_among_files() {
+    // The files form a chain, which returns to the directory where it started.
+    let directories = [
         ("mod.rs", "pub struct Top(a::first::First);"),
         ("a/mod.rs", ""),
         ("a/first.rs", "pub struct First;"),
@@ -239,10 +246,10 @@ fn cycles_are_found_among_folders_and_among_files() {
         ("c.rs", "pub struct C(super::Top);"),
     ];
     assert_eq!(
-        driver_with(&folders),
+        driver_cycle_messages(&directories),
         ["a cycle of 4 modules (at most 3): driver, a, b, c"]
     );
-    // Two folders hide a cycle of four files.
+    // Two directories hide a cycle of four files.
     let files = [
         ("mod.rs", ""),
         ("a/mod.rs", "pub use x::X;"),
@@ -253,9 +260,9 @@ fn cycles_are_found_among_folders_and_among_files() {
         ("b/y.rs", "pub struct Y(super::super::a::X);"),
     ];
     assert_eq!(
-        driver_with(&files),
+        driver_cycle_messages(&files),
         ["a cycle of 4 modules (at most 3): a::x, a::y, b::x, b::y"]
     );
     let for_tests = [&files[1..], &[("mod.rs", "#[cfg(test)]\nmod b;")]].concat();
-    assert_eq!(driver_with(&for_tests), [""; 0]);
+    assert_eq!(driver_cycle_messages(&for_tests), [""; 0]);
 }

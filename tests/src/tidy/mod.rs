@@ -1,11 +1,11 @@
-//! The rules of the house, as far as a program can check them.
+//! Lints for the repository's conventions.
 //!
-//! Each rule is a function from the repository's files to the places that break it, so that each is also
-//! tested against files made up to break it: a rule that cannot fail is no rule.
+//! Each rule is a function from the repository's files to a list of violations, so that it can also be tested on synthetic
+//! files that must violate it.
 
-mod arrows;
 mod code;
 mod cycles;
+mod layering;
 mod links;
 mod paths;
 mod text;
@@ -15,44 +15,49 @@ mod types;
 use crate::source::{self, SourceFile};
 
 /// The driver's directory, which has stricter rules than the rest.
-const DRIVER: &str = "engine/cluster/src/ring/driver";
+const DRIVER_DIR: &str = "engine/cluster/src/ring/driver";
 
-/// A place that breaks a rule: path, line (from 1), and what is wrong.
+/// A violation of a rule, with its path, line (from 1) and message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Breach {
+struct Violation {
     path: String,
     line: usize,
-    what: String,
+    message: String,
 }
 
-impl Breach {
-    fn new(file: &SourceFile, line: usize, what: impl Into<String>) -> Self {
+impl Violation {
+    fn new(file: &SourceFile, line: usize, message: impl Into<String>) -> Self {
         Self {
             path: file.path.clone(),
             line,
-            what: what.into(),
+            message: message.into(),
         }
     }
 }
 
-/// Fails with every breach in the repository, not just the first.
+/// Asserts that the repository satisfies `rule`, and reports all violations.
 #[track_caller]
-fn hold(rule: impl Fn(&[SourceFile]) -> Vec<Breach>) {
+fn enforce(rule: impl Fn(&[SourceFile]) -> Vec<Violation>) {
     let files = source::files();
     assert!(
         files.iter().any(|file| file.path == "engine/src/lib.rs"),
         "the sources were not found"
     );
-    let breaches = rule(&files);
-    let lines: Vec<String> = breaches
+    let violations = rule(&files);
+    let lines: Vec<String> = violations
         .iter()
-        .map(|b| format!("{}:{}: {}", b.path, b.line, b.what))
+        .map(|violation| {
+            format!(
+                "{}:{}: {}",
+                violation.path, violation.line, violation.message
+            )
+        })
         .collect();
     assert!(lines.is_empty(), "\n{}\n", lines.join("\n"));
 }
 
-/// A file made up for a test of a rule.
-fn made_up(path: &str, text: &str) -> SourceFile {
+/// Creates a synthetic file for testing a rule.
+fn fake_file(path: &str, text: &str) -> SourceFile {
     SourceFile {
         path: path.into(),
         text: text.into(),

@@ -1,29 +1,29 @@
-//! The paths that a crate's files mention, and the files that define the items behind them.
+//! Resolves the paths in a crate's source to the files that define their items.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::SourceFile;
 
 use super::code::{is_test, test_modules};
-use super::tokens::{Token, is_name, skip_group, text_at, tokens};
+use super::tokens::{Token, is_identifier, skip_group, text_at, tokens};
 
 /// The keywords that are followed by the name of a new item.
-const DEFINING: [&str; 8] = [
+const ITEM_KEYWORDS: [&str; 8] = [
     "const", "enum", "fn", "static", "struct", "trait", "type", "union",
 ];
 
-/// A longer chain of imports is a loop, as two glob imports can form.
+/// A longer chain of imports is treated as a loop, which two glob imports can form.
 const MAX_HOPS: usize = 8;
 
 /// The segments of a path. A final `*` means that the segment before it is a module.
 pub(super) type Path<'a> = Vec<&'a str>;
 
 /// A path in a `use` statement or in other code.
-pub(super) struct Mention<'a> {
+pub(super) struct PathUse<'a> {
     pub line: usize,
-    /// Starts with `crate` if it was written with `crate`, `self` or `super`.
+    /// The path, which starts with `crate` if it was written with `crate`, `self` or `super`.
     pub path: Path<'a>,
-    /// Whether it stands in a `use` statement that has a visibility.
+    /// Whether the path is in a `use` statement that has a visibility.
     pub is_reexport: bool,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Module<'a> {
     /// The module's own path, starting with `crate`.
     pub path: Path<'a>,
     pub tokens: Vec<Token<'a>>,
-    pub mentions: Vec<Mention<'a>>,
+    pub path_uses: Vec<PathUse<'a>>,
     defined: BTreeSet<&'a str>,
     imported: BTreeMap<&'a str, Path<'a>>,
     globs: Vec<Path<'a>>,
@@ -45,7 +45,7 @@ impl<'a> Module<'a> {
             file,
             path,
             tokens: tokens(file),
-            mentions: Vec::new(),
+            path_uses: Vec::new(),
             defined: BTreeSet::new(),
             imported: BTreeMap::new(),
             globs: Vec::new(),
@@ -81,7 +81,7 @@ impl<'a> Module<'a> {
                     block_end = skip_group(&self.tokens, at);
                     at + 1
                 }
-                name if DEFINING.contains(&before) && !DEFINING.contains(&name) && is_name(name)
+                name if ITEM_KEYWORDS.contains(&before) && !ITEM_KEYWORDS.contains(&name) && is_identifier(name)
                     // `&'static a::B` and `*const a::B` define nothing.
                     && !matches!(self.text(at.wrapping_sub(2)), "'" | "*") =>
                 {
@@ -90,7 +90,7 @@ impl<'a> Module<'a> {
                     }
                     at + 1
                 }
-                name if is_name(name) => {
+                name if is_identifier(name) => {
                     let (path, after) = self.path_at(at, scope);
                     let is_member =
                         before == "::" || (before == "." && self.text(at.wrapping_sub(2)) != ".");
@@ -98,7 +98,7 @@ impl<'a> Module<'a> {
                     let is_item =
                         next == "::" || next == "(" || name.starts_with(char::is_uppercase);
                     if is_item && !is_member {
-                        self.mention(at, path, false);
+                        self.record_use(at, path, false);
                     }
                     after
                 }
@@ -110,11 +110,11 @@ impl<'a> Module<'a> {
     /// The path that starts at the token `at`, and the index after it.
     pub fn path_at(&self, mut at: usize, scope: &[&'a str]) -> (Path<'a>, usize) {
         let mut path = vec![self.text(at)];
-        while self.text(at + 1) == "::" && is_name(self.text(at + 2)) {
+        while self.text(at + 1) == "::" && is_identifier(self.text(at + 2)) {
             at += 2;
             path.push(self.text(at));
         }
-        (anchored(&path, scope), at + 1)
+        (absolute_path(&path, scope), at + 1)
     }
 
     /// Records the `use` tree that starts at the token `at`, and returns the index after it.
@@ -125,9 +125,9 @@ impl<'a> Module<'a> {
         scope: &[&'a str],
         is_reexport: bool,
     ) -> usize {
-        while self.text(at) == "::" || (is_name(self.text(at)) && self.text(at) != "as") {
-            let is_prefix_itself = self.text(at) == "self" && !path.is_empty();
-            if self.text(at) != "::" && !is_prefix_itself {
+        while self.text(at) == "::" || (is_identifier(self.text(at)) && self.text(at) != "as") {
+            let is_self_import = self.text(at) == "self" && !path.is_empty();
+            if self.text(at) != "::" && !is_self_import {
                 path.push(self.text(at));
             }
             at += 1;
@@ -140,12 +140,12 @@ impl<'a> Module<'a> {
             }
             return after;
         }
-        let path = anchored(&path, scope);
+        let path = absolute_path(&path, scope);
         // These two forms name a module, even if a function has the same name.
         let glob = [&path[..], &["*"]].concat();
         let is_module = self.text(at) == "*" || self.text(at - 1) == "self";
-        let mentioned = if is_module { &glob } else { &path };
-        self.mention(at - 1, mentioned.clone(), is_reexport);
+        let used_path = if is_module { &glob } else { &path };
+        self.record_use(at - 1, used_path.clone(), is_reexport);
         let (name, after) = match self.text(at) {
             "*" => {
                 self.globs.push(glob);
@@ -155,7 +155,7 @@ impl<'a> Module<'a> {
             _ => (path.last().copied().unwrap_or_default(), at),
         };
         if path == [name] {
-            // This is how a macro is exported.
+            // A `use` of a bare name exports a macro.
             self.defined.insert(name);
         } else {
             self.imported.insert(name, path);
@@ -163,8 +163,8 @@ impl<'a> Module<'a> {
         after
     }
 
-    fn mention(&mut self, at: usize, path: Path<'a>, is_reexport: bool) {
-        self.mentions.push(Mention {
+    fn record_use(&mut self, at: usize, path: Path<'a>, is_reexport: bool) {
+        self.path_uses.push(PathUse {
             line: self.tokens[at].line,
             path,
             is_reexport,
@@ -173,7 +173,7 @@ impl<'a> Module<'a> {
 }
 
 /// Replaces a leading `self` or `super` with the module that it means in `scope`.
-fn anchored<'a>(path: &[&'a str], scope: &[&'a str]) -> Path<'a> {
+fn absolute_path<'a>(path: &[&'a str], scope: &[&'a str]) -> Path<'a> {
     let is_relative = |name: &&&str| matches!(**name, "self" | "super");
     let (prefix, rest) = path.split_at(path.iter().take_while(is_relative).count());
     if prefix.is_empty() {
@@ -183,7 +183,7 @@ fn anchored<'a>(path: &[&'a str], scope: &[&'a str]) -> Path<'a> {
     [&scope[..scope.len().saturating_sub(levels)], rest].concat()
 }
 
-/// What a path refers to.
+/// The module or item that a path resolves to.
 #[derive(Clone, Copy)]
 pub(super) enum Target<'c, 'a> {
     /// A module as a whole.
@@ -192,13 +192,13 @@ pub(super) enum Target<'c, 'a> {
     Item(&'c Module<'a>, &'a str),
 }
 
-/// The modules of a library, without those for tests.
+/// The modules of a library crate, excluding test-only modules.
 pub(super) struct Crate<'a> {
     modules: BTreeMap<Path<'a>, Module<'a>>,
 }
 
 impl<'a> Crate<'a> {
-    /// Parses the crate that contains `directory`, which is its `src` or lies below that.
+    /// Parses the crate that contains `directory`, which is the crate's `src` or a subdirectory of it.
     pub fn containing(directory: &str, files: &'a [SourceFile]) -> Self {
         let (package, _) = directory.split_once("/src").expect("a source directory");
         let root = format!("{package}/src/");
@@ -233,14 +233,14 @@ impl<'a> Crate<'a> {
     ) -> Option<Target<'c, 'a>> {
         let hops = hops.checked_sub(1)?;
         let (mut module, path) = match path {
-            // Start at the innermost module that is certain, so that the files above it need not exist.
+            // Start at the innermost known module, so that the files of its ancestors need not exist.
             ["crate", ..] => (1..path.len().max(2))
                 .rev()
                 .find_map(|length| Some((self.modules.get(&path[..length])?, &path[length..])))?,
             _ => (from, path),
         };
         for (index, name) in path.iter().enumerate().filter(|(_, name)| **name != "*") {
-            // An item that a macro defines has no other trace than the paths to it.
+            // An item that a macro defines is visible only through the paths that refer to it.
             let is_from_macro = !std::ptr::eq(module, from) && !module.imported.contains_key(name);
             let found = self.look_up(module, name, index + 1 == path.len(), hops);
             match found.or(is_from_macro.then_some(Target::Item(module, name)))? {
@@ -278,12 +278,12 @@ impl<'a> Crate<'a> {
     }
 }
 
-/// The path of the module in a directory, or in a file that is given without `.rs`.
+/// Returns the module path for a directory, or for a file that is given without `.rs`.
 pub(super) fn module_path(location: &str) -> Path<'_> {
-    let inside = location
+    let segments = location
         .split('/')
         .skip_while(|name| *name != "src")
         .skip(1);
-    let names = inside.filter(|name| !matches!(*name, "lib" | "mod"));
+    let names = segments.filter(|name| !matches!(*name, "lib" | "mod"));
     std::iter::once("crate").chain(names).collect()
 }

@@ -1,13 +1,12 @@
-//! Rules for every text file: length, names of machines and registries, whitespace.
+//! Rules for every text file: length, machine-specific paths, registry hosts, and whitespace.
 
 use crate::source::SourceFile;
 
-use super::{Breach, hold, made_up};
+use super::{Violation, enforce, fake_file};
 
-const LINES_MAX: usize = 600;
+const MAX_LINES: usize = 600;
 
-/// Not written by hand.
-const GENERATED: [&str; 4] = [
+const GENERATED_FILES: [&str; 4] = [
     "Cargo.lock",
     "package-lock.json",
     "LICENSE-MIT",
@@ -15,21 +14,22 @@ const GENERATED: [&str; 4] = [
 ];
 
 fn is_generated(path: &str) -> bool {
-    path.starts_with("native/console/") || GENERATED.iter().any(|name| path.ends_with(name))
+    path.starts_with("native/console/") || GENERATED_FILES.iter().any(|name| path.ends_with(name))
 }
 
-fn long_files(files: &[SourceFile]) -> Vec<Breach> {
+fn long_files(files: &[SourceFile]) -> Vec<Violation> {
     let too_long = |file: &&SourceFile| {
         !is_generated(&file.path)
             && !file.path.ends_with(".md")
-            && file.text.lines().count() > LINES_MAX
+            && file.text.lines().count() > MAX_LINES
     };
-    let breach = |file| Breach::new(file, LINES_MAX + 1, "too long: one concept a file");
-    files.iter().filter(too_long).map(breach).collect()
+    let violation =
+        |file| Violation::new(file, MAX_LINES + 1, "too long: keep one concept per file");
+    files.iter().filter(too_long).map(violation).collect()
 }
 
-/// Whether `path` is spelled out in `line` as the start of an absolute path.
-fn names_path(line: &str, path: &str) -> bool {
+/// Whether `path` occurs in `line` as the start of an absolute path.
+fn contains_absolute_path(line: &str, path: &str) -> bool {
     line.match_indices(path).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         // A letter, a dot or a variable before it makes it a relative path or a part of a URL.
@@ -37,24 +37,26 @@ fn names_path(line: &str, path: &str) -> bool {
     })
 }
 
-fn machine_paths(files: &[SourceFile]) -> Vec<Breach> {
-    // Spelled in two parts, or this file would break its own rule.
+fn machine_paths(files: &[SourceFile]) -> Vec<Violation> {
+    // The paths are assembled at run time, so that this file does not violate the rule.
     let paths = ["tmp", "work", "home", "root", "Users"].map(|name| format!("/{name}/"));
-    each_line(files, |line| {
-        let found = paths.iter().find(|path| names_path(line, path))?;
-        Some(format!("names a path of one machine: {found}"))
+    check_lines(files, |line| {
+        let found = paths
+            .iter()
+            .find(|path| contains_absolute_path(line, path))?;
+        Some(format!("machine-specific path: {found}"))
     })
 }
 
-fn registry_hosts(files: &[SourceFile]) -> Vec<Breach> {
+fn registry_hosts(files: &[SourceFile]) -> Vec<Violation> {
     let locks: Vec<SourceFile> = files
         .iter()
         .filter(|file| file.path.ends_with("lock.json"))
         .cloned()
         .collect();
-    let mut breaches = each_line(&locks, |line| {
-        let tells = line.contains("\"resolved\"") && line.contains("http");
-        tells.then(|| "says which host a package came from".into())
+    let mut violations = check_lines(&locks, |line| {
+        let has_host = line.contains("\"resolved\"") && line.contains("http");
+        has_host.then(|| "records the registry host of a package".into())
     });
     let crates = "registry+https://github.com/rust-lang/crates.io-index";
     let locks: Vec<SourceFile> = files
@@ -62,88 +64,91 @@ fn registry_hosts(files: &[SourceFile]) -> Vec<Breach> {
         .filter(|file| file.path.ends_with("Cargo.lock"))
         .cloned()
         .collect();
-    breaches.extend(each_line(&locks, |line| {
-        let other = line.starts_with("source = ") && !line.contains(crates);
-        other.then(|| "a crate that does not come from crates.io".into())
+    violations.extend(check_lines(&locks, |line| {
+        let is_other_registry = line.starts_with("source = ") && !line.contains(crates);
+        is_other_registry.then(|| "a crate that does not come from crates.io".into())
     }));
-    breaches
+    violations
 }
 
-fn whitespace(files: &[SourceFile]) -> Vec<Breach> {
+fn whitespace(files: &[SourceFile]) -> Vec<Violation> {
     let files: Vec<SourceFile> = files
         .iter()
         .filter(|file| !is_generated(&file.path))
         .cloned()
         .collect();
-    let mut breaches = each_line(&files, |line| {
+    let mut violations = check_lines(&files, |line| {
         if line.contains('\r') {
             Some("a carriage return".into())
         } else if line.ends_with([' ', '\t']) {
-            Some("blanks at the end of the line".into())
+            Some("trailing whitespace".into())
         } else {
             None
         }
     });
     for file in &files {
         if !file.text.is_empty() && !file.text.ends_with('\n') {
-            breaches.push(Breach::new(
+            violations.push(Violation::new(
                 file,
                 file.text.lines().count(),
                 "no newline at the end",
             ));
         }
     }
-    breaches
+    violations
 }
 
-fn each_line(files: &[SourceFile], rule: impl Fn(&str) -> Option<String>) -> Vec<Breach> {
-    let mut breaches = Vec::new();
+fn check_lines(files: &[SourceFile], rule: impl Fn(&str) -> Option<String>) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for file in files {
         for (number, line) in file.text.split('\n').enumerate() {
-            if let Some(what) = rule(line) {
-                breaches.push(Breach::new(file, number + 1, what));
+            if let Some(message) = rule(line) {
+                violations.push(Violation::new(file, number + 1, message));
             }
         }
     }
-    breaches
+    violations
 }
 
 #[test]
 fn no_file_is_longer_than_600_lines() {
-    hold(long_files);
-    let long = "\n".repeat(LINES_MAX + 1);
-    assert_eq!(long_files(&[made_up("a.rs", &long)]).len(), 1);
-    assert_eq!(long_files(&[made_up("a.rs", &long[1..])]), []);
+    enforce(long_files);
+    let long = "\n".repeat(MAX_LINES + 1);
+    assert_eq!(long_files(&[fake_file("a.rs", &long)]).len(), 1);
+    assert_eq!(long_files(&[fake_file("a.rs", &long[1..])]), []);
 }
 
 #[test]
-fn no_file_names_a_path_of_one_machine() {
-    hold(machine_paths);
+fn no_file_has_a_machine_specific_path() {
+    enforce(machine_paths);
     let line = format!("let path = \"/{}/store\";", "tmp");
-    assert_eq!(machine_paths(&[made_up("a.rs", &line)]).len(), 1);
+    assert_eq!(machine_paths(&[fake_file("a.rs", &line)]).len(), 1);
     assert_eq!(
-        machine_paths(&[made_up("a.md", &format!("see engine/src/{}/mod.rs", "tmp"))]),
+        machine_paths(&[fake_file(
+            "a.md",
+            &format!("see engine/src/{}/mod.rs", "tmp")
+        )]),
         []
     );
 }
 
 #[test]
 fn lock_files_name_no_registry_host() {
-    hold(registry_hosts);
+    enforce(registry_hosts);
     let npm = "  \"resolved\": \"https://registry.example/a.tgz\",";
     assert_eq!(
-        registry_hosts(&[made_up("www/package-lock.json", npm)]).len(),
+        registry_hosts(&[fake_file("www/package-lock.json", npm)]).len(),
         1
     );
     let cargo = "source = \"registry+https://mirror.example/index\"";
-    assert_eq!(registry_hosts(&[made_up("Cargo.lock", cargo)]).len(), 1);
+    assert_eq!(registry_hosts(&[fake_file("Cargo.lock", cargo)]).len(), 1);
 }
 
 #[test]
-fn lines_end_in_a_newline_and_nothing_else() {
-    hold(whitespace);
+fn lines_have_no_trailing_whitespace_and_end_in_a_newline() {
+    enforce(whitespace);
     for text in ["a \n", "a\t\n", "a\r\n", "a"] {
-        assert_eq!(whitespace(&[made_up("a.md", text)]).len(), 1, "{text:?}");
+        assert_eq!(whitespace(&[fake_file("a.md", text)]).len(), 1, "{text:?}");
     }
-    assert_eq!(whitespace(&[made_up("a.md", "a\n\nb\n")]), []);
+    assert_eq!(whitespace(&[fake_file("a.md", "a\n\nb\n")]), []);
 }

@@ -1,17 +1,17 @@
-//! A minimal Rust tokenizer, for the rules that a search by lines cannot check.
+//! A minimal Rust tokenizer, for rules that a line-based search cannot check.
 //!
 //! Unlike a syntax tree, tokens include the arguments of macros, where many paths are written.
 
 use crate::source::SourceFile;
 
 use super::code::test_items;
-use super::made_up;
+use super::fake_file;
 
 /// An identifier, a number, `::`, `->` or one punctuation character.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Token<'a> {
     pub text: &'a str,
-    /// Numbered from 1.
+    /// The line number, starting from 1.
     pub line: usize,
 }
 
@@ -39,7 +39,7 @@ pub(super) fn text_at<'a>(tokens: &[Token<'a>], index: usize) -> &'a str {
 }
 
 /// Whether `text` is an identifier or a keyword.
-pub(super) fn is_name(text: &str) -> bool {
+pub(super) fn is_identifier(text: &str) -> bool {
     text.starts_with(|c: char| c.is_alphabetic() || c == '_')
 }
 
@@ -77,7 +77,7 @@ fn token_length(text: &str) -> usize {
 
 /// The length of the whitespace, comment or literal that `text` starts with.
 fn ignored_length(text: &str) -> Option<usize> {
-    let through = |from: usize, end: &str| {
+    let length_through = |from: usize, end: &str| {
         let found = text[from..].find(end);
         Some(found.map_or(text.len(), |at| from + at + end.len()))
     };
@@ -85,8 +85,8 @@ fn ignored_length(text: &str) -> Option<usize> {
     let mut next = || chars.next();
     match next()?.1 {
         c if c.is_whitespace() => Some(text.len() - text.trim_start().len()),
-        '/' if text.starts_with("//") => through(2, "\n"),
-        '/' if text.starts_with("/*") => through(2, "*/"),
+        '/' if text.starts_with("//") => length_through(2, "\n"),
+        '/' if text.starts_with("/*") => length_through(2, "*/"),
         '"' => loop {
             match next()? {
                 (_, '\\') => _ = next(),
@@ -96,7 +96,7 @@ fn ignored_length(text: &str) -> Option<usize> {
         },
         // Without a closing quote, this is a lifetime.
         '\'' => match (next()?, next()?) {
-            ((_, '\\'), _) => through(3, "'"),
+            ((_, '\\'), _) => length_through(3, "'"),
             (_, (at, '\'')) => Some(at + 1),
             _ => None,
         },
@@ -104,14 +104,14 @@ fn ignored_length(text: &str) -> Option<usize> {
             let raw = text.strip_prefix("br").or(text.strip_prefix('r'))?;
             let content = raw.trim_start_matches('#').strip_prefix('"')?;
             let hashes = &raw[..raw.len() - content.len() - 1];
-            through(text.len() - content.len(), &format!("\"{hashes}"))
+            length_through(text.len() - content.len(), &format!("\"{hashes}"))
         }
         _ => None,
     }
 }
 
 #[test]
-fn only_shipped_code_has_tokens() {
+fn comments_literals_and_test_code_are_skipped() {
     for (text, expected) in [
         ("a::b(c) -> d // e\nf", "a :: b ( c ) -> d f"),
         ("a /* b\nc */ d", "a d"),
@@ -121,7 +121,7 @@ fn only_shipped_code_has_tokens() {
         ("#[cfg(test)]\nmod a {\n    b\n}\nc", "c"),
         ("a {\n    #[cfg(test)]\n    b: B,\n    c,\n}", "a { c , }"),
     ] {
-        let file = made_up("a.rs", text);
+        let file = fake_file("a.rs", text);
         let found: Vec<&str> = tokens(&file).iter().map(|token| token.text).collect();
         assert_eq!(found.join(" "), expected, "{text}");
     }

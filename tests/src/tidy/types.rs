@@ -1,17 +1,17 @@
-//! Limits on the size of the driver's types. A limit on lines only splits files, and lets a type grow across them.
+//! Limits on the size of the driver's types. A line limit alone would only split files, and let a type grow across them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::SourceFile;
 
 use super::paths::{Crate, Module, Path, Target, module_path};
-use super::tokens::{Token, is_name, skip_group, text_at};
-use super::{Breach, DRIVER, hold, made_up};
+use super::tokens::{Token, is_identifier, skip_group, text_at};
+use super::{DRIVER_DIR, Violation, enforce, fake_file};
 
 const MAX_FIELDS: usize = 15;
 const MAX_IMPL_FILES: usize = 8;
 
-/// The index of the first of `wanted` from `at` on that is not inside brackets.
+/// Returns the index of the first token from `at` on that is one of `wanted` and is not inside brackets.
 fn find_outside_brackets(tokens: &[Token<'_>], mut at: usize, wanted: &[&str]) -> usize {
     while at < tokens.len() && !wanted.contains(&tokens[at].text) {
         at = skip_group(tokens, at);
@@ -46,7 +46,7 @@ fn field_count(tokens: &[Token<'_>], name: usize) -> usize {
 /// The name and the number of fields of every struct and enum variant.
 fn field_counts<'a>(tokens: &[Token<'a>]) -> Vec<(Token<'a>, usize)> {
     let mut found = Vec::new();
-    for at in (0..tokens.len()).filter(|at| is_name(text_at(tokens, at + 1))) {
+    for at in (0..tokens.len()).filter(|at| is_identifier(text_at(tokens, at + 1))) {
         if tokens[at].text == "struct" {
             found.push((tokens[at + 1], field_count(tokens, at + 1)));
         } else if tokens[at].text == "enum" {
@@ -62,18 +62,21 @@ fn field_counts<'a>(tokens: &[Token<'a>]) -> Vec<(Token<'a>, usize)> {
     found
 }
 
-fn wide_types(files: &[SourceFile]) -> Vec<Breach> {
-    let (library, driver) = (Crate::containing(DRIVER, files), module_path(DRIVER));
-    let mut breaches = Vec::new();
+fn wide_types(files: &[SourceFile]) -> Vec<Violation> {
+    let (library, driver) = (
+        Crate::containing(DRIVER_DIR, files),
+        module_path(DRIVER_DIR),
+    );
+    let mut violations = Vec::new();
     for module in (library.modules()).filter(|module| module.path.starts_with(&driver)) {
         for (name, count) in field_counts(&module.tokens) {
             if count > MAX_FIELDS {
-                let what = format!("{} has {count} fields (at most {MAX_FIELDS})", name.text);
-                breaches.push(Breach::new(module.file, name.line, what));
+                let message = format!("{} has {count} fields (at most {MAX_FIELDS})", name.text);
+                violations.push(Violation::new(module.file, name.line, message));
             }
         }
     }
-    breaches
+    violations
 }
 
 /// The types that have an inherent impl in `module`.
@@ -98,42 +101,45 @@ fn implemented_types<'a>(module: &Module<'a>) -> Vec<Path<'a>> {
     found
 }
 
-fn scattered_types(files: &[SourceFile]) -> Vec<Breach> {
-    let (library, driver) = (Crate::containing(DRIVER, files), module_path(DRIVER));
+fn scattered_types(files: &[SourceFile]) -> Vec<Violation> {
+    let (library, driver) = (
+        Crate::containing(DRIVER_DIR, files),
+        module_path(DRIVER_DIR),
+    );
     let mut types = BTreeMap::new();
     for module in library.modules() {
         for path in implemented_types(module) {
-            if let Some(Target::Item(home, name)) = library.resolve(module, &path)
-                && home.path.starts_with(&driver)
+            if let Some(Target::Item(defining_module, name)) = library.resolve(module, &path)
+                && defining_module.path.starts_with(&driver)
             {
-                let entry = types.entry((&home.path, name));
-                let (_, places) = entry.or_insert((home, BTreeSet::new()));
-                places.insert(module.file.path.as_str());
+                let entry = types.entry((&defining_module.path, name));
+                let (_, impl_files) = entry.or_insert((defining_module, BTreeSet::new()));
+                impl_files.insert(module.file.path.as_str());
             }
         }
     }
-    let mut breaches = Vec::new();
-    for ((_, name), (home, places)) in types {
-        if places.len() > MAX_IMPL_FILES {
-            let what = format!(
+    let mut violations = Vec::new();
+    for ((_, name), (defining_module, impl_files)) in types {
+        if impl_files.len() > MAX_IMPL_FILES {
+            let message = format!(
                 "{name} has inherent impls in {} files (at most {MAX_IMPL_FILES}):\n    {}",
-                places.len(),
-                Vec::from_iter(places).join("\n    ")
+                impl_files.len(),
+                Vec::from_iter(impl_files).join("\n    ")
             );
-            breaches.push(Breach::new(home.file, 1, what));
+            violations.push(Violation::new(defining_module.file, 1, message));
         }
     }
-    breaches
+    violations
 }
 
 #[test]
 fn the_drivers_types_have_few_fields() {
-    hold(wide_types);
+    enforce(wide_types);
 }
 
 #[test]
 fn the_drivers_types_are_implemented_in_few_files() {
-    hold(scattered_types);
+    enforce(scattered_types);
 }
 
 #[test]
@@ -147,21 +153,25 @@ fn fields_are_counted_in_structs_and_variants() {
         ("enum A { B, #[doc(hidden)] C {\n", named, "}, D(u8) }"),
         ("enum A { B(", "(u8, u8), ", ") }"),
     ] {
-        let breaches = |directory: &str, count| {
+        let violations = |directory: &str, count| {
             let text = format!("{start}{}{end}", field.repeat(count));
-            wide_types(&[made_up(&format!("{directory}/a.rs"), &text)]).len()
+            wide_types(&[fake_file(&format!("{directory}/a.rs"), &text)]).len()
         };
-        assert_eq!(breaches(DRIVER, MAX_FIELDS), 0, "{start}");
-        assert_eq!(breaches(DRIVER, MAX_FIELDS + 1), 1, "{start}");
-        assert_eq!(breaches("engine/cluster/src", MAX_FIELDS + 1), 0, "{start}");
+        assert_eq!(violations(DRIVER_DIR, MAX_FIELDS), 0, "{start}");
+        assert_eq!(violations(DRIVER_DIR, MAX_FIELDS + 1), 1, "{start}");
+        assert_eq!(
+            violations("engine/cluster/src", MAX_FIELDS + 1),
+            0,
+            "{start}"
+        );
     }
 }
 
 #[test]
 fn inherent_impls_are_counted_by_type_and_file() {
-    let breaches = |text: &str, count| {
-        let mut files = vec![made_up(&format!("{DRIVER}/mod.rs"), "struct A;")];
-        files.extend((0..count).map(|n| made_up(&format!("{DRIVER}/f{n}.rs"), text)));
+    let violations = |text: &str, count| {
+        let mut files = vec![fake_file(&format!("{DRIVER_DIR}/mod.rs"), "struct A;")];
+        files.extend((0..count).map(|n| fake_file(&format!("{DRIVER_DIR}/f{n}.rs"), text)));
         scattered_types(&files).len()
     };
     for text in [
@@ -169,8 +179,8 @@ fn inherent_impls_are_counted_by_type_and_file() {
         "use super::A as B;\nimpl<F: Fn() -> u8> B<F> where F: for<'a> C<'a> {}",
         "#[cfg(unix)]\nimpl super::A {}",
     ] {
-        assert_eq!(breaches(text, MAX_IMPL_FILES), 0, "{text}");
-        assert_eq!(breaches(text, MAX_IMPL_FILES + 1), 1, "{text}");
+        assert_eq!(violations(text, MAX_IMPL_FILES), 0, "{text}");
+        assert_eq!(violations(text, MAX_IMPL_FILES + 1), 1, "{text}");
     }
     for text in [
         "struct A;\nimpl A {}",
@@ -178,6 +188,6 @@ fn inherent_impls_are_counted_by_type_and_file() {
         "use super::A;\nfn f() -> impl A {}",
         "#[cfg(test)]\nimpl super::A {\n}",
     ] {
-        assert_eq!(breaches(text, MAX_IMPL_FILES + 1), 0, "{text}");
+        assert_eq!(violations(text, MAX_IMPL_FILES + 1), 0, "{text}");
     }
 }

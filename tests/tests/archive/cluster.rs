@@ -1,4 +1,4 @@
-//! A whole cluster, back to a moment, from the directories of its nodes.
+//! Point-in-time restore of a whole cluster from its nodes' data directories.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,50 +9,50 @@ use std::time::Duration;
 
 use trilith::random::Random;
 use trilith::slot::{RANGE_COUNT, range_of_slot, slot_of};
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Cluster, ClusterOptions, Reply, ServerOptions};
 
-use crate::archive::files::{fails, served, succeeds, text};
-use crate::archive::keys::{Pairs, all_of, assert_same, now_ms, random_pairs};
+use crate::archive::files::{read_store, run_err, run_ok, to_str};
+use crate::archive::keys::{Pairs, assert_same, now_ms, random_pairs, read_all};
 use crate::archive::live::{await_info, info};
 
-/// How long what is awaited may take on a busy machine.
-const LIMIT: Duration = Duration::from_secs(120);
+/// Generous, to allow for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Keys that are written to again and again, and deleted.
+/// The number of keys that the workload overwrites and deletes.
 const KEYS: u64 = 2_000;
 
-fn cluster_of(nodes: usize, root: &Path, name: &str) -> io::Result<Cluster> {
+fn start_cluster(nodes: usize, root: &Path, name: &str) -> io::Result<Cluster> {
     let directory = root.join(name);
     fs::create_dir_all(&directory)?;
     let server = ServerOptions::default().appendfsync("everysec");
     ClusterOptions::default()
         .nodes(nodes)
-        .moves_at_once(64)
+        .concurrent_moves(64)
         .server(server.arguments(["--memory", "64mb"]))
         .start(&directory)
 }
 
-/// Carries a command out, if need be by several nodes: some of them may be gone.
-fn done(cluster: &Cluster, command: &[Vec<u8>]) -> io::Result<()> {
-    await_some("an answer", LIMIT, || {
+/// Retries a command on the running nodes until it succeeds.
+fn call_with_retry(cluster: &Cluster, command: &[Vec<u8>]) -> io::Result<()> {
+    poll_for("a reply", TIMEOUT, || {
         let nodes = cluster.running().into_iter();
-        let mut answers = nodes.filter_map(|node| cluster.connect(node).ok()?.call(command).ok());
-        answers
+        let mut replies = nodes.filter_map(|node| cluster.connect(node).ok()?.call(command).ok());
+        replies
             .any(|reply| !matches!(reply, Reply::Error(_)))
             .then_some(())
     })
 }
 
-/// Carries out commands that set a key or delete one, in their order; `pairs` is what there is.
-fn all_done(cluster: &Cluster, pairs: &mut Pairs, commands: Vec<Vec<Vec<u8>>>) -> io::Result<()> {
+/// Runs SET and DEL commands in order, and applies them to the model `pairs`.
+fn run_all(cluster: &Cluster, pairs: &mut Pairs, commands: Vec<Vec<Vec<u8>>>) -> io::Result<()> {
     let replies = cluster.connect(cluster.running()[0])?.pipeline(&commands)?;
     let mut has_failed = false;
     for (command, reply) in commands.into_iter().zip(replies) {
-        // What follows may be about the same key.
+        // After a failure, repeat all later commands too: they may write the same key.
         has_failed |= matches!(reply, Reply::Error(_));
         if has_failed {
-            done(cluster, &command)?;
+            call_with_retry(cluster, &command)?;
         }
         match &command[..] {
             [_, key, value] => pairs.insert(key.clone(), (value.clone(), 0)),
@@ -63,7 +63,7 @@ fn all_done(cluster: &Cluster, pairs: &mut Pairs, commands: Vec<Vec<Vec<u8>>>) -
     Ok(())
 }
 
-/// Sets keys and deletes some, for so many rounds; `pairs` is what there is.
+/// Runs `rounds` pipelines of random SET and DEL commands, and updates the model `pairs`.
 fn write(cluster: &Cluster, pairs: &mut Pairs, random: &mut Random, rounds: u64) -> io::Result<()> {
     for _ in 0..rounds {
         let commands = (0..50).map(|_| {
@@ -74,12 +74,13 @@ fn write(cluster: &Cluster, pairs: &mut Pairs, random: &mut Random, rounds: u64)
             }
         });
         let commands = commands.collect();
-        all_done(cluster, pairs, commands)?;
+        run_all(cluster, pairs, commands)?;
     }
     Ok(())
 }
 
-/// Sets a key in each range: a write waits until the archive has the keys that a FLUSHALL before it has removed there.
+/// Sets a key in every range. Each write waits until the archive has recorded the keys that an earlier FLUSHALL removed
+/// from its range.
 fn write_everywhere(cluster: &Cluster, pairs: &mut Pairs) -> io::Result<()> {
     let mut keys = BTreeMap::new();
     for number in 0_u64.. {
@@ -90,42 +91,42 @@ fn write_everywhere(cluster: &Cluster, pairs: &mut Pairs) -> io::Result<()> {
         }
     }
     let set = |key| vec![b"SET".to_vec(), key, b"here".to_vec()];
-    all_done(cluster, pairs, keys.into_values().map(set).collect())
+    run_all(cluster, pairs, keys.into_values().map(set).collect())
 }
 
-/// Removes all keys. A node removes those that it leads, which may change meanwhile.
+/// Removes all keys. FLUSHALL covers only the ranges that a node leads, and leaders may change, so this retries.
 fn flush(cluster: &Cluster) -> io::Result<()> {
-    await_some("a cluster without keys", LIMIT, || {
+    poll_for("a cluster without keys", TIMEOUT, || {
         for node in cluster.running() {
             cluster.connect(node).ok()?.call(&["FLUSHALL"]).ok()?;
         }
-        all_in(cluster).ok()?.is_empty().then_some(())
+        read_cluster(cluster).ok()?.is_empty().then_some(())
     })
 }
 
-/// A cluster whose ranges are where they are to be, and in the archives there.
-fn settled_cluster_of(nodes: usize, root: &Path, name: &str) -> io::Result<Cluster> {
-    let cluster = cluster_of(nodes, root, name)?;
-    cluster.await_settled(LIMIT)?;
+/// Starts a cluster, and waits until placement has converged and the archives contain their nodes' ranges.
+fn converged_cluster(nodes: usize, root: &Path, name: &str) -> io::Result<Cluster> {
+    let cluster = start_cluster(nodes, root, name)?;
+    cluster.await_converged(TIMEOUT)?;
     await_archives(&cluster)?;
     Ok(cluster)
 }
 
-/// The second that is now, after whose end nothing is written for a moment.
-fn moment() -> String {
+/// Returns the current second as a restore point, after sleeping so that later writes fall well after it.
+fn restore_point() -> String {
     let second = now_ms() / 1000;
     thread::sleep(Duration::from_millis(2_100));
     second.to_string()
 }
 
-/// Waits until no archive lacks what has come and gone with whole ranges. By itself a node may wait up to a minute
-/// before it rewrites its own, and copies may go while it does.
+/// Waits until no archive has a gap caused by adding or removing replicas. This forces rewrites, because a node may
+/// otherwise wait up to a minute, and repeats them, because replicas may be removed during a rewrite.
 pub fn await_archives(cluster: &Cluster) -> io::Result<()> {
     for node in cluster.running() {
         let mut client = cluster.connect(node)?;
-        await_some("an archive without a gap", LIMIT, || {
-            let begun = client.call(&["BGREWRITEAOF"]).ok()?;
-            matches!(begun, Reply::Simple(_)).then_some(())?;
+        poll_for("an archive without a gap", TIMEOUT, || {
+            let reply = client.call(&["BGREWRITEAOF"]).ok()?;
+            matches!(reply, Reply::Simple(_)).then_some(())?;
             await_info(&mut client, "aof_rewrite_in_progress", "0").ok()?;
             let gap = info(&mut client, "aof_gap_since").ok()?;
             (gap == "0").then_some(())
@@ -134,24 +135,24 @@ pub fn await_archives(cluster: &Cluster) -> io::Result<()> {
     Ok(())
 }
 
-/// A [moment] that every archive has whole. Copies that a node does not need any more go seconds after the others have come,
-/// and with each something goes that no command tells.
-fn whole_moment(cluster: &Cluster) -> io::Result<String> {
+/// Returns a [`restore_point`] at which no archive has a gap. Surplus replicas are removed seconds after their replacements
+/// are added, and each removal drops keys without a command in the AOF.
+fn gapless_restore_point(cluster: &Cluster) -> io::Result<String> {
     let gaps_and_rewrites = || -> io::Result<Vec<[String; 2]>> {
-        let of = |node| {
+        let read_node = |node| {
             let mut client = cluster.connect(node)?;
             let gap = info(&mut client, "aof_gap_since")?;
             Ok([gap, info(&mut client, "aof_rewrites")?])
         };
-        cluster.running().into_iter().map(of).collect()
+        cluster.running().into_iter().map(read_node).collect()
     };
     loop {
         await_archives(cluster)?;
         let before = gaps_and_rewrites()?;
-        let then = moment();
-        let is_whole = before.iter().all(|[gap, _]| gap == "0");
-        if is_whole && gaps_and_rewrites()? == before {
-            return Ok(then);
+        let point = restore_point();
+        let is_gapless = before.iter().all(|[gap, _]| gap == "0");
+        if is_gapless && gaps_and_rewrites()? == before {
+            return Ok(point);
         }
     }
 }
@@ -161,24 +162,23 @@ fn stop(mut cluster: Cluster) -> io::Result<()> {
     running.into_iter().try_for_each(|node| cluster.stop(node))
 }
 
-fn node(root: &Path, name: &str, number: usize) -> PathBuf {
+fn node_dir(root: &Path, name: &str, number: usize) -> PathBuf {
     root.join(name).join(format!("node-{number}"))
 }
 
-fn all_in(cluster: &Cluster) -> io::Result<Pairs> {
+fn read_cluster(cluster: &Cluster) -> io::Result<Pairs> {
     let mut pairs = Pairs::new();
     for node in cluster.running() {
-        pairs.extend(all_of(&mut cluster.connect(node)?)?);
+        pairs.extend(read_all(&mut cluster.connect(node)?)?);
     }
     Ok(pairs)
 }
 
 #[test]
-fn a_cluster_goes_back_to_a_moment_with_exactly_its_keys_whatever_its_size_then() -> io::Result<()>
-{
+fn a_point_in_time_restore_is_exact_across_membership_changes() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let mut random = Random::new(83);
-    let mut source = cluster_of(4, root.path(), "source")?;
+    let mut source = start_cluster(4, root.path(), "source")?;
     let mut pairs = random_pairs(&mut random, 3_000);
     for (key, (value, deadline_ms)) in &pairs {
         let deadline = deadline_ms.to_string().into_bytes();
@@ -186,148 +186,149 @@ fn a_cluster_goes_back_to_a_moment_with_exactly_its_keys_whatever_its_size_then(
         if *deadline_ms != 0 {
             set.extend([b"PXAT".to_vec(), deadline]);
         }
-        done(&source, &set)?;
+        call_with_retry(&source, &set)?;
     }
     write(&source, &mut pairs, &mut random, 40)?;
-    // Ranges leave nodes, whose archives still tell of their keys, and come to a new one.
+    // Ranges move to a new node. The archives of their former nodes still contain their keys.
     source.add()?;
-    source.await_settled(LIMIT)?;
+    source.await_converged(TIMEOUT)?;
     await_archives(&source)?;
     write(&source, &mut pairs, &mut random, 40)?;
-    // One archive ends here, and does not hear of what is deleted since.
+    // This node's archive ends here, so it misses later deletions.
     source.kill(1)?;
     write(&source, &mut pairs, &mut random, 40)?;
-    let (expected, then) = (pairs.clone(), moment());
+    let (expected, point) = (pairs.clone(), restore_point());
     write(&source, &mut pairs, &mut random, 40)?;
     assert_ne!(pairs, expected);
     stop(source)?;
 
-    let alone = root.path().join("alone");
+    let single_node = root.path().join("alone");
     let from = root.path().join("source");
-    let said = succeeds(&[
+    let output = run_ok(&[
         "restore",
         "--from",
-        text(&from),
+        to_str(&from),
         "--to",
-        &then,
+        &point,
         "--into",
-        text(&alone),
+        to_str(&single_node),
     ]);
     assert!(
-        said.contains(&format!(": {} keys.", expected.len())),
-        "{said}"
+        output.contains(&format!(": {} keys.", expected.len())),
+        "{output}"
     );
     assert!(
-        !said.contains("missing") && !said.contains("MISSING"),
-        "{said}"
+        !output.contains("missing") && !output.contains("MISSING"),
+        "{output}"
     );
-    assert_same(&served(&alone)?, &expected);
+    assert_same(&read_store(&single_node)?, &expected);
 
-    let into = cluster_of(3, root.path(), "into")?;
-    let port = into.address(1).port().to_string();
+    let target = start_cluster(3, root.path(), "into")?;
+    let port = target.address(1).port().to_string();
     let nodes: Vec<PathBuf> = (0..5)
-        .map(|number| node(root.path(), "source", number))
+        .map(|number| node_dir(root.path(), "source", number))
         .collect();
-    let mut arguments = vec!["restore", "--to", &then, "--port", &port, "--json"];
+    let mut args = vec!["restore", "--to", &point, "--port", &port, "--json"];
     for node in &nodes {
-        arguments.extend(["--from", text(node)]);
+        args.extend(["--from", to_str(node)]);
     }
-    let said: serde_json::Value = serde_json::from_str(&succeeds(&arguments))?;
-    assert_eq!(said["keys"], expected.len());
+    let report: serde_json::Value = serde_json::from_str(&run_ok(&args))?;
+    assert_eq!(report["keys"], expected.len());
     // A node lists only the ranges that it leads.
-    into.await_settled(LIMIT)?;
-    assert_same(&all_in(&into)?, &expected);
-    // A second time there is something that would be mixed with it.
-    let refused = fails(&arguments);
-    assert!(refused.contains("is not empty"), "{refused}");
+    target.await_converged(TIMEOUT)?;
+    assert_same(&read_cluster(&target)?, &expected);
+    // A second restore is rejected, because it would mix with the existing data.
+    let error = run_err(&args);
+    assert!(error.contains("is not empty"), "{error}");
     Ok(())
 }
 
 #[test]
-fn a_flushall_is_undone_and_done_again() -> io::Result<()> {
+fn a_cluster_is_restored_to_before_and_after_a_flushall() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let mut random = Random::new(89);
-    let source = settled_cluster_of(3, root.path(), "source")?;
+    let source = converged_cluster(3, root.path(), "source")?;
     let mut pairs = Pairs::new();
     write(&source, &mut pairs, &mut random, 40)?;
-    let (before, then) = (pairs.clone(), moment());
+    let (before, point) = (pairs.clone(), restore_point());
     flush(&source)?;
     pairs.clear();
     write_everywhere(&source, &mut pairs)?;
     write(&source, &mut pairs, &mut random, 5)?;
-    let (after, later) = (pairs.clone(), moment());
+    let (after, later) = (pairs.clone(), restore_point());
     write(&source, &mut pairs, &mut random, 5)?;
     stop(source)?;
     let from = root.path().join("source");
-    for (second, expected) in [(then, before), (later, after)] {
+    for (second, expected) in [(point, before), (later, after)] {
         let into = root.path().join(&second);
-        let arguments = ["restore", "--from", text(&from), "--to", &second];
-        succeeds(&[&arguments[..], &["--into", text(&into)]].concat());
-        assert_same(&served(&into)?, &expected);
+        let args = ["restore", "--from", to_str(&from), "--to", &second];
+        run_ok(&[&args[..], &["--into", to_str(&into)]].concat());
+        assert_same(&read_store(&into)?, &expected);
     }
     Ok(())
 }
 
 #[test]
-fn one_nodes_directory_is_called_a_part_and_what_cannot_be_had_is_refused() -> io::Result<()> {
+fn a_restore_from_too_few_nodes_is_reported_as_partial_or_rejected() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let source = settled_cluster_of(5, root.path(), "source")?;
+    let source = converged_cluster(5, root.path(), "source")?;
     let mut pairs = Pairs::new();
     write(&source, &mut pairs, &mut Random::new(97), 40)?;
-    let then = whole_moment(&source)?;
+    let point = gapless_restore_point(&source)?;
     write(&source, &mut pairs, &mut Random::new(98), 1)?;
     stop(source)?;
-    let into = |name: &str| root.path().join(name);
-    let [one, other] = [0, 1].map(|number| node(root.path(), "source", number));
+    let path_of = |name: &str| root.path().join(name);
+    let [one, other] = [0, 1].map(|number| node_dir(root.path(), "source", number));
 
-    let part = into("part");
-    let said = succeeds(&[
+    let partial = path_of("part");
+    let output = run_ok(&[
         "restore",
         "--from",
-        text(&one),
+        to_str(&one),
         "--to",
-        &then,
+        &point,
         "--into",
-        text(&part),
+        to_str(&partial),
     ]);
-    for words in [
+    for expected in [
         "Partial restore:",
         "of a cluster of 5 nodes",
         "MISSING: all keys of",
         "trilith restore --from",
     ] {
-        assert!(said.contains(words), "{said}");
+        assert!(output.contains(expected), "{output}");
     }
-    let held = served(&part)?;
-    assert!(!held.is_empty() && held.len() < pairs.len());
+    let restored = read_store(&partial)?;
+    assert!(!restored.is_empty() && restored.len() < pairs.len());
 
-    let whole = into("whole");
-    let mut arguments = vec!["restore", "--from", text(&one), "--from", text(&other)];
-    arguments.extend(["--to", &then, "--into", text(&whole)]);
-    let said = fails(&arguments);
+    let combined = path_of("whole");
+    let mut args = vec!["restore", "--from", to_str(&one), "--from", to_str(&other)];
+    args.extend(["--to", &point, "--into", to_str(&combined)]);
+    let output = run_err(&args);
     assert!(
-        said.contains("has complete data") && said.contains("--partial"),
-        "{said}"
+        output.contains("has complete data") && output.contains("--partial"),
+        "{output}"
     );
-    assert!(!whole.exists());
-    arguments.push("--partial");
-    let said = succeeds(&arguments);
-    assert!(said.contains("MISSING: all keys of"), "{said}");
-    assert!(said.contains("No data directory was given"), "{said}");
+    assert!(!combined.exists());
+    args.push("--partial");
+    let output = run_ok(&args);
+    assert!(output.contains("MISSING: all keys of"), "{output}");
+    assert!(output.contains("No data directory was given"), "{output}");
     Ok(())
 }
 
 #[test]
-fn a_node_that_a_range_has_just_come_to_names_the_others_and_gives_what_it_has() -> io::Result<()> {
+fn an_archive_with_a_gap_for_new_replicas_allows_only_a_partial_restore() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let source = settled_cluster_of(2, root.path(), "source")?;
+    let source = converged_cluster(2, root.path(), "source")?;
     let mut pairs = Pairs::new();
     write_everywhere(&source, &mut pairs)?;
     stop(source)?;
-    let one = node(root.path(), "source", 0);
-    // As the node writes it before a range comes as a whole; the next base has it.
-    let files = one.join("archive/appendonlydir");
-    let newest = fs::read_dir(&files)?
+    let data_dir = node_dir(root.path(), "source", 0);
+    // Append the annotation that a node writes before it installs a range's snapshot. Only the next base would contain that
+    // range.
+    let aof_dir = data_dir.join("archive/appendonlydir");
+    let newest = fs::read_dir(&aof_dir)?
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.extension().is_some_and(|extension| extension == "aof"))
         .max_by_key(|path| path.file_name().map(|name| (name.len(), name.to_owned())))
@@ -339,24 +340,30 @@ fn a_node_that_a_range_has_just_come_to_names_the_others_and_gives_what_it_has()
         .write_all(gap.as_bytes())?;
 
     let into = root.path().join("part");
-    let mut arguments = vec!["restore", "--from", text(&one), "--into", text(&into)];
-    let said = fails(&arguments);
-    for words in [
+    let mut args = vec![
+        "restore",
+        "--from",
+        to_str(&data_dir),
+        "--into",
+        to_str(&into),
+    ];
+    let output = run_err(&args);
+    for expected in [
         "the AOF has a gap",
         "belongs to a cluster of 2 nodes",
         "--partial",
     ] {
-        assert!(said.contains(words), "{said}");
+        assert!(output.contains(expected), "{output}");
     }
-    assert!(!said.contains("--skip-unsupported"), "{said}");
-    arguments.push("--partial");
-    let said = succeeds(&arguments);
+    assert!(!output.contains("--skip-unsupported"), "{output}");
+    args.push("--partial");
+    let output = run_ok(&args);
     assert!(
-        said.contains("MISSING: all keys of 2 ranges")
-            || said.contains("MISSING: all keys of range"),
-        "{said}"
+        output.contains("MISSING: all keys of 2 ranges")
+            || output.contains("MISSING: all keys of range"),
+        "{output}"
     );
     pairs.retain(|key, _| ![3, 17].contains(&range_of_slot(slot_of(key))));
-    assert_same(&served(&into)?, &pairs);
+    assert_same(&read_store(&into)?, &pairs);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The tools name the real cause of a failure.
+//! The tools report the root cause of a failure.
 
 use std::io;
 use std::process::Command;
@@ -6,14 +6,14 @@ use std::process::Command;
 use trilith::archive::aof::encode;
 use trilith_tests::server::{ServerOptions, binary};
 
-use crate::archive::files::{folder_of, text};
+use crate::archive::files::{to_str, write_aof};
 
-/// Runs a command, which must fail; what it said.
-fn failure_of(command: &mut Command) -> io::Result<String> {
+/// Runs a command, asserts that it exits with code 1, and returns its stderr.
+fn expect_failure(command: &mut Command) -> io::Result<String> {
     let output = command.output()?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    Ok(said)
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    Ok(stderr)
 }
 
 #[test]
@@ -25,16 +25,16 @@ fn a_full_disk_is_reported_as_such() -> io::Result<()> {
     for key in 0..4000 {
         encode::command(&mut bytes, &["SET", &key.to_string(), &value]);
     }
-    folder_of(&log, &bytes)?;
+    write_aof(&log, &bytes)?;
     for tool in [&["import"][..], &["restore", "--from"]] {
-        // A file that may not grow is as full as a disk.
+        // A file size limit simulates a full disk.
         let mut limited = Command::new("sh");
         limited.args(["-c", "trap '' XFSZ; ulimit -f 64; exec \"$@\"", "sh"]);
         limited.arg(binary()?).args(tool);
-        let said = failure_of(limited.args([text(&log), "--into", text(&node)]))?;
+        let stderr = expect_failure(limited.args([to_str(&log), "--into", to_str(&node)]))?;
         assert!(
-            said.contains("disk space") && !said.contains("UNKNOWN"),
-            "{said}"
+            stderr.contains("disk space") && !stderr.contains("UNKNOWN"),
+            "{stderr}"
         );
         assert!(!node.exists());
     }
@@ -45,20 +45,20 @@ fn a_full_disk_is_reported_as_such() -> io::Result<()> {
 fn a_wrong_missing_or_empty_password_gets_advice_on_passwords() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let log = root.path().join("log");
-    folder_of(&log, &[])?;
+    write_aof(&log, &[])?;
     let server = ServerOptions::default().start(&root.path().join("node"))?;
     let mut client = server.connect()?;
     client.call(&["CONFIG", "SET", "requirepass", "secret"])?;
-    let at = server.address().to_string();
+    let address = server.address().to_string();
     for (password, code) in [("wrong", "WRONGPASS"), ("", "NOAUTH")] {
-        for tool in [["import", text(&log)], ["cluster", "status"]] {
+        for tool in [["import", to_str(&log)], ["cluster", "status"]] {
             let mut command = Command::new(binary()?);
-            command.args(tool).args(["--at", &at]);
+            command.args(tool).args(["--at", &address]);
             command.env_remove("REDISCLI_AUTH");
-            let said = failure_of(command.env("TRILITH_PASSWORD", password))?;
+            let stderr = expect_failure(command.env("TRILITH_PASSWORD", password))?;
             assert!(
-                said.contains(code) && said.contains("set TRILITH_PASSWORD"),
-                "{said}"
+                stderr.contains(code) && stderr.contains("set TRILITH_PASSWORD"),
+                "{stderr}"
             );
         }
     }

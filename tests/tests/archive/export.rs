@@ -1,4 +1,4 @@
-//! A node's keys on their way to Redis and back.
+//! Exports to Redis, and imports from it.
 
 use std::io;
 use std::path::Path;
@@ -10,29 +10,33 @@ use trilith_tests::cluster::ClusterOptions;
 use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::server::ServerOptions;
 
-use crate::archive::files::{encoded, fails, folder_of, served, succeeds, text};
-use crate::archive::keys::{Pairs, all_of, assert_same, random_pairs};
-use crate::archive::tools::{check_aof, stop};
+use crate::archive::files::{encode_aof, read_store, run_err, run_ok, to_str, write_aof};
+use crate::archive::keys::{Pairs, assert_same, random_pairs, read_all};
+use crate::archive::redis_tools::{check_aof, stop};
 
-/// A node's directory with these keys.
-fn node(root: &Path, random: &mut Random, pairs: &Pairs) -> io::Result<std::path::PathBuf> {
+/// Creates a data directory that contains `pairs`.
+fn create_data_dir(
+    root: &Path,
+    random: &mut Random,
+    pairs: &Pairs,
+) -> io::Result<std::path::PathBuf> {
     let (log, node) = (root.join("log"), root.join("node"));
-    folder_of(&log, &encoded(random, pairs))?;
-    succeeds(&["import", text(&log), "--into", text(&node)]);
+    write_aof(&log, &encode_aof(random, pairs))?;
+    run_ok(&["import", to_str(&log), "--into", to_str(&node)]);
     Ok(node)
 }
 
 #[test]
-fn what_is_exported_is_loaded_by_redis() -> io::Result<()> {
+fn redis_loads_exported_rdb_and_aof_files() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
     let root = tempfile::tempdir()?;
     let mut random = Random::new(31);
     let pairs = random_pairs(&mut random, 20_000);
-    let node = node(root.path(), &mut random, &pairs)?;
+    let node = create_data_dir(root.path(), &mut random, &pairs)?;
     let rdb = root.path().join("dump.rdb");
-    succeeds(&["export", "--from", text(&node), "--to", text(&rdb)]);
+    run_ok(&["export", "--from", to_str(&node), "--to", to_str(&rdb)]);
     assert!(
         Command::new("redis-check-rdb")
             .arg(&rdb)
@@ -41,34 +45,34 @@ fn what_is_exported_is_loaded_by_redis() -> io::Result<()> {
             .success()
     );
     let redis = RedisServer::start(root.path(), &[""; 0])?;
-    assert_same(&all_of(&mut redis.connect()?)?, &pairs);
+    assert_same(&read_all(&mut redis.connect()?)?, &pairs);
     stop(&redis)?;
 
-    let folder = root.path().join("as-log");
-    succeeds(&[
+    let dir = root.path().join("as-log");
+    run_ok(&[
         "export",
         "--from",
-        text(&node),
+        to_str(&node),
         "--to",
-        text(&folder),
+        to_str(&dir),
         "--rdb-version",
         "10",
     ]);
-    let manifest = folder.join("appendonlydir/appendonly.aof.manifest");
+    let manifest = dir.join("appendonlydir/appendonly.aof.manifest");
     assert!(check_aof(&[], &manifest)?.status.success());
-    let redis = RedisServer::start(&folder, &["--appendonly", "yes"])?;
-    assert_same(&all_of(&mut redis.connect()?)?, &pairs);
+    let redis = RedisServer::start(&dir, &["--appendonly", "yes"])?;
+    assert_same(&read_all(&mut redis.connect()?)?, &pairs);
     stop(&redis)?;
 
-    // What was there is not written over, and the node is as it was.
-    let said = fails(&["export", "--from", text(&node), "--to", text(&rdb)]);
-    assert!(said.contains("already exists"), "{said}");
-    assert_same(&served(&node)?, &pairs);
+    // An existing file is not overwritten, and the data directory is unchanged.
+    let error = run_err(&["export", "--from", to_str(&node), "--to", to_str(&rdb)]);
+    assert!(error.contains("already exists"), "{error}");
+    assert_same(&read_store(&node)?, &pairs);
     Ok(())
 }
 
 #[test]
-fn a_running_server_takes_what_is_imported() -> io::Result<()> {
+fn an_aof_is_imported_into_a_running_server() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
@@ -76,30 +80,36 @@ fn a_running_server_takes_what_is_imported() -> io::Result<()> {
     let mut random = Random::new(37);
     let pairs = random_pairs(&mut random, 5000);
     let log = root.path().join("log");
-    folder_of(&log, &encoded(&mut random, &pairs))?;
+    write_aof(&log, &encode_aof(&mut random, &pairs))?;
     let server = ServerOptions::default().start(&root.path().join("data"))?;
     let port = server.address().port().to_string();
-    succeeds(&["import", text(&log), "--port", &port]);
-    assert_same(&all_of(&mut server.connect()?)?, &pairs);
+    run_ok(&["import", to_str(&log), "--port", &port]);
+    assert_same(&read_all(&mut server.connect()?)?, &pairs);
 
-    // A FLUSHALL in the source is not meant for what the server holds.
+    // A FLUSHALL in the source must not erase the target's data by default.
     let flushing = root.path().join("flushing");
     let mut bytes = Vec::new();
     trilith::archive::aof::encode::flush_all(&mut bytes);
-    folder_of(&flushing, &bytes)?;
-    let said = fails(&["import", text(&flushing), "--port", &port]);
-    assert!(said.contains("--allow-flush"), "{said}");
-    assert_same(&all_of(&mut server.connect()?)?, &pairs);
-    succeeds(&["import", text(&flushing), "--port", &port, "--allow-flush"]);
-    assert_same(&all_of(&mut server.connect()?)?, &Pairs::new());
+    write_aof(&flushing, &bytes)?;
+    let error = run_err(&["import", to_str(&flushing), "--port", &port]);
+    assert!(error.contains("--allow-flush"), "{error}");
+    assert_same(&read_all(&mut server.connect()?)?, &pairs);
+    run_ok(&[
+        "import",
+        to_str(&flushing),
+        "--port",
+        &port,
+        "--allow-flush",
+    ]);
+    assert_same(&read_all(&mut server.connect()?)?, &Pairs::new());
     server.terminate(Duration::from_secs(30))?;
-    let said = fails(&["import", text(&log), "--port", &port]);
-    assert!(said.contains("cannot reach the server"), "{said}");
+    let error = run_err(&["import", to_str(&log), "--port", &port]);
+    assert!(error.contains("cannot reach the server"), "{error}");
     Ok(())
 }
 
 #[test]
-fn a_snapshot_of_redis_is_imported() -> io::Result<()> {
+fn a_redis_snapshot_is_imported() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
@@ -119,23 +129,23 @@ fn a_snapshot_of_redis_is_imported() -> io::Result<()> {
     client.call(&["SAVE"])?;
     stop(&redis)?;
     let (rdb, into) = (root.path().join("dump.rdb"), root.path().join("into"));
-    let said = fails(&["import", text(&rdb), "--into", text(&into)]);
+    let error = run_err(&["import", to_str(&rdb), "--into", to_str(&into)]);
     assert!(
-        said.contains("database 16") && said.contains("at offset"),
-        "{said}"
+        error.contains("database 16") && error.contains("at offset"),
+        "{error}"
     );
-    let json = succeeds(&[
+    let json = run_ok(&[
         "import",
-        text(&rdb),
+        to_str(&rdb),
         "--into",
-        text(&into),
+        to_str(&into),
         "--skip-unsupported",
         "--json",
     ]);
     let report: serde_json::Value = serde_json::from_str(&json)?;
     assert_eq!(report["skipped"], serde_json::json!({ "database 16": 1 }));
     assert_eq!(report["keys"], 3000);
-    assert_same(&served(&into)?, &pairs);
+    assert_same(&read_store(&into)?, &pairs);
     Ok(())
 }
 
@@ -144,20 +154,20 @@ fn an_import_into_a_cluster_counts_the_keys_of_all_nodes() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let mut random = Random::new(43);
     let pairs = random_pairs(&mut random, 1000);
-    let node = node(root.path(), &mut random, &pairs)?;
+    let node = create_data_dir(root.path(), &mut random, &pairs)?;
     let rdb = root.path().join("keys.rdb");
-    succeeds(&["export", "--from", text(&node), "--to", text(&rdb)]);
-    let folder = root.path().join("cluster");
-    std::fs::create_dir(&folder)?;
-    // Each key is on one of them.
+    run_ok(&["export", "--from", to_str(&node), "--to", to_str(&rdb)]);
+    let dir = root.path().join("cluster");
+    std::fs::create_dir(&dir)?;
+    // No replication: each key is on exactly one node.
     let cluster = ClusterOptions::default()
         .nodes(2)
         .quorum(1, 1, 1)
-        .start(&folder)?;
-    let at = cluster.address(0).to_string();
-    // Commands, and a snapshot.
+        .start(&dir)?;
+    let address = cluster.address(0).to_string();
+    // First an AOF, then an RDB snapshot.
     for source in [root.path().join("log"), rdb] {
-        let json = succeeds(&["import", text(&source), "--at", &at, "--json"]);
+        let json = run_ok(&["import", to_str(&source), "--at", &address, "--json"]);
         let report: serde_json::Value = serde_json::from_str(&json)?;
         assert_eq!(report["keys"], 1000, "{json}");
     }

@@ -1,4 +1,4 @@
-//! Folders of append-only files as our encoder writes them, and the program on them.
+//! Helpers that write AOF directories with Trilith's encoder, and run the `trilith` program.
 
 use std::fs;
 use std::io;
@@ -9,42 +9,41 @@ use trilith::archive::aof::{File, Kind, Manifest, Positions, encode, names};
 use trilith::random::Random;
 use trilith_tests::server::{Server, ServerOptions, binary};
 
-use crate::archive::keys::{Pairs, all_of};
+use crate::archive::keys::{Pairs, read_all};
 
-/// Runs the program.
-pub fn trilith(arguments: &[&str]) -> Output {
+pub fn run_trilith(args: &[&str]) -> Output {
     let binary = binary().expect("the binary is built");
     let output = Command::new(binary)
-        .args(arguments)
+        .args(args)
         .stdin(Stdio::null())
         .output();
-    output.expect("it runs")
+    output.expect("the program starts")
 }
 
-/// Runs the program, which must succeed; what it printed.
-pub fn succeeds(arguments: &[&str]) -> String {
-    let output = trilith(arguments);
+/// Runs `trilith`, asserts that it succeeds, and returns its stdout.
+pub fn run_ok(args: &[&str]) -> String {
+    let output = run_trilith(args);
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {error}");
-    String::from_utf8(output.stdout).expect("it prints text")
+    assert!(output.status.success(), "{args:?}: {error}");
+    String::from_utf8(output.stdout).expect("the output is UTF-8")
 }
 
-/// Runs the program, which must fail; what it said.
-pub fn fails(arguments: &[&str]) -> String {
-    let output = trilith(arguments);
-    assert_eq!(output.status.code(), Some(1), "{arguments:?}");
-    String::from_utf8(output.stderr).expect("it prints text")
+/// Runs `trilith`, asserts that it exits with code 1, and returns its stderr.
+pub fn run_err(args: &[&str]) -> String {
+    let output = run_trilith(args);
+    assert_eq!(output.status.code(), Some(1), "{args:?}");
+    String::from_utf8(output.stderr).expect("the output is UTF-8")
 }
 
-/// A path as an argument.
-pub fn text(path: &Path) -> &str {
-    path.to_str().expect("paths of tests are text")
+/// Converts a path to a command-line argument.
+pub fn to_str(path: &Path) -> &str {
+    path.to_str().expect("test paths are UTF-8")
 }
 
-/// Serves a directory; everything that it holds.
-pub fn served(directory: &Path) -> io::Result<Pairs> {
+/// Starts a server on a data directory and reads all of its string keys.
+pub fn read_store(directory: &Path) -> io::Result<Pairs> {
     let server = ServerOptions::default().start(directory)?;
-    let pairs = all_of(&mut server.connect()?)?;
+    let pairs = read_all(&mut server.connect()?)?;
     stop(server)?;
     Ok(pairs)
 }
@@ -55,23 +54,23 @@ fn stop(server: Server) -> io::Result<()> {
     Ok(())
 }
 
-/// A folder with a manifest of one incremental file that holds `bytes`.
-pub fn folder_of(root: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
-    let folder = root.join(names::DIRECTORY);
-    fs::create_dir_all(&folder)?;
+/// Creates an AOF directory with one incremental file that contains `bytes`. Returns the manifest's path.
+pub fn write_aof(root: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
+    let dir = root.join(names::DIRECTORY);
+    fs::create_dir_all(&dir)?;
     let increment = File::new(names::incremental(1), 1, Kind::Incremental);
     let manifest = Manifest {
         incrementals: vec![increment],
         ..Manifest::default()
     };
-    fs::write(folder.join(names::incremental(1)), bytes)?;
-    let path = folder.join(names::manifest_name(names::STEM));
+    fs::write(dir.join(names::incremental(1)), bytes)?;
+    let path = dir.join(names::manifest_name(names::STEM));
     fs::write(&path, manifest.encode())?;
     Ok(path)
 }
 
-/// Pairs as commands, with keys that came and went, and every annotation there is.
-pub fn encoded(random: &mut Random, pairs: &Pairs) -> Vec<u8> {
+/// Encodes `pairs` as an AOF, mixed with overwritten and deleted keys, timestamps and log positions.
+pub fn encode_aof(random: &mut Random, pairs: &Pairs) -> Vec<u8> {
     let mut out = Vec::new();
     let positions = Positions::from_iter((0..257).map(|range| (range, random.next())));
     positions.encode_all(&mut out);

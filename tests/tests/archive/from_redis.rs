@@ -1,4 +1,4 @@
-//! What redis-server writes, loaded by us.
+//! Imports of files that redis-server has written.
 
 use std::io;
 use std::path::Path;
@@ -8,50 +8,52 @@ use trilith::random::Random;
 use trilith_tests::Client;
 use trilith_tests::redis::{RedisServer, version};
 
-use crate::archive::files::{fails, served, succeeds, text};
-use crate::archive::keys::{all_of, assert_same, bytes, now_ms};
-use crate::archive::tools::stop;
+use crate::archive::files::{read_store, run_err, run_ok, to_str};
+use crate::archive::keys::{assert_same, now_ms, random_bytes, read_all};
+use crate::archive::redis_tools::stop;
 
-/// Does what clients do with strings, transactions included.
-fn work(client: &mut Client, random: &mut Random, rounds: usize) -> io::Result<()> {
-    let soon = now_ms() + 3_600_000;
+/// Runs random string commands, including transactions.
+fn run_workload(client: &mut Client, random: &mut Random, rounds: usize) -> io::Result<()> {
+    let in_one_hour_ms = now_ms() + 3_600_000;
     let mut pipeline: Vec<Vec<Vec<u8>>> = Vec::new();
     for _ in 0..rounds {
         let key = format!("key:{}", random.below(3000)).into_bytes();
         let other = format!("key:{}", random.below(3000)).into_bytes();
         let number = format!("number:{}", random.below(100)).into_bytes();
-        let value = bytes(random, 50);
-        let at = (soon + random.below(1 << 32)).to_string().into_bytes();
-        let word = |word: &str| word.as_bytes().to_vec();
-        let set = vec![word("SET"), key.clone(), value.clone()];
+        let value = random_bytes(random, 50);
+        let deadline = (in_one_hour_ms + random.below(1 << 32))
+            .to_string()
+            .into_bytes();
+        let arg = |arg: &str| arg.as_bytes().to_vec();
+        let set = vec![arg("SET"), key.clone(), value.clone()];
         let command = match random.below(24) {
-            0 => vec![word("SET"), key, value, word("PXAT"), at],
-            1 => vec![word("SET"), key, value, word("EX"), word("5000")],
-            2 => vec![word("PEXPIREAT"), key, at],
-            3 => vec![word("EXPIRE"), key, word("4000"), word("NX")],
-            4 => vec![word("PERSIST"), key],
-            5 => vec![word("APPEND"), key, value],
-            6 => vec![word("SETRANGE"), key, word("7"), value],
-            7 => vec![word("INCRBY"), number, word("7")],
-            8 => vec![word("INCRBYFLOAT"), number, word("10")],
-            9 => vec![word("MSET"), key, value.clone(), other, value],
-            10 => vec![word("DEL"), key, other],
-            11 => vec![word("SET"), key, value, word("KEEPTTL")],
-            12 => vec![word("GETEX"), key, word("EX"), word("7000")],
-            13 => vec![word("GETDEL"), key],
-            14 => vec![word("COPY"), key, other, word("REPLACE")],
+            0 => vec![arg("SET"), key, value, arg("PXAT"), deadline],
+            1 => vec![arg("SET"), key, value, arg("EX"), arg("5000")],
+            2 => vec![arg("PEXPIREAT"), key, deadline],
+            3 => vec![arg("EXPIRE"), key, arg("4000"), arg("NX")],
+            4 => vec![arg("PERSIST"), key],
+            5 => vec![arg("APPEND"), key, value],
+            6 => vec![arg("SETRANGE"), key, arg("7"), value],
+            7 => vec![arg("INCRBY"), number, arg("7")],
+            8 => vec![arg("INCRBYFLOAT"), number, arg("10")],
+            9 => vec![arg("MSET"), key, value.clone(), other, value],
+            10 => vec![arg("DEL"), key, other],
+            11 => vec![arg("SET"), key, value, arg("KEEPTTL")],
+            12 => vec![arg("GETEX"), key, arg("EX"), arg("7000")],
+            13 => vec![arg("GETDEL"), key],
+            14 => vec![arg("COPY"), key, other, arg("REPLACE")],
             15 => {
                 pipeline.push(set);
-                vec![word("RENAME"), key, other]
+                vec![arg("RENAME"), key, other]
             }
-            16 => vec![word("SETBIT"), key, word("100"), word("1")],
-            17 => vec![word("MSETNX"), key, value.clone(), other, value],
-            18 => vec![word("SET"), key, value, word("XX"), word("GET")],
+            16 => vec![arg("SETBIT"), key, arg("100"), arg("1")],
+            17 => vec![arg("MSETNX"), key, value.clone(), other, value],
+            18 => vec![arg("SET"), key, value, arg("XX"), arg("GET")],
             19 => {
-                pipeline.extend([vec![word("MULTI")], set, vec![word("APPEND"), other, value]]);
-                vec![word("EXEC")]
+                pipeline.extend([vec![arg("MULTI")], set, vec![arg("APPEND"), other, value]]);
+                vec![arg("EXEC")]
             }
-            20 => vec![word("SELECT"), word("0")],
+            20 => vec![arg("SELECT"), arg("0")],
             _ => set,
         };
         pipeline.push(command);
@@ -64,11 +66,11 @@ fn work(client: &mut Client, random: &mut Random, rounds: usize) -> io::Result<(
     Ok(())
 }
 
-/// Waits until a rewrite that was asked for is done.
-fn await_rewrite(client: &mut Client) -> io::Result<()> {
+/// Starts an AOF rewrite and waits for it to finish.
+fn rewrite_aof(client: &mut Client) -> io::Result<()> {
     client.call(&["BGREWRITEAOF"])?;
-    let limit = std::time::Duration::from_secs(30);
-    trilith_tests::cluster::await_some("the rewrite", limit, || {
+    let timeout = std::time::Duration::from_secs(30);
+    trilith_tests::cluster::poll_for("the rewrite", timeout, || {
         let reply = client.call(&["INFO", "persistence"]).ok()?;
         let trilith_tests::Reply::Bulk(info) = reply else {
             return None;
@@ -80,7 +82,7 @@ fn await_rewrite(client: &mut Client) -> io::Result<()> {
     })
 }
 
-fn is_imported(root: &Path, preamble: &str) -> io::Result<()> {
+fn assert_imports(root: &Path, preamble: &str) -> io::Result<()> {
     let settings = [
         "--appendonly",
         "yes",
@@ -96,47 +98,47 @@ fn is_imported(root: &Path, preamble: &str) -> io::Result<()> {
     let redis = RedisServer::start(&from, &settings)?;
     let mut client = redis.connect()?;
     let mut random = Random::new(preamble.len() as u64);
-    work(&mut client, &mut random, 20_000)?;
-    await_rewrite(&mut client)?;
-    work(&mut client, &mut random, 20_000)?;
-    let expected = all_of(&mut client)?;
+    run_workload(&mut client, &mut random, 20_000)?;
+    rewrite_aof(&mut client)?;
+    run_workload(&mut client, &mut random, 20_000)?;
+    let expected = read_all(&mut client)?;
     assert!(expected.len() > 1000);
     stop(&redis)?;
     let into = root.join("trilith");
-    succeeds(&["import", text(&from), "--into", text(&into)]);
-    assert_same(&served(&into)?, &expected);
+    run_ok(&["import", to_str(&from), "--into", to_str(&into)]);
+    assert_same(&read_store(&into)?, &expected);
     Ok(())
 }
 
 #[test]
-fn a_directory_of_redis_with_a_snapshot_as_its_base_is_imported() -> io::Result<()> {
+fn a_redis_aof_with_an_rdb_base_is_imported() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
-    is_imported(tempfile::tempdir()?.path(), "yes")
+    assert_imports(tempfile::tempdir()?.path(), "yes")
 }
 
 #[test]
-fn a_directory_of_redis_with_commands_as_its_base_is_imported() -> io::Result<()> {
+fn a_redis_aof_with_a_base_of_commands_is_imported() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
-    is_imported(tempfile::tempdir()?.path(), "no")
+    assert_imports(tempfile::tempdir()?.path(), "no")
 }
 
-/// The files of a log behind each other, in order: one file, as Redis wrote it before version 7.
-fn joined(folder: &Path) -> io::Result<Vec<u8>> {
-    let text = std::fs::read(folder.join("appendonly.aof.manifest"))?;
+/// Concatenates a multi-part AOF into the single file that Redis wrote before version 7.
+fn concat_aof(dir: &Path) -> io::Result<Vec<u8>> {
+    let text = std::fs::read(dir.join("appendonly.aof.manifest"))?;
     let manifest = Manifest::decode(&text).map_err(io::Error::other)?;
     let mut all = Vec::new();
     for file in manifest.newest_chain().files() {
-        all.extend(std::fs::read(folder.join(&file.name))?);
+        all.extend(std::fs::read(dir.join(&file.name))?);
     }
     Ok(all)
 }
 
 #[test]
-fn a_file_of_commands_that_begins_with_a_snapshot_is_imported() -> io::Result<()> {
+fn a_single_file_aof_with_an_rdb_preamble_is_imported() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
@@ -144,25 +146,25 @@ fn a_file_of_commands_that_begins_with_a_snapshot_is_imported() -> io::Result<()
     let redis = RedisServer::start(root.path(), &["--appendonly", "yes", "--appendfsync", "no"])?;
     let mut client = redis.connect()?;
     let mut random = Random::new(53);
-    work(&mut client, &mut random, 5000)?;
-    await_rewrite(&mut client)?;
-    work(&mut client, &mut random, 5000)?;
-    let expected = all_of(&mut client)?;
+    run_workload(&mut client, &mut random, 5000)?;
+    rewrite_aof(&mut client)?;
+    run_workload(&mut client, &mut random, 5000)?;
+    let expected = read_all(&mut client)?;
     stop(&redis)?;
-    let bytes = joined(&root.path().join("appendonlydir"))?;
+    let bytes = concat_aof(&root.path().join("appendonlydir"))?;
     assert!(bytes.starts_with(b"REDIS"));
     let (file, into) = (root.path().join("old.aof"), root.path().join("into"));
-    // And its tail is torn.
+    // Add a torn tail as well.
     std::fs::write(&file, [&bytes[..], b"*3\r\n$3\r\nSET"].concat())?;
-    let said = succeeds(&["import", text(&file), "--into", text(&into)]);
-    assert!(said.contains("ends within a command"), "{said}");
-    assert_same(&served(&into)?, &expected);
-    fails(&["check-archive", text(&file)]);
+    let output = run_ok(&["import", to_str(&file), "--into", to_str(&into)]);
+    assert!(output.contains("ends within a command"), "{output}");
+    assert_same(&read_store(&into)?, &expected);
+    run_err(&["check-archive", to_str(&file)]);
     Ok(())
 }
 
 #[test]
-fn what_is_not_held_is_an_error_that_names_it_or_is_passed_over_and_counted() -> io::Result<()> {
+fn unsupported_data_is_reported_as_an_error_or_skipped_and_counted() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
@@ -175,27 +177,27 @@ fn what_is_not_held_is_an_error_that_names_it_or_is_passed_over_and_counted() ->
     client.call(&["SET", "elsewhere", "1"])?;
     client.call(&["SELECT", "0"])?;
     client.call(&["APPEND", "a", "3"])?;
-    let expected = all_of(&mut client)?;
+    let expected = read_all(&mut client)?;
     stop(&redis)?;
     let into = root.path().join("trilith");
-    let said = fails(&["import", text(root.path()), "--into", text(&into)]);
+    let error = run_err(&["import", to_str(root.path()), "--into", to_str(&into)]);
     assert!(
-        said.contains("database 30") && said.contains("at offset"),
-        "{said}"
+        error.contains("database 30") && error.contains("at offset"),
+        "{error}"
     );
-    assert!(said.contains("--skip-unsupported"), "{said}");
+    assert!(error.contains("--skip-unsupported"), "{error}");
     assert!(!into.exists(), "nothing is left behind");
-    let json = succeeds(&[
+    let json = run_ok(&[
         "import",
-        text(root.path()),
+        to_str(root.path()),
         "--into",
-        text(&into),
+        to_str(&into),
         "--skip-unsupported",
         "--json",
     ]);
     let report: serde_json::Value = serde_json::from_str(&json)?;
     let skipped = serde_json::json!({ "database 30": 1 });
     assert_eq!(report["skipped"], skipped, "{json}");
-    assert_same(&served(&into)?, &expected);
+    assert_same(&read_store(&into)?, &expected);
     Ok(())
 }

@@ -1,19 +1,19 @@
-//! Libraries of functions come back by every way that keys do.
+//! Restore and recovery bring back function libraries along with the keys.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use crate::archive::files::{succeeds, text};
+use crate::archive::files::{run_ok, to_str};
 use crate::archive::keys::now_ms;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn load(client: &mut Client, name: &str) -> io::Result<()> {
+fn load_library(client: &mut Client, name: &str) -> io::Result<()> {
     let code =
         format!("#!lua name={name}\nredis.register_function('{name}', function() return 1 end)");
     assert_eq!(
@@ -23,7 +23,7 @@ fn load(client: &mut Client, name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Which of the tests' functions a server has.
+/// Returns the test functions that the server can call.
 fn functions(server: &Server) -> io::Result<Vec<&'static str>> {
     let mut client = server.connect()?;
     let mut found = Vec::new();
@@ -35,48 +35,52 @@ fn functions(server: &Server) -> io::Result<Vec<&'static str>> {
     Ok(found)
 }
 
-/// A stopped node that had `early` in its base and its snapshot, and replaced it by `late` after the returned second.
+/// Creates a data directory whose AOF base and snapshot contain the library `early`, which `late` replaces after the
+/// returned second.
 fn stopped_node(root: &Path) -> io::Result<(PathBuf, String)> {
     let data = root.join("data");
     let server = ServerOptions::default()
         .arguments(["--save", ""])
         .start(&data)?;
     let mut client = server.connect()?;
-    load(&mut client, "early")?;
+    load_library(&mut client, "early")?;
     client.call(&["SET", "key", "value"])?;
     assert_eq!(client.call(&["SAVE"])?, Reply::ok());
     client.call(&["BGREWRITEAOF"])?;
     let base = data.join("archive/appendonlydir/appendonly.aof.2.base.rdb");
-    await_some("a second base", LIMIT, || base.exists().then_some(()))?;
+    poll_for("a second base", TIMEOUT, || base.exists().then_some(()))?;
     assert_eq!(client.call(&["SAVE"])?, Reply::ok());
-    // A restore by ranges skips what comes before a FLUSHALL.
+    // A range-by-range restore skips the commands before a FLUSHALL.
     client.call(&["FLUSHALL"])?;
     let second = now_ms() / 1000;
-    await_some("the next second", LIMIT, || {
+    poll_for("the next second", TIMEOUT, || {
         (now_ms() / 1000 > second).then_some(())
     })?;
     client.call(&["FUNCTION", "DELETE", "early"])?;
-    load(&mut client, "late")?;
-    assert!(server.terminate(LIMIT)?.success());
+    load_library(&mut client, "late")?;
+    assert!(server.terminate(TIMEOUT)?.success());
     Ok((data, second.to_string()))
 }
 
 #[test]
-fn restore_and_recovery_bring_the_functions_of_their_moment() -> io::Result<()> {
+fn restore_and_recovery_load_the_functions_as_of_the_restore_point() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let (data, second) = stopped_node(root.path())?;
     let dump = data.join("archive/dump.rdb");
     let mut count = 0;
-    let mut assert_restores = |from: &[&Path], more: &[&str], expected: &str| {
+    let mut assert_restores = |from: &[&Path], extra_args: &[&str], expected: &str| {
         count += 1;
         let into = root.path().join(format!("restored-{count}"));
-        let mut arguments = vec!["restore", "--into", text(&into)];
-        arguments.extend(from.iter().flat_map(|from| ["--from", text(from)]));
-        arguments.extend(more);
-        let said = succeeds(&arguments);
-        assert!(said.contains(&format!("libraries: {expected}.")), "{said}");
+        let mut args = vec!["restore", "--into", to_str(&into)];
+        args.extend(from.iter().flat_map(|from| ["--from", to_str(from)]));
+        args.extend(extra_args);
+        let output = run_ok(&args);
+        assert!(
+            output.contains(&format!("libraries: {expected}.")),
+            "{output}"
+        );
         let found = functions(&Server::start(&into)?)?;
-        assert_eq!(found, [expected], "{arguments:?}");
+        assert_eq!(found, [expected], "{args:?}");
         io::Result::Ok(())
     };
     // Several directories are restored as a cluster, range by range.

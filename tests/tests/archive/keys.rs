@@ -1,4 +1,4 @@
-//! Keys of every kind, and whether a server has them.
+//! Generates random string keys, and compares them with a server's contents.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,21 +7,21 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use trilith::random::Random;
 use trilith_tests::{Client, Reply};
 
-/// How many are asked for at once.
-const BATCH: usize = 1000;
+/// The number of keys read per pipeline.
+const PIPELINE_LEN: usize = 1000;
 
-/// Keys, their values and when they expire, in milliseconds; 0 is never.
+/// Maps each key to its value and its expiry time in Unix milliseconds (0 for none).
 pub type Pairs = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
-/// The time by the machine's clock.
+/// Returns the Unix time in milliseconds.
 pub fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default().as_millis() as u64
 }
 
-/// Some bytes.
-pub fn bytes(random: &mut Random, most: u64) -> Vec<u8> {
-    let length = random.below(most + 1);
+/// Generates a decimal number, or up to `max_len` repeated or random bytes.
+pub fn random_bytes(random: &mut Random, max_len: u64) -> Vec<u8> {
+    let length = random.below(max_len + 1);
     match random.below(3) {
         0 => random.next().to_string().into_bytes(),
         1 => vec![b'a' + random.below(26) as u8; length as usize],
@@ -29,7 +29,7 @@ pub fn bytes(random: &mut Random, most: u64) -> Vec<u8> {
     }
 }
 
-/// So many random keys, binary ones too; a third expires, none before tomorrow.
+/// Generates `count` random keys, some binary. A third have an expiry time, at least a day from now.
 pub fn random_pairs(random: &mut Random, count: usize) -> Pairs {
     let tomorrow = now_ms() + 86_400_000;
     let mut pairs = Pairs::new();
@@ -39,21 +39,21 @@ pub fn random_pairs(random: &mut Random, count: usize) -> Pairs {
             _ => 0,
         };
         let value = match random.below(10_000) {
-            0 => bytes(random, 300_000),
-            _ => bytes(random, 60),
+            0 => random_bytes(random, 300_000),
+            _ => random_bytes(random, 60),
         };
-        pairs.insert(bytes(random, 40), (value, deadline_ms));
+        pairs.insert(random_bytes(random, 40), (value, deadline_ms));
     }
     pairs
 }
 
-/// Everything that a server holds, its deadlines included.
-pub fn all_of(client: &mut Client) -> io::Result<Pairs> {
+/// Reads all string keys of a server, with their expiry times.
+pub fn read_all(client: &mut Client) -> io::Result<Pairs> {
     let Reply::Array(keys) = client.call(&["KEYS", "*"])? else {
         return Err(io::Error::other("KEYS has no list"));
     };
     let mut pairs = Pairs::new();
-    for keys in keys.chunks(BATCH) {
+    for keys in keys.chunks(PIPELINE_LEN) {
         let keys: Vec<Vec<u8>> = keys
             .iter()
             .filter_map(|key| match key {
@@ -61,19 +61,19 @@ pub fn all_of(client: &mut Client) -> io::Result<Pairs> {
                 _ => None,
             })
             .collect();
-        let ask = |name: &'static str| -> Vec<Vec<Vec<u8>>> {
+        let commands = |name: &'static str| -> Vec<Vec<Vec<u8>>> {
             keys.iter()
                 .map(|key| vec![name.into(), key.clone()])
                 .collect()
         };
-        let values = client.pipeline(&ask("GET"))?;
-        let deadlines = client.pipeline(&ask("PEXPIRETIME"))?;
+        let values = client.pipeline(&commands("GET"))?;
+        let deadlines = client.pipeline(&commands("PEXPIRETIME"))?;
         for (key, replies) in keys.into_iter().zip(values.into_iter().zip(deadlines)) {
             match replies {
                 (Reply::Bulk(value), Reply::Integer(deadline)) => {
                     pairs.insert(key, (value, u64::try_from(deadline).unwrap_or(0)));
                 }
-                // Of another type, or it has expired meanwhile.
+                // The key is not a string, or has expired since KEYS.
                 (Reply::Error(_) | Reply::Nil, _) => {}
                 other => return Err(io::Error::other(format!("{other:?}"))),
             }
@@ -82,16 +82,16 @@ pub fn all_of(client: &mut Client) -> io::Result<Pairs> {
     Ok(pairs)
 }
 
-/// Fails at the first key that is not as it should be.
+/// Panics at the first key that differs.
 #[track_caller]
 pub fn assert_same(found: &Pairs, expected: &Pairs) {
     for (key, pair) in expected {
-        let is = found.get(key);
-        assert_eq!(is, Some(pair), "key {}", key.escape_ascii());
+        let actual = found.get(key);
+        assert_eq!(actual, Some(pair), "key {}", key.escape_ascii());
     }
-    let more = found.keys().find(|key| !expected.contains_key(*key));
+    let extra_key = found.keys().find(|key| !expected.contains_key(*key));
     assert_eq!(
-        more,
+        extra_key,
         None,
         "{} keys instead of {}",
         found.len(),

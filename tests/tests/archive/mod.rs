@@ -1,21 +1,21 @@
-//! The archive with Redis's own programs: what we write is read by them, and what they write by us.
+//! Archive interoperability: Redis's programs read Trilith's files, and Trilith reads Redis's.
 
 mod backup;
+mod check_archive;
 mod cluster;
-mod commands;
 mod errors;
 mod export;
 pub mod files;
 mod from_redis;
 mod functions;
+mod in_memory;
 mod keys;
 pub mod live;
-mod map;
 mod memory;
-mod newest;
+mod point_in_time;
 mod read_only;
 mod recovery;
-mod seconds;
+mod redis_tools;
+mod source_choice;
 mod to_redis;
-mod tools;
 pub mod types;

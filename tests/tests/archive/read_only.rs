@@ -1,4 +1,4 @@
-//! A node's directory on a file system that cannot be written to.
+//! Data directories on a read-only file system.
 
 use std::io;
 use std::path::Path;
@@ -8,11 +8,12 @@ use trilith::random::Random;
 use trilith_tests::server::binary;
 use trilith_tests::skip;
 
-use crate::archive::files::{encoded, folder_of, served, succeeds, text};
+use crate::archive::files::{encode_aof, read_store, run_ok, to_str, write_aof};
 use crate::archive::keys::{assert_same, random_pairs};
 
-/// Runs the program where `directory` is read-only; `None`, which is said, where the system does not let a test have that.
-fn trilith_over(directory: &Path, arguments: &[&str]) -> io::Result<Option<Output>> {
+/// Runs `trilith` with `directory` mounted read-only. Reports a skip and returns `None` if the system does not permit the
+/// mount.
+fn run_read_only(directory: &Path, args: &[&str]) -> io::Result<Option<Output>> {
     let mount =
         r#"mount --bind "$1" "$1" && mount -o remount,bind,ro "$1" || exit 99; shift; exec "$@""#;
     let unshare = || {
@@ -20,16 +21,16 @@ fn trilith_over(directory: &Path, arguments: &[&str]) -> io::Result<Option<Outpu
         unshare.args(["--map-root-user", "--mount"]);
         unshare
     };
-    let works = unshare().arg("true").status();
+    let probe = unshare().arg("true").status();
     let output = unshare()
         .args(["sh", "-c", mount, "sh"])
         .arg(directory)
         .arg(binary()?)
-        .args(arguments)
+        .args(args)
         .output();
     match output {
         Ok(output)
-            if works.is_ok_and(|status| status.success()) && output.status.code() != Some(99) =>
+            if probe.is_ok_and(|status| status.success()) && output.status.code() != Some(99) =>
         {
             Ok(Some(output))
         }
@@ -41,68 +42,68 @@ fn trilith_over(directory: &Path, arguments: &[&str]) -> io::Result<Option<Outpu
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_to_is_verified_and_exported() -> io::Result<()> {
+fn a_read_only_directory_is_verified_and_exported() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let mut random = Random::new(61);
     let pairs = random_pairs(&mut random, 3000);
     let (log, node) = (root.path().join("log"), root.path().join("node"));
-    folder_of(&log, &encoded(&mut random, &pairs))?;
-    succeeds(&["import", text(&log), "--into", text(&node)]);
-    // What is in the log only has to be applied when the store is opened.
+    write_aof(&log, &encode_aof(&mut random, &pairs))?;
+    run_ok(&["import", to_str(&log), "--into", to_str(&node)]);
+    // Leave a write that is only in the WAL, so that opening the store must replay it.
     let server = trilith_tests::server::ServerOptions::default().start(&node)?;
     server.connect()?.call(&["SET", "last", "written"])?;
     drop(server);
 
-    let Some(output) = trilith_over(&node, &["verify", text(&node)])? else {
+    let Some(output) = run_read_only(&node, &["verify", to_str(&node)])? else {
         return Ok(());
     };
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{stderr}");
     let rdb = root.path().join("dump.rdb");
-    let export = ["export", "--from", text(&node), "--to", text(&rdb)];
-    let output = trilith_over(&node, &export)?.expect("it could be mounted before");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{said}");
+    let export = ["export", "--from", to_str(&node), "--to", to_str(&rdb)];
+    let output = run_read_only(&node, &export)?.expect("the first mount succeeded");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{stderr}");
 
     let into = root.path().join("into");
-    succeeds(&["import", text(&rdb), "--into", text(&into)]);
+    run_ok(&["import", to_str(&rdb), "--into", to_str(&into)]);
     let mut expected = pairs;
     expected.insert(b"last".to_vec(), (b"written".to_vec(), 0));
-    assert_same(&served(&into)?, &expected);
-    // And it is as it was.
-    assert_same(&served(&node)?, &expected);
+    assert_same(&read_store(&into)?, &expected);
+    // The source directory is unchanged.
+    assert_same(&read_store(&node)?, &expected);
     Ok(())
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_to_is_copied_to_one_that_can() -> io::Result<()> {
+fn a_read_only_directory_is_checkpointed_to_a_writable_one() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let node = root.path().join("node");
     let pairs = random_pairs(&mut Random::new(62), 2000);
     let log = root.path().join("log");
-    folder_of(&log, &encoded(&mut Random::new(63), &pairs))?;
-    succeeds(&["import", text(&log), "--into", text(&node)]);
+    write_aof(&log, &encode_aof(&mut Random::new(63), &pairs))?;
+    run_ok(&["import", to_str(&log), "--into", to_str(&node)]);
     let server = trilith_tests::server::ServerOptions::default().start(&node)?;
     server.connect()?.call(&["SET", "last", "written"])?;
     drop(server);
     let copy = |to: &Path| {
-        let arguments = ["checkpoint", "--data", text(&node), "--to", text(to)];
-        trilith_over(&node, &arguments)
+        let args = ["checkpoint", "--data", to_str(&node), "--to", to_str(to)];
+        run_read_only(&node, &args)
     };
     let to = root.path().join("copy");
     let Some(output) = copy(&to)? else {
         return Ok(());
     };
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{stderr}");
     let mut expected = pairs;
     expected.insert(b"last".to_vec(), (b"written".to_vec(), 0));
-    assert_same(&served(&to)?, &expected);
+    assert_same(&read_store(&to)?, &expected);
 
-    let output = copy(&node.join("copy"))?.expect("it could be mounted before");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("Read-only file system"), "{said}");
-    assert!(!said.contains("--data"), "{said}");
+    let output = copy(&node.join("copy"))?.expect("the first mount succeeded");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains("Read-only file system"), "{stderr}");
+    assert!(!stderr.contains("--data"), "{stderr}");
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! RDB files between Trilith and Redis's own tools: what we write they load, and what they write we load. And a reader
-//! that knows neither agrees.
+//! RDB interoperability: Redis loads Trilith's files, Trilith loads Redis's, and an independent parser reads the same data.
 
 mod rdb_files;
 
@@ -12,17 +11,17 @@ use trilith::archive::rdb::EncodeOptions;
 use trilith_tests::redis::{self, RedisServer};
 use trilith_tests::{Client, Reply};
 
-use rdb_files::{Content, Dump, random_dump, read, write};
+use rdb_files::{Dump, RdbContent, random_dump, read, write};
 
-/// How many commands go out before their replies are read.
-const BATCH: usize = 500;
+/// The number of keys per pipeline.
+const PIPELINE_LEN: usize = 500;
 
 fn options(version: u16, compress: bool) -> EncodeOptions {
     EncodeOptions { version, compress }
 }
 
-/// Whether redis-check-rdb accepts the file, and what it says.
-fn check(file: &Path) -> io::Result<(bool, String)> {
+/// Runs redis-check-rdb. Returns whether it accepts the file, and its output.
+fn check_rdb(file: &Path) -> io::Result<(bool, String)> {
     let output = Command::new("redis-check-rdb").arg(file).output()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     Ok((
@@ -31,8 +30,8 @@ fn check(file: &Path) -> io::Result<(bool, String)> {
     ))
 }
 
-/// The newest version of the format that this Redis reads.
-fn newest(redis: (u32, u32)) -> u16 {
+/// Returns the highest RDB version that a Redis release can read.
+fn max_rdb_version(redis: (u32, u32)) -> u16 {
     match redis {
         (..=6, _) => 9,
         (7, ..=1) => 10,
@@ -41,13 +40,13 @@ fn newest(redis: (u32, u32)) -> u16 {
     }
 }
 
-/// Compares every key, value and expiry of a server with what it should have.
-fn compare(server: &RedisServer, dump: &Dump) -> io::Result<()> {
+/// Asserts that the server has exactly the keys, values and expiry times of `dump`.
+fn assert_matches_dump(server: &RedisServer, dump: &Dump) -> io::Result<()> {
     let mut client = server.connect()?;
     let count = Reply::Integer(dump.len() as i64);
     assert_eq!(client.call(&["DBSIZE"])?, count);
     let entries: Vec<_> = dump.iter().collect();
-    for batch in entries.chunks(BATCH) {
+    for batch in entries.chunks(PIPELINE_LEN) {
         let commands: Vec<Vec<&[u8]>> = batch
             .iter()
             .flat_map(|(key, _)| [vec![&b"GET"[..], key], vec![b"PEXPIRETIME", key]])
@@ -68,25 +67,25 @@ fn compare(server: &RedisServer, dump: &Dump) -> io::Result<()> {
 }
 
 #[test]
-fn redis_gives_back_every_key_value_and_expiry_of_our_files() {
+fn redis_loads_every_key_value_and_expiry_from_our_files() {
     let Some(redis) = redis::version() else {
         return;
     };
     let dump = random_dump(1, 100_000);
     for (version, compress) in [(9, true), (10, false)] {
-        assert!(version <= newest(redis));
+        assert!(version <= max_rdb_version(redis));
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("dump.rdb");
         write(&file, options(version, compress), &dump).unwrap();
-        let (accepted, text) = check(&file).unwrap();
+        let (accepted, text) = check_rdb(&file).unwrap();
         assert!(accepted, "{text}");
         let server = RedisServer::start(directory.path(), &["--appendonly", "no"]).unwrap();
-        compare(&server, &dump).unwrap();
+        assert_matches_dump(&server, &dump).unwrap();
     }
 }
 
 #[test]
-fn a_file_of_every_version_is_accepted_by_a_redis_that_knows_it_and_no_other() {
+fn redis_accepts_exactly_the_rdb_versions_that_it_supports() {
     let Some(redis) = redis::version() else {
         return;
     };
@@ -95,15 +94,19 @@ fn a_file_of_every_version_is_accepted_by_a_redis_that_knows_it_and_no_other() {
     for version in 9..=11 {
         for compress in [false, true] {
             write(&file, options(version, compress), &random_dump(2, 2_000)).unwrap();
-            let (accepted, text) = check(&file).unwrap();
-            assert_eq!(accepted, version <= newest(redis), "{version}: {text}");
+            let (accepted, text) = check_rdb(&file).unwrap();
+            assert_eq!(
+                accepted,
+                version <= max_rdb_version(redis),
+                "{version}: {text}"
+            );
             assert!(accepted || text.contains("version"), "{text}");
         }
     }
 }
 
 #[test]
-fn a_file_without_keys_is_loaded_and_the_default_is_a_version_that_redis_5_knows() {
+fn an_empty_file_loads_and_the_default_version_is_that_of_redis_5() {
     if redis::version().is_none() {
         return;
     }
@@ -111,15 +114,15 @@ fn a_file_without_keys_is_loaded_and_the_default_is_a_version_that_redis_5_knows
     let file = directory.path().join("dump.rdb");
     write(&file, EncodeOptions::default(), &Dump::new()).unwrap();
     assert!(std::fs::read(&file).unwrap().starts_with(b"REDIS0009"));
-    let (accepted, text) = check(&file).unwrap();
+    let (accepted, text) = check_rdb(&file).unwrap();
     assert!(accepted, "{text}");
     let server = RedisServer::start(directory.path(), &["--appendonly", "no"]).unwrap();
-    compare(&server, &Dump::new()).unwrap();
+    assert_matches_dump(&server, &Dump::new()).unwrap();
     assert!(server.output().contains("DB loaded from disk"));
 }
 
-/// One key of every type and of every way that Redis stores it, by type.
-const OTHERS: &[(&str, &[&str])] = &[
+/// Commands that create one key for each collection type and Redis encoding, with the type's name.
+const COLLECTIONS: &[(&str, &[&str])] = &[
     ("list", &["RPUSH list:short a b 3"]),
     ("list", &["RPUSH list:long {500}"]),
     ("list", &["RPUSH list:large {1}", "APPEND string:large {1}"]),
@@ -152,101 +155,97 @@ const OTHERS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The words of a command; `{n}` stands for so many words, `{scores n}` for so many pairs of a score and a member.
-fn words(line: &str) -> Vec<Vec<u8>> {
+/// Splits a line into arguments. `{n}` expands to n elements, and `{scores n}` to n score and member pairs.
+fn expand_args(line: &str) -> Vec<Vec<u8>> {
     let (line, count) = match line.split_once('{') {
         Some((line, count)) => (line, count.trim_end_matches('}')),
         None => (line, ""),
     };
-    let mut words: Vec<Vec<u8>> = line.split_whitespace().map(Into::into).collect();
+    let mut args: Vec<Vec<u8>> = line.split_whitespace().map(Into::into).collect();
     if let Some(count) = count.strip_prefix("scores ") {
         for i in 0..count.parse().expect("a number") {
-            words.extend([format!("{i}.25").into(), format!("member {i}").into()]);
+            args.extend([format!("{i}.25").into(), format!("member {i}").into()]);
         }
     } else if count == "1" {
-        words.push(vec![b'x'; 100_000]);
+        args.push(vec![b'x'; 100_000]);
     } else if !count.is_empty() {
         let count: usize = count.parse().expect("a number");
-        words.extend((0..count).map(|i| format!("word number {i}").into_bytes()));
+        args.extend((0..count).map(|i| format!("word number {i}").into_bytes()));
     }
-    words
+    args
 }
 
-/// Fills a server with strings and everything else, in two databases, and has it write its file.
+/// Fills two databases with strings, collections and a function library, and saves an RDB file.
 fn fill(client: &mut Client, strings: &Dump) -> io::Result<()> {
-    let done = |reply: Reply| assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+    let assert_ok = |reply: Reply| assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
     let entries: Vec<_> = strings.iter().collect();
-    for batch in entries.chunks(BATCH) {
+    for batch in entries.chunks(PIPELINE_LEN) {
         let set = |(key, (value, deadline_ms)): &(&Vec<u8>, &(Vec<u8>, u64))| {
-            let mut words = vec![b"SET".to_vec(), key.to_vec(), value.clone()];
+            let mut args = vec![b"SET".to_vec(), key.to_vec(), value.clone()];
             if *deadline_ms > 0 {
-                words.extend([b"PXAT".to_vec(), deadline_ms.to_string().into()]);
+                args.extend([b"PXAT".to_vec(), deadline_ms.to_string().into()]);
             }
-            words
+            args
         };
         let commands: Vec<_> = batch.iter().map(set).collect();
-        client.pipeline(&commands)?.into_iter().for_each(done);
+        client.pipeline(&commands)?.into_iter().for_each(assert_ok);
     }
     let lua = "#!lua name=lib\nredis.register_function('f', function() return 1 end)";
-    done(client.call(&["FUNCTION", "LOAD", lua])?);
-    for (_, lines) in OTHERS {
+    assert_ok(client.call(&["FUNCTION", "LOAD", lua])?);
+    for (_, lines) in COLLECTIONS {
         for line in *lines {
-            done(client.call(&words(line))?);
+            assert_ok(client.call(&expand_args(line))?);
         }
     }
-    done(client.call(&["SELECT", "7"])?);
-    done(client.call(&["SET", "elsewhere", "1"])?);
-    done(client.call(&["SADD", "elsewhere:set", "1"])?);
-    done(client.call(&["SAVE"])?);
+    assert_ok(client.call(&["SELECT", "7"])?);
+    assert_ok(client.call(&["SET", "elsewhere", "1"])?);
+    assert_ok(client.call(&["SADD", "elsewhere:set", "1"])?);
+    assert_ok(client.call(&["SAVE"])?);
     Ok(())
 }
 
-/// What a file of [`fill`]'s has to hold.
-fn expected(strings: &Dump) -> Content {
-    let mut content = Content {
+/// Returns the expected content of the file that [`fill`] saves.
+fn expected(strings: &Dump) -> RdbContent {
+    let mut content = RdbContent {
         strings: strings.clone(),
         functions: 1,
-        ..Content::default()
+        ..RdbContent::default()
     };
     content
         .strings
         .insert(b"string:large".into(), (vec![b'x'; 100_000], 0));
-    for (kind, lines) in OTHERS {
-        let key = words(lines[0])[1].clone();
-        content.others.insert((0, key), (*kind).to_owned());
+    for (kind, lines) in COLLECTIONS {
+        let key = expand_args(lines[0])[1].clone();
+        content.collections.insert((0, key), (*kind).to_owned());
     }
     let elsewhere = (7, b"elsewhere:set".to_vec());
-    content.others.insert(elsewhere, "set".to_owned());
-    content.elsewhere = BTreeMap::from([((7, b"elsewhere".to_vec()), b"1".to_vec())]);
+    content.collections.insert(elsewhere, "set".to_owned());
+    content.other_db_strings = BTreeMap::from([((7, b"elsewhere".to_vec()), b"1".to_vec())]);
     content
 }
 
 #[test]
-fn of_redis_files_every_string_is_read_and_every_other_value_named() {
+fn redis_files_yield_every_string_and_the_type_of_every_other_value() {
     if redis::version().is_none() {
         return;
     }
     let strings = random_dump(3, 20_000);
-    for arguments in [
+    for args in [
         &[][..],
         &["--rdbcompression", "no", "--rdbchecksum", "no"],
-        // With what says how long a key was not used, or how often it was.
+        // These files include each key's idle time or access frequency.
         &["--maxmemory-policy", "allkeys-lru", "--maxmemory", "10gb"],
         &["--maxmemory-policy", "allkeys-lfu", "--maxmemory", "10gb"],
     ] {
         let directory = tempfile::tempdir().unwrap();
-        let server = RedisServer::start(directory.path(), arguments).unwrap();
+        let server = RedisServer::start(directory.path(), args).unwrap();
         fill(&mut server.connect().unwrap(), &strings).unwrap();
         let mut found = read(&directory.path().join("dump.rdb")).unwrap();
-        assert_eq!(found.checked, !arguments.contains(&"--rdbchecksum"));
+        assert_eq!(found.has_checksum, !args.contains(&"--rdbchecksum"));
         assert_eq!(found.aux["redis-bits"], b"64");
         found.aux.clear();
-        found.checked = false;
-        assert!(
-            found == expected(&strings),
-            "{arguments:?}: {}",
-            found.summary()
-        );
+        found.has_checksum = false;
+        assert!(found == expected(&strings), "{args:?}: {}", found.summary());
     }
 }
 
@@ -263,7 +262,7 @@ fn an_independent_reader_agrees_with_us_on_every_key_value_and_expiry() {
         for item in decoder {
             if let rdb::RdbValue::String { key, value, expiry } = item.unwrap() {
                 let before = found.insert(key, (value, expiry.unwrap_or(0)));
-                assert_eq!(before, None, "a key that is there twice");
+                assert_eq!(before, None, "duplicate key");
             }
         }
         assert!(found == dump, "version {version}, compressed: {compress}");

@@ -10,37 +10,37 @@ use trilith::random::Random;
 use trilith::storage::Reader as _;
 use trilith::{Durability, MemoryStorage, Object, Storage, Writer as _};
 
-/// Values and their deadlines (0 is never), by key.
+/// Maps each key to its value and its expiry time (0 for none).
 pub type Dump = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
-/// All of a file.
+/// The decoded content of an RDB file.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Content {
-    /// What is in database 0.
+pub struct RdbContent {
+    /// The strings of database 0.
     pub strings: Dump,
-    /// Strings of other databases.
-    pub elsewhere: BTreeMap<(u64, Vec<u8>), Vec<u8>>,
-    /// The types of what is no string, by database and key.
-    pub others: BTreeMap<(u64, Vec<u8>), String>,
+    pub other_db_strings: BTreeMap<(u64, Vec<u8>), Vec<u8>>,
+    /// The type of each non-string value, by database and key.
+    pub collections: BTreeMap<(u64, Vec<u8>), String>,
     pub aux: BTreeMap<String, Vec<u8>>,
     pub functions: usize,
-    pub checked: bool,
+    pub has_checksum: bool,
 }
 
-impl Content {
-    /// So much that a failure can be understood.
+impl RdbContent {
+    /// Returns a short description for failure messages.
     pub fn summary(&self) -> String {
         format!(
             "{} strings, elsewhere {:?}, others {:?}, {} functions",
             self.strings.len(),
-            self.elsewhere,
-            self.others,
+            self.other_db_strings,
+            self.collections,
             self.functions
         )
     }
 }
 
-/// Random keys and values of all sorts: short and long, text, numbers of every width, bytes that compress or not.
+/// Generates varied keys and values: short and long, text, integers of every width, and compressible and incompressible
+/// bytes.
 pub fn random_dump(seed: u64, keys: usize) -> Dump {
     let mut random = Random::new(seed);
     let mut dump = Dump::new();
@@ -50,42 +50,42 @@ pub fn random_dump(seed: u64, keys: usize) -> Dump {
             0 => 4_000_000_000_000 + random.below(1 << 40),
             _ => 0,
         };
-        let key = key(&mut random, number);
-        dump.insert(key, (value(&mut random), deadline_ms));
+        let key = random_key(&mut random, number);
+        dump.insert(key, (random_value(&mut random), deadline_ms));
     }
     dump
 }
 
-fn key(random: &mut Random, number: u64) -> Vec<u8> {
+fn random_key(random: &mut Random, number: u64) -> Vec<u8> {
     match random.below(5) {
         0 => format!("key:{number}").into(),
-        1 => integer(random),
+        1 => random_integer(random),
         2 => {
             let len = random.below(40);
-            bytes(random, len)
+            random_bytes(random, len)
         }
         3 => [b"\r\n\0$-1\r\n".as_slice(), &number.to_le_bytes()].concat(),
         _ => format!("a rather long key of many words, words, words {number}").into(),
     }
 }
 
-fn value(random: &mut Random) -> Vec<u8> {
+fn random_value(random: &mut Random) -> Vec<u8> {
     match random.below(1000) {
-        0 => bytes(random, 200_000),
+        0 => random_bytes(random, 200_000),
         1 => b"long and compressible, ".repeat(random.below(9000) as usize),
         2..100 => Vec::new(),
-        100..400 => integer(random),
+        100..400 => random_integer(random),
         400..600 => {
             let len = random.below(300);
-            bytes(random, len)
+            random_bytes(random, len)
         }
-        600..800 => text(random),
+        600..800 => random_text(random),
         _ => vec![b'a' + random.below(26) as u8; random.below(1000) as usize],
     }
 }
 
-/// A number of up to so many bits, or what looks like one.
-fn integer(random: &mut Random) -> Vec<u8> {
+/// Generates an integer of random width, sometimes with a leading `0` or `+`.
+fn random_integer(random: &mut Random) -> Vec<u8> {
     let number = random.next() as i64 >> random.below(64);
     match random.below(8) {
         0 => format!("0{number}").into(),
@@ -94,11 +94,11 @@ fn integer(random: &mut Random) -> Vec<u8> {
     }
 }
 
-fn bytes(random: &mut Random, len: u64) -> Vec<u8> {
+fn random_bytes(random: &mut Random, len: u64) -> Vec<u8> {
     (0..len).map(|_| random.next() as u8).collect()
 }
 
-fn text(random: &mut Random) -> Vec<u8> {
+fn random_text(random: &mut Random) -> Vec<u8> {
     let words = ["name", "value", "user", "session", "expires", "the"];
     (0..random.below(60))
         .map(|_| format!("{}={};", words[random.below(6) as usize], random.below(300)))
@@ -106,14 +106,14 @@ fn text(random: &mut Random) -> Vec<u8> {
         .into()
 }
 
-/// Writes a file of these entries.
+/// Writes `dump` as an RDB file.
 pub fn write(file: &Path, options: EncodeOptions, dump: &Dump) -> io::Result<()> {
     let written = block_on(async {
         let storage = MemoryStorage::new();
-        let expire = dump.values().filter(|(_, deadline_ms)| *deadline_ms > 0);
+        let expiring = dump.values().filter(|(_, deadline_ms)| *deadline_ms > 0);
         let sizes = KeyCounts {
             keys: dump.len() as u64,
-            keys_with_deadline: expire.count() as u64,
+            keys_with_deadline: expiring.count() as u64,
         };
         let aux: [(&str, &[u8]); 2] = [("ctime", b"1700000000"), ("trilith-at", b"1=2,3=4")];
         let mut out = Writer::create(storage.clone(), "dump.rdb", options, &aux, sizes).await?;
@@ -131,30 +131,30 @@ fn object() -> Object {
     Object::Archive("dump.rdb".into())
 }
 
-/// Reads a file.
-pub fn read(file: &Path) -> io::Result<Content> {
+/// Decodes an RDB file.
+pub fn read(file: &Path) -> io::Result<RdbContent> {
     let bytes = std::fs::read(file)?;
     block_on(read_bytes(&bytes)).map_err(io::Error::other)
 }
 
-async fn read_bytes(bytes: &[u8]) -> trilith::Result<Content> {
+async fn read_bytes(bytes: &[u8]) -> trilith::Result<RdbContent> {
     let storage = MemoryStorage::new();
     let mut writer = storage.create(object()).await?;
     let len = writer.append(bytes)?;
     writer.settle(len, Durability::Written).await?;
     let file = Reader::open(storage.open(object()).await?, object()).await?;
     let mut file = file.with_whole_strings();
-    let mut content = Content::default();
+    let mut content = RdbContent::default();
     while let Some(item) = file.next().await? {
         content.add(item);
     }
-    let ending = file.file_end().expect("it has ended");
+    let ending = file.file_end().expect("the file was read to its end");
     assert_eq!(ending.offset, len);
-    content.checked = ending.has_checksum;
+    content.has_checksum = ending.has_checksum;
     Ok(content)
 }
 
-impl Content {
+impl RdbContent {
     fn add(&mut self, item: Item<'_>) {
         match item {
             Item::Entry {
@@ -165,7 +165,7 @@ impl Content {
                 ..
             } => {
                 let before = self.strings.insert(key.into(), (value.into(), deadline_ms));
-                assert_eq!(before, None, "a key that is there twice");
+                assert_eq!(before, None, "duplicate key");
             }
             Item::Entry {
                 database,
@@ -173,7 +173,8 @@ impl Content {
                 value,
                 ..
             } => {
-                self.elsewhere.insert((database, key.into()), value.into());
+                self.other_db_strings
+                    .insert((database, key.into()), value.into());
             }
             Item::Collection {
                 database,
@@ -187,8 +188,8 @@ impl Content {
                 kind,
                 ..
             } => {
-                let place = (database, key.to_vec());
-                self.others.insert(place, kind.to_string());
+                let location = (database, key.to_vec());
+                self.collections.insert(location, kind.to_string());
             }
             Item::Aux { name, value } => {
                 let name = String::from_utf8_lossy(name).into_owned();

@@ -1,4 +1,4 @@
-//! Collections in a cluster: clients that wait at any node, and ranges that move.
+//! Collections in a cluster: blocked clients on any node, and ranges that move.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use super::*;
 
 const ELEMENTS: usize = 3_000;
 
-/// A command that adds the element `#`, and one that reads all of them.
+/// For each type, a command that adds the element `#` and a command that reads all elements.
 const TYPES: [(&str, &str); 5] = [
     ("RPUSH list #", "LRANGE list 0 -1"),
     ("HSET hash # value-#", "HGETALL hash"),
@@ -18,46 +18,48 @@ const TYPES: [(&str, &str); 5] = [
     ("XADD stream 1-# field #", "XRANGE stream - +"),
 ];
 
-fn words(line: &str) -> Vec<String> {
+fn split_args(line: &str) -> Vec<String> {
     line.split(' ').map(Into::into).collect()
 }
 
-fn ask(client: &mut Client, line: &str) -> Reply {
-    client.call(&words(line)).unwrap()
+fn call(client: &mut Client, line: &str) -> Reply {
+    client.call(&split_args(line)).unwrap()
 }
 
 fn array(line: &str) -> Reply {
     Reply::Array(line.split(' ').map(Reply::bulk).collect())
 }
 
-/// A connection to a node, in another database than 0.
+/// Connects to a node and selects a database other than 0.
 fn connect(cluster: &Cluster, node: usize) -> Client {
     let mut client = cluster.connect(node).unwrap();
-    assert_eq!(ask(&mut client, "SELECT 5"), Reply::ok());
+    assert_eq!(call(&mut client, "SELECT 5"), Reply::ok());
     client
 }
 
 #[test]
-fn clients_wait_and_subscribe_at_a_leader_a_follower_and_a_node_without_a_replica() {
-    let directory = scratch();
-    let options = ClusterOptions::default().quorum(2, 2, 1).moves_at_once(64);
+fn clients_block_and_subscribe_on_a_leader_a_follower_and_a_node_without_a_replica() {
+    let directory = temp_dir();
+    let options = ClusterOptions::default()
+        .quorum(2, 2, 1)
+        .concurrent_moves(64);
     let cluster = options.start(directory.path()).unwrap();
     for node in 0..3 {
         let [mut waiter, mut observer] = [(); 2].map(|()| connect(&cluster, node));
-        let mut elsewhere = connect(&cluster, (node + 1) % 3);
+        let mut producer = connect(&cluster, (node + 1) % 3);
         waiter.send(b"BLPOP queue 0\r\n").unwrap();
-        await_some("a blocked client", PATIENCE, || {
-            let Reply::Bulk(info) = ask(&mut observer, "INFO clients") else {
+        poll_for("a blocked client", TIMEOUT, || {
+            let Reply::Bulk(info) = call(&mut observer, "INFO clients") else {
                 return None;
             };
             String::from_utf8_lossy(&info).find("blocked_clients:1")
         })
         .unwrap();
-        assert_eq!(ask(&mut elsewhere, "RPUSH queue job"), Reply::Integer(1));
+        assert_eq!(call(&mut producer, "RPUSH queue job"), Reply::Integer(1));
         assert_eq!(waiter.receive().unwrap(), array("queue job"));
 
-        ask(&mut observer, &format!("SSUBSCRIBE news-{node}"));
-        ask(&mut elsewhere, &format!("SPUBLISH news-{node} rain"));
+        call(&mut observer, &format!("SSUBSCRIBE news-{node}"));
+        call(&mut producer, &format!("SPUBLISH news-{node} rain"));
         assert_eq!(
             observer.receive().unwrap(),
             array(&format!("smessage news-{node} rain"))
@@ -67,16 +69,16 @@ fn clients_wait_and_subscribe_at_a_leader_a_follower_and_a_node_without_a_replic
 
 #[test]
 fn large_collections_move_with_their_ranges_and_are_verified() {
-    let directory = scratch();
+    let directory = temp_dir();
     let options = ClusterOptions::default()
         .nodes(1)
         .quorum(1, 1, 1)
-        .moves_at_once(64);
+        .concurrent_moves(64);
     let mut cluster = options.start(directory.path()).unwrap();
     let read_all =
-        |cluster: &Cluster, node| TYPES.map(|(_, read)| ask(&mut connect(cluster, node), read));
+        |cluster: &Cluster, node| TYPES.map(|(_, read)| call(&mut connect(cluster, node), read));
     for (add, _) in TYPES {
-        let adds = (0..ELEMENTS).map(|number| words(&add.replace('#', &number.to_string())));
+        let adds = (0..ELEMENTS).map(|number| split_args(&add.replace('#', &number.to_string())));
         connect(&cluster, 0)
             .pipeline(&adds.collect::<Vec<_>>())
             .unwrap();
@@ -89,23 +91,23 @@ fn large_collections_move_with_their_ranges_and_are_verified() {
     );
 
     let new = cluster.add().unwrap();
-    cluster.await_settled(PATIENCE).unwrap();
+    cluster.await_converged(TIMEOUT).unwrap();
     for node in [0, new] {
         assert!(read_all(&cluster, node) == before, "at node {node}");
     }
     run(&cluster, new, &["drain", cluster.id(0)]);
-    cluster.await_settled(PATIENCE).unwrap();
+    cluster.await_converged(TIMEOUT).unwrap();
     cluster.stop_all().unwrap();
     let verified = Command::new(binary().unwrap())
         .arg("verify")
-        .arg(cluster.data(new))
+        .arg(cluster.data_dir(new))
         .output()
         .unwrap();
-    assert!(verified.status.success(), "{}", text(&verified));
+    assert!(verified.status.success(), "{}", output_text(&verified));
 
     cluster.restart(new).unwrap();
     assert!(read_all(&cluster, new) == before);
     let mut client = connect(&cluster, new);
-    assert_eq!(ask(&mut client, "DBSIZE"), Reply::Integer(5));
-    assert_eq!(ask(&mut client, "ZPOPMIN zset"), array("member-0 0"));
+    assert_eq!(call(&mut client, "DBSIZE"), Reply::Integer(5));
+    assert_eq!(call(&mut client, "ZPOPMIN zset"), array("member-0 0"));
 }

@@ -8,13 +8,13 @@ use trilith_tests::server::binary;
 
 use super::*;
 
-/// The command as a process; dropping it kills it, and the system its nodes.
-struct Started {
+/// A running `trilith cluster start` process. Dropping it kills the process, and the OS then kills its nodes.
+struct LocalCluster {
     child: Child,
     lines: std::io::Lines<BufReader<ChildStdout>>,
 }
 
-impl Started {
+impl LocalCluster {
     fn new(directory: &Path, base_port: u16) -> Self {
         let mut child = Command::new(binary().unwrap())
             .args(["cluster", "start", "--nodes", "3", "--dir"])
@@ -28,7 +28,7 @@ impl Started {
         Self { child, lines }
     }
 
-    /// The processes of the nodes, once all of them answer.
+    /// Waits until all nodes have started, and returns their process IDs.
     fn pids(&mut self) -> Vec<u32> {
         let mut pids = Vec::new();
         for line in self.lines.by_ref() {
@@ -44,7 +44,7 @@ impl Started {
     }
 }
 
-impl Drop for Started {
+impl Drop for LocalCluster {
     fn drop(&mut self) {
         let _killed = self.child.kill();
         let _waited = self.child.wait();
@@ -58,29 +58,29 @@ fn signal(name: &str, pid: u32) -> bool {
 }
 
 fn base_port() -> u16 {
-    // Below the ports that systems give out by themselves, and above those of other clusters.
+    // Below the ephemeral port range, and above the ports of other test clusters.
     let pid = std::process::id();
     15_000 + (pid % 220) as u16 * 20
 }
 
 #[test]
-fn a_local_cluster_starts_goes_on_and_stops_in_order() {
-    let directory = scratch();
+fn a_local_cluster_starts_restarts_and_stops_in_order() {
+    let directory = temp_dir();
     let base_port = base_port();
-    let at = format!("127.0.0.1:{base_port}");
+    let address = format!("127.0.0.1:{base_port}");
     for _ in 0..2 {
-        let mut started = Started::new(directory.path(), base_port);
-        assert_eq!(started.pids().len(), 3);
-        // A node answers before it has heard from others what the cluster is.
-        await_some("the map", PATIENCE, || {
-            let output = trilith(&["status"], &at).ok()?;
+        let mut cluster = LocalCluster::new(directory.path(), base_port);
+        assert_eq!(cluster.pids().len(), 3);
+        // A node accepts requests before it has received the cluster map.
+        poll_for("the cluster map", TIMEOUT, || {
+            let output = trilith(&["status"], &address).ok()?;
             output.status.success().then_some(())
         })
         .unwrap();
-        let output = trilith(&["status", "--watch"], &at).unwrap();
-        assert!(output.status.success(), "{}", text(&output));
-        assert!(signal("-TERM", started.child.id()));
-        let rest: Vec<String> = started.lines.by_ref().map(Result::unwrap).collect();
+        let output = trilith(&["status", "--watch"], &address).unwrap();
+        assert!(output.status.success(), "{}", output_text(&output));
+        assert!(signal("-TERM", cluster.child.id()));
+        let rest: Vec<String> = cluster.lines.by_ref().map(Result::unwrap).collect();
         assert_eq!(rest.len(), 3, "{rest:?}");
         for (line, node) in rest.iter().zip([3, 2, 1]) {
             assert!(
@@ -88,59 +88,59 @@ fn a_local_cluster_starts_goes_on_and_stops_in_order() {
                 "{rest:?}"
             );
         }
-        assert!(started.child.wait().unwrap().success());
+        assert!(cluster.child.wait().unwrap().success());
     }
 }
 
 #[test]
-fn a_local_cluster_goes_on_at_other_ports() {
-    let directory = scratch();
-    let ask = |port: u16, commands: &[Vec<String>]| {
+fn a_local_cluster_restarts_on_other_ports() {
+    let directory = temp_dir();
+    let pipeline = |port: u16, commands: &[Vec<String>]| {
         let address = ([127, 0, 0, 1], port).into();
         Client::connect(address)
             .unwrap()
             .pipeline(commands)
             .unwrap()
     };
-    let sets: Vec<_> = (0..KEYS).map(set).collect();
+    let sets: Vec<_> = (0..KEYS).map(set_command).collect();
     let first = base_port() + 10;
-    // The second time two nodes come to where others were.
+    // In the second run, two nodes use ports that other nodes had before.
     for base_port in [first, first + 1] {
-        let mut started = Started::new(directory.path(), base_port);
-        assert_eq!(started.pids().len(), 3);
-        let addresses = [0, 1, 2].map(|place| format!("127.0.0.1:{}", base_port + place));
-        await_some("all members where they are now", PATIENCE, || {
-            let shown = trilith(&["status", "--json"], &addresses[0]).ok()?;
-            let status: Value = serde_json::from_slice(&shown.stdout).ok()?;
+        let mut cluster = LocalCluster::new(directory.path(), base_port);
+        assert_eq!(cluster.pids().len(), 3);
+        let addresses = [0, 1, 2].map(|offset| format!("127.0.0.1:{}", base_port + offset));
+        poll_for("all members at their new addresses", TIMEOUT, || {
+            let output = trilith(&["status", "--json"], &addresses[0]).ok()?;
+            let status: Value = serde_json::from_slice(&output.stdout).ok()?;
             let members = status["members"].as_array()?.iter();
-            let mut told: Vec<_> = members.map(|member| member["address"].clone()).collect();
-            told.sort_by_key(Value::to_string);
-            (told == addresses && status["complete"] == true).then_some(())
+            let mut reported: Vec<_> = members.map(|member| member["address"].clone()).collect();
+            reported.sort_by_key(Value::to_string);
+            (reported == addresses && status["complete"] == true).then_some(())
         })
         .unwrap();
         if base_port == first {
-            let replies = ask(first, &sets);
+            let replies = pipeline(first, &sets);
             assert!(replies.iter().all(|reply| *reply == Reply::ok()));
         }
         let gets = sets.iter().map(|set| vec!["GET".into(), set[1].clone()]);
         let gets: Vec<_> = gets.collect();
-        for (reply, set) in ask(base_port + 1, &gets).iter().zip(&sets) {
+        for (reply, set) in pipeline(base_port + 1, &gets).iter().zip(&sets) {
             assert_eq!(*reply, Reply::bulk(&set[2]), "{}", set[1]);
         }
-        assert!(signal("-TERM", started.child.id()));
-        assert!(started.child.wait().unwrap().success());
+        assert!(signal("-TERM", cluster.child.id()));
+        assert!(cluster.child.wait().unwrap().success());
     }
 }
 
 #[cfg(target_os = "linux")]
 #[test]
-fn no_node_outlives_a_start_that_is_killed() {
-    let directory = scratch();
-    let mut started = Started::new(directory.path(), base_port() + 5);
-    let pids = started.pids();
+fn killing_the_start_command_kills_its_nodes() {
+    let directory = temp_dir();
+    let mut cluster = LocalCluster::new(directory.path(), base_port() + 5);
+    let pids = cluster.pids();
     assert!(pids.iter().all(|&pid| signal("-0", pid)));
-    drop(started);
-    await_some("the end of the nodes", PATIENCE, || {
+    drop(cluster);
+    poll_for("the exit of the nodes", TIMEOUT, || {
         (!pids.iter().any(|&pid| signal("-0", pid))).then_some(())
     })
     .unwrap();

@@ -1,4 +1,4 @@
-//! What the tools say and do while members leave, move or are replaced.
+//! The `trilith cluster` commands while members leave, move or are replaced.
 
 use std::process::Command;
 
@@ -11,48 +11,46 @@ use super::*;
 const MODES: [&str; 2] = ["cluster", "standalone"];
 
 fn options(mode: &str) -> ServerOptions {
-    let arguments = ["--memory", "64mb", "--mode", mode];
-    ServerOptions::default()
-        .appendfsync("no")
-        .arguments(arguments)
+    let args = ["--memory", "64mb", "--mode", mode];
+    ServerOptions::default().appendfsync("no").arguments(args)
 }
 
 fn start(directory: &Path, mode: &str, nodes: usize) -> Cluster {
     let cluster = ClusterOptions::default().server(options(mode));
     let cluster = cluster
         .nodes(nodes)
-        .moves_at_once(256)
+        .concurrent_moves(256)
         .start(directory)
         .unwrap();
     run(&cluster, 0, &["status", "--watch"]);
     cluster
 }
 
-fn report(cluster: &Cluster, arguments: &[&str]) -> Value {
-    serde_json::from_str(&run(cluster, 0, &[arguments, &["--json"]].concat())).unwrap()
+fn report(cluster: &Cluster, args: &[&str]) -> Value {
+    serde_json::from_str(&run(cluster, 0, &[args, &["--json"]].concat())).unwrap()
 }
 
-/// Waits until the text of `trilith cluster status` has all the parts, and returns it.
+/// Waits until the output of `trilith cluster status` contains all of `parts`, and returns it.
 fn await_status(cluster: &Cluster, parts: &[&str]) -> String {
-    let mut shown = String::new();
-    let found = await_some("the status", PATIENCE, || {
-        shown = run(cluster, 0, &["status"]);
-        parts.iter().all(|part| shown.contains(part)).then_some(())
+    let mut status = String::new();
+    let found = poll_for("the status", TIMEOUT, || {
+        status = run(cluster, 0, &["status"]);
+        parts.iter().all(|part| status.contains(part)).then_some(())
     });
-    assert!(found.is_ok(), "{parts:?}: {shown}");
-    shown
+    assert!(found.is_ok(), "{parts:?}: {status}");
+    status
 }
 
 #[test]
-fn removing_a_dead_node_of_three_leaves_what_the_preview_says() {
+fn removing_a_dead_node_of_three_has_the_previewed_effect() {
     for mode in MODES {
-        let directory = scratch();
+        let directory = temp_dir();
         let mut cluster = start(directory.path(), mode, 3);
         cluster.kill(2).unwrap();
         let (dead, address) = (cluster.id(2), cluster.address(2));
         let advice = format!("start an empty node at {address} with --replace yes");
         await_status(&cluster, &[&advice]);
-        let preview = text(&cluster.trilith(0, &["remove", dead]).unwrap());
+        let preview = output_text(&cluster.trilith(0, &["remove", dead]).unwrap());
         for part in ["nothing was changed", "one voter and no failover", &advice] {
             assert!(preview.contains(part), "{part}: {preview}");
         }
@@ -68,14 +66,14 @@ fn removing_a_dead_node_of_three_leaves_what_the_preview_says() {
 #[test]
 fn scaling_down_by_half_leaves_the_remaining_nodes_ready() {
     for mode in MODES {
-        let directory = scratch();
+        let directory = temp_dir();
         let mut cluster = start(directory.path(), mode, 6);
         fill(&cluster, 0);
         for node in 3..6 {
             let output = cluster.trilith(0, &["drain", cluster.id(node)]).unwrap();
-            let left = format!("will have {} active members, enough for N=3", 8 - node);
+            let expected = format!("will have {} active members, enough for N=3", 8 - node);
             assert!(
-                output.status.success() && text(&output).contains(&left),
+                output.status.success() && output_text(&output).contains(&expected),
                 "{output:?}"
             );
             assert!(cluster.readiness(node).unwrap().starts_with("drained"));
@@ -86,12 +84,12 @@ fn scaling_down_by_half_leaves_the_remaining_nodes_ready() {
             "are in place; 3 members are unreachable\n",
             "is drained and stopped",
         ];
-        let shown = await_status(&cluster, &parts);
-        assert!(!shown.contains("recover"), "{shown}");
+        let summary = await_status(&cluster, &parts);
+        assert!(!summary.contains("recover"), "{summary}");
         for node in 0..3 {
-            await_some("readiness without the drained members", PATIENCE, || {
+            poll_for("readiness without the drained members", TIMEOUT, || {
                 let status = cluster.status(node).unwrap();
-                let is_silent = |other| row(&status, cluster.id(other))["silent"] == true;
+                let is_silent = |other| member_row(&status, cluster.id(other))["silent"] == true;
                 ((3..6).all(is_silent) && cluster.readiness(node).unwrap() == "ready").then_some(())
             })
             .unwrap();
@@ -102,45 +100,45 @@ fn scaling_down_by_half_leaves_the_remaining_nodes_ready() {
         }
         await_status(&cluster, &["3 members, "]);
         run(&cluster, 0, &["status", "--watch"]);
-        compare(&cluster, 2);
+        assert_all_keys(&cluster, 2);
     }
 }
 
 #[test]
 fn replace_after_is_set_for_the_cluster_and_needs_a_spare() {
-    let directory = scratch();
+    let directory = temp_dir();
     let mut cluster = start(directory.path(), "standalone", 3);
     let rejected = cluster
         .trilith(0, &["set", "--replace-after", "500ms"])
         .unwrap();
     assert_eq!(rejected.status.code(), Some(2));
     assert!(
-        text(&rejected).contains("whole number of seconds"),
+        output_text(&rejected).contains("whole number of seconds"),
         "{rejected:?}"
     );
 
-    let lack = "no effect without a spare member";
-    let said = run(&cluster, 1, &["set", "--replace-after", "10 minutes"]);
-    assert!(said.contains(lack), "{said}");
-    await_status(&cluster, &["\nreplace-after: 10m\n", lack]);
+    let warning = "no effect without a spare member";
+    let output = run(&cluster, 1, &["set", "--replace-after", "10 minutes"]);
+    assert!(output.contains(warning), "{output}");
+    await_status(&cluster, &["\nreplace-after: 10m\n", warning]);
     cluster.add().unwrap();
-    assert!(!await_status(&cluster, &["4 members, "]).contains(lack));
+    assert!(!await_status(&cluster, &["4 members, "]).contains(warning));
     run(&cluster, 0, &["status", "--watch"]);
 
     cluster.kill(1).unwrap();
     await_status(&cluster, &["It is removed after 10m of silence"]);
     let set = report(&cluster, &["set", "--replace-after", "2s"]);
     assert_eq!(set, json!({"replace_after_s": 2, "has_spare": true}));
-    await_status(&cluster, &["3 members, ", lack]);
+    await_status(&cluster, &["3 members, ", warning]);
     run(&cluster, 0, &["set", "--replace-after", "off"]);
     assert_eq!(report(&cluster, &["status"])["replace_after_s"], 0);
 }
 
 #[test]
 fn the_status_gives_the_condition_and_the_reason_of_readyz() {
-    let directory = scratch();
+    let directory = temp_dir();
     let mut cluster = start(directory.path(), "standalone", 3);
-    let own_row = |cluster: &Cluster| row(&report(cluster, &["status"]), cluster.id(0));
+    let own_row = |cluster: &Cluster| member_row(&report(cluster, &["status"]), cluster.id(0));
     assert_eq!(own_row(&cluster)["condition"], "ready");
     (1..3).for_each(|node| cluster.kill(node).unwrap());
     let reason = "no majority: 1 of 3 voters are reachable";
@@ -151,7 +149,7 @@ fn the_status_gives_the_condition_and_the_reason_of_readyz() {
 
 #[test]
 fn a_member_moves_to_another_directory_and_address_as_a_checkpoint() {
-    let directory = scratch();
+    let directory = temp_dir();
     let mut cluster = start(directory.path(), "standalone", 3);
     fill(&cluster, 0);
     cluster.stop(2).unwrap();
@@ -159,14 +157,14 @@ fn a_member_moves_to_another_directory_and_address_as_a_checkpoint() {
     let mut checkpoint = Command::new(binary().unwrap());
     checkpoint
         .args(["checkpoint", "--data"])
-        .arg(cluster.data(2));
+        .arg(cluster.data_dir(2));
     let output = checkpoint.arg("--to").arg(&copy).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
     let moved = options("standalone").in_cluster().start(&copy).unwrap();
     assert_ne!(moved.address(), cluster.address(2));
     let is_ready = || (moved.readiness().ok()? == "ready").then_some(());
-    let ready = await_some("readiness", PATIENCE, is_ready);
+    let ready = poll_for("readiness", TIMEOUT, is_ready);
     let log = moved.output();
     assert!(ready.is_ok() && !log.contains("older copy"), "{log}");
     await_status(&cluster, &["3 members, ", &moved.address().to_string()]);

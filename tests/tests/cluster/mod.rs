@@ -1,5 +1,4 @@
-//! Clusters of real processes: what clients see while nodes come, go and die, and the commands that look after
-//! them.
+//! Multi-process clusters: client-visible behaviour while nodes join, leave and fail, and the administration commands.
 
 #[cfg(unix)]
 mod collections;
@@ -16,24 +15,24 @@ use std::process::Output;
 use std::time::Duration;
 
 use serde_json::Value;
-use trilith_tests::cluster::{await_some, trilith};
+use trilith_tests::cluster::{poll_for, trilith};
 use trilith_tests::{Cluster, ClusterOptions, Reply, Server};
 
 const KEYS: usize = 2_000;
 
-/// How long anything may take that is not measured.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The timeout for waits whose duration is not under test.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn set(i: usize) -> Vec<String> {
+fn set_command(i: usize) -> Vec<String> {
     vec!["SET".into(), format!("key:{i:06}"), format!("value of {i}")]
 }
 
-/// Three nodes, each range of which takes writes: followers have stored its term by then, which takes as
-/// long as their disks do.
+/// Starts three nodes and waits until every range accepts writes. Followers must first persist the term, so the delay
+/// depends on their disks.
 fn start(directory: &Path) -> Cluster {
     let cluster = Cluster::start(directory).unwrap();
-    await_some("a write in every range", PATIENCE, || {
-        let sets: Vec<_> = (0..KEYS).map(set).collect();
+    poll_for("a write in every range", TIMEOUT, || {
+        let sets: Vec<_> = (0..KEYS).map(set_command).collect();
         let replies = cluster.connect(0).ok()?.pipeline(&sets).ok()?;
         replies
             .iter()
@@ -44,89 +43,98 @@ fn start(directory: &Path) -> Cluster {
     cluster
 }
 
-/// Writes every key by way of one node.
+/// Writes every key through one node.
 fn fill(cluster: &Cluster, node: usize) {
-    let sets: Vec<_> = (0..KEYS).map(set).collect();
+    let sets: Vec<_> = (0..KEYS).map(set_command).collect();
     let replies = cluster.connect(node).unwrap().pipeline(&sets).unwrap();
     for (i, reply) in replies.into_iter().enumerate() {
         assert_eq!(reply, Reply::ok(), "key {i}");
     }
 }
 
-/// Reads every key by way of one node.
-fn compare(cluster: &Cluster, node: usize) {
+/// Reads and checks every key through one node.
+fn assert_all_keys(cluster: &Cluster, node: usize) {
     let gets: Vec<_> = (0..KEYS)
-        .map(|i| vec!["GET".into(), set(i)[1].clone()])
+        .map(|i| vec!["GET".into(), set_command(i)[1].clone()])
         .collect();
     let replies = cluster.connect(node).unwrap().pipeline(&gets).unwrap();
     for (i, reply) in replies.into_iter().enumerate() {
-        assert_eq!(reply, Reply::bulk(&set(i)[2]), "key {i} by node {node}");
+        assert_eq!(
+            reply,
+            Reply::bulk(&set_command(i)[2]),
+            "key {i} by node {node}"
+        );
     }
 }
 
-/// A member's row in the status.
-fn row(status: &Value, id: &str) -> Value {
+/// Returns a member's row in the cluster status.
+fn member_row(status: &Value, id: &str) -> Value {
     let members = status["members"].as_array().unwrap();
     let row = members.iter().find(|member| member["id"] == *id);
     row.cloned().unwrap_or(Value::Null)
 }
 
-fn text(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     format!("{out}{err}")
 }
 
-/// Runs a command that has to succeed; what it printed.
-fn run(cluster: &Cluster, node: usize, arguments: &[&str]) -> String {
-    let output = cluster.trilith(node, arguments).unwrap();
-    assert!(output.status.success(), "{arguments:?}: {}", text(&output));
+/// Runs a `trilith cluster` command, asserts that it succeeds, and returns its stdout.
+fn run(cluster: &Cluster, node: usize, args: &[&str]) -> String {
+    let output = cluster.trilith(node, args).unwrap();
+    assert!(
+        output.status.success(),
+        "{args:?}: {}",
+        output_text(&output)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn scratch() -> tempfile::TempDir {
+fn temp_dir() -> tempfile::TempDir {
     tempfile::tempdir().unwrap()
 }
 
 #[test]
-fn commands_say_what_is_wrong_and_end_with_a_code() {
-    let nobody = trilith(&["status"], "127.0.0.1:1").unwrap();
-    assert_eq!(nobody.status.code(), Some(1));
+fn failed_commands_report_the_error_and_set_the_exit_code() {
+    let unreachable = trilith(&["status"], "127.0.0.1:1").unwrap();
+    assert_eq!(unreachable.status.code(), Some(1));
     assert!(
-        text(&nobody).contains("cannot query the node at 127.0.0.1:1: connection refused"),
+        output_text(&unreachable)
+            .contains("cannot query the node at 127.0.0.1:1: connection refused"),
         "{}",
-        text(&nobody)
+        output_text(&unreachable)
     );
-    for arguments in [&["drain"][..], &["set"], &["dance"]] {
-        let output = trilith(arguments, "127.0.0.1:1").unwrap();
-        assert_eq!(output.status.code(), Some(2), "{arguments:?}");
+    for args in [&["drain"][..], &["set"], &["dance"]] {
+        let output = trilith(args, "127.0.0.1:1").unwrap();
+        assert_eq!(output.status.code(), Some(2), "{args:?}");
     }
 }
 
 #[test]
-fn a_node_by_itself_is_a_cluster_of_one() {
-    let directory = scratch();
+fn a_single_node_is_a_cluster_of_one() {
+    let directory = temp_dir();
     let server = Server::start(&directory.path().join("store")).unwrap();
     let output = trilith(&["status"], &server.address().to_string()).unwrap();
-    let shown = text(&output);
-    assert!(output.status.success(), "{shown}");
+    let status = output_text(&output);
+    assert!(output.status.success(), "{status}");
     for line in [
         "1 member",
         "N=1, W=1, R=1 in effect",
         "all 257 ranges are online, with no redundancy",
     ] {
-        assert!(shown.contains(line), "{shown}");
+        assert!(status.contains(line), "{status}");
     }
 }
 
 #[test]
 fn three_nodes_form_a_cluster_and_each_serves_every_key() {
-    let directory = scratch();
+    let directory = temp_dir();
     let cluster = start(directory.path());
     fill(&cluster, 1);
     for node in cluster.running() {
-        compare(&cluster, node);
+        assert_all_keys(&cluster, node);
         assert_eq!(
-            row(&cluster.status(0).unwrap(), cluster.id(node))["copies"],
+            member_row(&cluster.status(0).unwrap(), cluster.id(node))["copies"],
             256
         );
     }
@@ -140,67 +148,67 @@ fn three_nodes_form_a_cluster_and_each_serves_every_key() {
 }
 
 #[test]
-fn a_cluster_outlives_any_one_node_and_takes_it_back() {
-    let directory = scratch();
+fn a_cluster_survives_the_failure_and_restart_of_any_node() {
+    let directory = temp_dir();
     let mut cluster = start(directory.path());
     fill(&cluster, 0);
     for node in cluster.running() {
         cluster.kill(node).unwrap();
         for other in cluster.running() {
-            compare(&cluster, other);
+            assert_all_keys(&cluster, other);
         }
         fill(&cluster, cluster.running()[0]);
         cluster.restart(node).unwrap();
-        cluster.await_settled(PATIENCE).unwrap();
-        compare(&cluster, node);
+        cluster.await_converged(TIMEOUT).unwrap();
+        assert_all_keys(&cluster, node);
     }
 }
 
 #[cfg(unix)]
 #[test]
-fn nodes_stopped_one_after_the_other_fail_no_request() {
-    let directory = scratch();
+fn a_rolling_restart_fails_no_request() {
+    let directory = temp_dir();
     let mut cluster = start(directory.path());
     fill(&cluster, 0);
     for node in cluster.running() {
         cluster.stop(node).unwrap();
         fill(&cluster, cluster.running()[0]);
         cluster.restart(node).unwrap();
-        cluster.await_settled(PATIENCE).unwrap();
+        cluster.await_converged(TIMEOUT).unwrap();
     }
-    compare(&cluster, 0);
+    assert_all_keys(&cluster, 0);
 }
 
 #[cfg(unix)]
 #[test]
-fn a_client_of_a_node_that_stops_is_told_which_node_has_taken_over_before_it_is_cut_off() {
-    let directory = scratch();
+fn a_stopping_node_redirects_its_clients_before_it_disconnects_them() {
+    let directory = temp_dir();
     let mut cluster = start(directory.path());
     let mut client = cluster.connect(1).unwrap();
-    // A client that knows of slots is sent elsewhere; for anybody else the node asks there itself.
+    // Cluster-aware clients are redirected. For other clients, the node forwards the request.
     client.call(&["CLUSTER", "SLOTS"]).unwrap();
-    let led_here = (0..KEYS)
-        .map(set)
+    let local_write = (0..KEYS)
+        .map(set_command)
         .find(|set| client.call(set).unwrap() == Reply::ok())
         .unwrap();
-    let writing = std::thread::spawn(move || {
+    let writer = std::thread::spawn(move || {
         loop {
-            match client.call(&led_here) {
+            match client.call(&local_write) {
                 Ok(reply) if reply == Reply::ok() => {}
                 last => return last,
             }
         }
     });
     cluster.stop(1).unwrap();
-    match writing.join().unwrap() {
+    match writer.join().unwrap() {
         Ok(Reply::Error(error)) => assert!(error.starts_with("MOVED "), "{error}"),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_cluster_that_was_killed_whole_comes_back() {
-    let directory = scratch();
+fn a_cluster_recovers_after_all_nodes_are_killed() {
+    let directory = temp_dir();
     let mut cluster = start(directory.path());
     fill(&cluster, 0);
     let nodes = cluster.running();
@@ -210,94 +218,104 @@ fn a_cluster_that_was_killed_whole_comes_back() {
     for &node in &nodes {
         cluster.restart(node).unwrap();
     }
-    cluster.await_settled(PATIENCE).unwrap();
-    compare(&cluster, 2);
+    cluster.await_converged(TIMEOUT).unwrap();
+    assert_all_keys(&cluster, 2);
 }
 
 #[test]
-fn a_fourth_node_takes_its_share_and_gives_it_back() {
-    let directory = scratch();
+fn a_fourth_node_gets_its_share_of_replicas_and_is_drained() {
+    let directory = temp_dir();
     let mut cluster = start(directory.path());
     fill(&cluster, 0);
     let fourth = cluster.add().unwrap();
-    cluster.await_settled(PATIENCE).unwrap();
+    cluster.await_converged(TIMEOUT).unwrap();
     let status = cluster.status(0).unwrap();
     for node in cluster.running() {
-        assert_eq!(row(&status, cluster.id(node))["copies"], 192, "{status}");
+        assert_eq!(
+            member_row(&status, cluster.id(node))["copies"],
+            192,
+            "{status}"
+        );
     }
-    compare(&cluster, fourth);
+    assert_all_keys(&cluster, fourth);
 
     let id = cluster.id(fourth).to_owned();
     run(&cluster, 0, &["drain", &id[..8]]);
-    assert_eq!(row(&cluster.status(0).unwrap(), &id)["copies"], 0);
+    assert_eq!(member_row(&cluster.status(0).unwrap(), &id)["copies"], 0);
     cluster.kill(fourth).unwrap();
     run(&cluster, 0, &["remove", &id, "--yes"]);
-    assert_eq!(row(&cluster.status(0).unwrap(), &id), Value::Null);
-    compare(&cluster, 1);
+    assert_eq!(member_row(&cluster.status(0).unwrap(), &id), Value::Null);
+    assert_all_keys(&cluster, 1);
 }
 
 #[test]
 fn a_dead_node_is_replaced_by_a_new_one() {
-    let directory = scratch();
+    let directory = temp_dir();
     let mut cluster = start(directory.path());
     fill(&cluster, 0);
     let dead = cluster.id(1).to_owned();
     cluster.kill(1).unwrap();
     let new = cluster.add().unwrap();
-    // Not before it is noticed: a node that is alive and not drained is not removed.
-    await_some("silence", PATIENCE, || {
+    // Wait until the failure is detected: a live node cannot be removed unless it is drained.
+    poll_for("failure detection", TIMEOUT, || {
         let status = cluster.status(0).ok()?;
-        (row(&status, &dead)["silent"] == true).then_some(())
+        (member_row(&status, &dead)["silent"] == true).then_some(())
     })
     .unwrap();
-    let asked = cluster.trilith(0, &["remove", &dead]).unwrap();
-    assert_eq!(asked.status.code(), Some(2), "{}", text(&asked));
-    run(&cluster, 0, &["remove", &dead, "--yes"]);
-    cluster.await_settled(PATIENCE).unwrap();
+    let unconfirmed = cluster.trilith(0, &["remove", &dead]).unwrap();
     assert_eq!(
-        row(&cluster.status(0).unwrap(), cluster.id(new))["copies"],
+        unconfirmed.status.code(),
+        Some(2),
+        "{}",
+        output_text(&unconfirmed)
+    );
+    run(&cluster, 0, &["remove", &dead, "--yes"]);
+    cluster.await_converged(TIMEOUT).unwrap();
+    assert_eq!(
+        member_row(&cluster.status(0).unwrap(), cluster.id(new))["copies"],
         256
     );
-    compare(&cluster, new);
+    assert_all_keys(&cluster, new);
 }
 
 #[test]
 fn a_cluster_that_lost_its_majority_is_recovered_from_one_node() {
-    let directory = scratch();
+    let directory = temp_dir();
     let mut cluster = start(directory.path());
     fill(&cluster, 0);
     let dead = [1, 2].map(|node| cluster.id(node).to_owned());
     cluster.kill(1).unwrap();
     cluster.kill(2).unwrap();
-    let asked = await_some("the loss", PATIENCE, || {
+    let unconfirmed = poll_for("the loss", TIMEOUT, || {
         let output = cluster.trilith(0, &["recover", "all"]).ok()?;
-        (output.status.code() == Some(2) && text(&output).contains("DATA LOSS")).then_some(output)
+        (output.status.code() == Some(2) && output_text(&output).contains("DATA LOSS"))
+            .then_some(output)
     })
     .unwrap();
     assert!(
-        text(&asked).contains("nothing was changed"),
+        output_text(&unconfirmed).contains("nothing was changed"),
         "{}",
-        text(&asked)
+        output_text(&unconfirmed)
     );
     // Ranges lose their leaders one by one.
-    await_some("a recovery", PATIENCE, || {
+    poll_for("a recovery", TIMEOUT, || {
         let output = cluster
             .trilith(0, &["recover", "all", "--yes", "--json"])
             .ok()?;
-        let found: Value = serde_json::from_slice(&output.stdout).ok()?;
-        (found["recovered"] == Value::Array(Vec::new())).then_some(())
+        let report: Value = serde_json::from_slice(&output.stdout).ok()?;
+        (report["recovered"] == Value::Array(Vec::new())).then_some(())
     })
     .unwrap();
     for id in dead {
         run(&cluster, 0, &["remove", &id, "--yes", "--no-wait"]);
     }
-    compare(&cluster, 0);
+    assert_all_keys(&cluster, 0);
     fill(&cluster, 0);
 }
 
 #[test]
-fn settings_are_changed_and_ranges_are_handed_over() {
-    let directory = scratch();
+fn settings_are_changed_and_leadership_is_transferred() {
+    let directory = temp_dir();
     let cluster = start(directory.path());
     run(&cluster, 1, &["set", "--w", "3", "--r", "1"]);
     assert_eq!(cluster.status(2).unwrap()["quorum"]["w"], 3);
@@ -308,8 +326,8 @@ fn settings_are_changed_and_ranges_are_handed_over() {
         &["rate", "--bytes-per-second", "32mb", "--at-once", "2"],
     );
     let wanted = serde_json::json!({"paused": true, "bytes_per_second": 32 << 20, "at_once": 2});
-    // The news travels from the meta range's leader.
-    await_some("the settings", PATIENCE, || {
+    // The change propagates from the meta range's leader.
+    poll_for("the settings", TIMEOUT, || {
         (cluster.status(1).ok()?["moving"] == wanted).then_some(())
     })
     .unwrap();
@@ -330,8 +348,8 @@ fn settings_are_changed_and_ranges_are_handed_over() {
 }
 
 #[test]
-fn the_status_is_for_people_and_for_programs() {
-    let directory = scratch();
+fn the_status_is_printed_as_text_and_as_json() {
+    let directory = temp_dir();
     let cluster = ClusterOptions::default()
         .zones(["a", "b", "c"])
         .start(directory.path())

@@ -3,7 +3,7 @@
 use super::*;
 use trilith_tests::Client;
 
-/// The replies to commands that are separated by semicolons, with errors cut down to their code.
+/// Pipelines semicolon-separated commands and joins their replies. Errors are shortened to their code.
 fn pipeline(client: &mut Client, commands: &str) -> String {
     let commands = commands.split("; ").map(|line| line.split(' ').collect());
     let commands: Vec<Vec<&str>> = commands.collect();
@@ -20,11 +20,11 @@ fn pipeline(client: &mut Client, commands: &str) -> String {
 
 #[test]
 fn redirections_and_consistency_apply_from_their_position_in_a_pipeline() {
-    let directory = scratch();
+    let directory = temp_dir();
     let mut cluster = start(directory.path());
     let client = &mut cluster.connect(0).unwrap();
     // Leadership may still move between choosing the keys and using them.
-    await_some("a pipeline under stable leaders", PATIENCE, || {
+    poll_for("a pipeline under stable leaders", TIMEOUT, || {
         pipeline(client, "CLUSTER SLOTS");
         let mut key_with = |reply: &str| {
             let mut keys = (0..KEYS).map(|number| format!("k{number}"));
@@ -44,11 +44,11 @@ fn redirections_and_consistency_apply_from_their_position_in_a_pipeline() {
     .unwrap();
 
     cluster.kill(2).unwrap();
-    await_some("a write to two replicas", PATIENCE, || {
+    poll_for("a write to two replicas", TIMEOUT, || {
         (pipeline(client, "SET k 0") == "OK").then_some(())
     })
     .unwrap();
-    client.set_limit(PATIENCE).unwrap();
+    client.set_timeout(TIMEOUT).unwrap();
     let replies = pipeline(client, "SET k 1; CONSISTENCY W 3; SET k 2");
     assert!(
         replies.starts_with("OK OK ") && replies != "OK OK OK",

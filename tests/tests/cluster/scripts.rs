@@ -1,4 +1,4 @@
-//! Scripts, functions and WATCH at every node: the leader of their key, a follower, and one without a replica.
+//! Scripts, functions and WATCH through each kind of node: the key's leader, a follower, and a node without a replica.
 
 use super::*;
 use trilith_tests::Client;
@@ -10,17 +10,17 @@ redis.register_function('add', function(keys)
     return sum
 end)";
 
-fn call(client: &mut Client, words: &[&str]) -> Reply {
-    client.call(words).unwrap()
+fn call(client: &mut Client, args: &[&str]) -> Reply {
+    client.call(args).unwrap()
 }
 
-/// The last reply to commands whose words are separated by spaces.
+/// Pipelines command lines and returns the last reply.
 fn last_reply(client: &mut Client, lines: &[&str]) -> Reply {
     let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
     client.pipeline(&commands).unwrap().pop().unwrap()
 }
 
-fn error_of(reply: Reply) -> String {
+fn expect_error(reply: Reply) -> String {
     match reply {
         Reply::Error(text) => text,
         other => panic!("{other:?}"),
@@ -29,8 +29,10 @@ fn error_of(reply: Reply) -> String {
 
 #[test]
 fn scripts_functions_and_watches_work_at_every_node() {
-    let directory = scratch();
-    let options = ClusterOptions::default().quorum(2, 2, 1).moves_at_once(64);
+    let directory = temp_dir();
+    let options = ClusterOptions::default()
+        .quorum(2, 2, 1)
+        .concurrent_moves(64);
     let cluster = options.start(directory.path()).unwrap();
     let connect = |node: usize| cluster.connect(node % 3).unwrap();
     let loaded = call(&mut connect(1), &["FUNCTION", "LOAD", LIBRARY]);
@@ -41,10 +43,10 @@ fn scripts_functions_and_watches_work_at_every_node() {
         let sum = call(&mut connect(node), &["FCALL", "add", "1", "counter"]);
         assert_eq!(sum, Reply::Integer(node as i64 + 1));
         code_reaches_the_leader(&mut connect(node), node);
-        scripts_run_as_their_client(&mut connect(node), node);
+        scripts_run_as_the_calling_user(&mut connect(node), node);
         messages_are_published_once(&mut connect(node), &mut connect(node + 1));
         another_node_kills_a_script(&mut connect(node), &mut connect(node + 1));
-        watch_notices_a_restored_value(&mut connect(node), &mut connect(node + 1));
+        watch_detects_a_restored_value(&mut connect(node), &mut connect(node + 1));
     }
 }
 
@@ -70,7 +72,7 @@ fn code_reaches_the_leader(client: &mut Client, node: usize) {
     );
 }
 
-fn scripts_run_as_their_client(client: &mut Client, node: usize) {
+fn scripts_run_as_the_calling_user(client: &mut Client, node: usize) {
     let select = format!("SELECT {}", node + 1);
     last_reply(client, &[&select, "AUTH limited secret"]);
     let mut increment = |key| {
@@ -78,16 +80,16 @@ fn scripts_run_as_their_client(client: &mut Client, node: usize) {
         call(client, &["EVAL", script, "1", "{k}mine", key])
     };
     assert_eq!(increment("{k}mine"), Reply::Integer(1));
-    assert!(error_of(increment("{k}theirs")).contains("can't access"));
+    assert!(expect_error(increment("{k}theirs")).contains("can't access"));
     let Reply::Array(denials) = call(client, &["ACL", "LOG"]) else {
-        panic!("no list");
+        panic!("ACL LOG is not an array");
     };
     assert_eq!(denials.len(), 1);
 }
 
 fn messages_are_published_once(client: &mut Client, subscriber: &mut Client) {
     call(subscriber, &["SUBSCRIBE", "news"]);
-    // It runs twice, as it is slow.
+    // The script is slow, so it runs twice.
     let script = "redis.call('PUBLISH', 'news', ARGV[1]) for _ = 1, 3e6 do end return 1";
     for message in ["first", "second"] {
         call(client, &["EVAL", script, "1", "k", message]);
@@ -101,21 +103,21 @@ fn another_node_kills_a_script(client: &mut Client, killer: &mut Client) {
     let endless = "redis.call('SET', KEYS[1], 1) while true do end";
     let request = trilith_tests::client::encode(&["EVAL", endless, "1", "unwritten"]);
     client.send(&request).unwrap();
-    client.set_limit(Duration::from_millis(100)).unwrap();
-    let reply = await_some("the end of the script", PATIENCE, || {
+    client.set_timeout(Duration::from_millis(100)).unwrap();
+    let reply = poll_for("the end of the script", TIMEOUT, || {
         call(killer, &["SCRIPT", "KILL"]);
         client.receive().ok()
     });
-    assert!(error_of(reply.unwrap()).contains("killed"));
+    assert!(expect_error(reply.unwrap()).contains("killed"));
     assert_eq!(call(killer, &["GET", "unwritten"]), Reply::Nil);
 }
 
-fn watch_notices_a_restored_value(client: &mut Client, other: &mut Client) {
+fn watch_detects_a_restored_value(client: &mut Client, other: &mut Client) {
     assert_eq!(last_reply(client, &["SET w 1", "WATCH w"]), Reply::ok());
     last_reply(other, &["SET w 2", "SET w 1"]);
     assert_eq!(last_reply(client, &["MULTI", "INCR w", "EXEC"]), Reply::Nil);
     // A change of leader aborts a transaction too.
-    await_some("a transaction that commits", PATIENCE, || {
+    poll_for("a transaction that commits", TIMEOUT, || {
         let reply = last_reply(client, &["WATCH w", "MULTI", "INCR w", "EXEC"]);
         (reply == Reply::Array(vec![Reply::Integer(2)])).then_some(())
     })

@@ -1,4 +1,4 @@
-//! Clients that know the cluster's map, on the machine that publishes the nodes' ports.
+//! Cluster-aware clients on the host that publishes the nodes' ports.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -9,52 +9,57 @@ use trilith_tests::{Client, Reply, skip};
 
 const KEYS: usize = 200;
 
-/// Writes by way of each node in turn, and goes where it is sent, as every library does. All that names a node has to
-/// name it by one of these addresses.
-pub fn follows_every_redirect(published: [SocketAddr; 3]) {
-    let mut told = BTreeSet::new();
-    for at in published {
-        let mut client = Client::connect(at).unwrap();
+/// Writes through each node in turn and follows MOVED, as client libraries do. Asserts that slot maps and redirects contain
+/// only the `published` addresses.
+pub fn check_redirects(published: [SocketAddr; 3]) {
+    let mut targets = BTreeSet::new();
+    for entry_node in published {
+        let mut client = Client::connect(entry_node).unwrap();
         let maps = ["SLOTS", "SHARDS", "NODES"].map(|map| client.call(&["CLUSTER", map]).unwrap());
         for map in maps {
-            let map = text(&map);
+            let map = reply_text(&map);
             let is_named = |node: &SocketAddr| map.contains(&node.port().to_string());
             assert!(published.iter().all(is_named), "{map}");
             assert!(map.contains("127.0.0.1") && !map.contains("node-"), "{map}");
         }
         for key in 0..KEYS {
-            let set = ["SET".to_owned(), format!("key:{key}"), at.to_string()];
+            let set = [
+                "SET".to_owned(),
+                format!("key:{key}"),
+                entry_node.to_string(),
+            ];
             match client.call(&set).unwrap() {
                 Reply::Error(moved) => {
                     let address = moved.rsplit(' ').next().unwrap().parse().unwrap();
                     assert!(published.contains(&address), "{moved}");
-                    let there = Client::connect(address).unwrap().call(&set).unwrap();
-                    assert_eq!(there, Reply::ok(), "{moved}");
-                    told.insert(address);
+                    let reply = Client::connect(address).unwrap().call(&set).unwrap();
+                    assert_eq!(reply, Reply::ok(), "{moved}");
+                    targets.insert(address);
                 }
                 other => assert_eq!(other, Reply::ok()),
             }
         }
     }
-    assert!(told.into_iter().eq(published));
+    assert!(targets.into_iter().eq(published));
 }
 
-/// All that a reply says.
-fn text(reply: &Reply) -> String {
+/// Flattens a reply into text.
+fn reply_text(reply: &Reply) -> String {
     match reply {
         Reply::Simple(text) | Reply::Error(text) => text.clone(),
         Reply::Integer(number) => number.to_string(),
         Reply::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Reply::Nil => String::new(),
-        Reply::Array(replies) => replies.iter().map(text).collect::<Vec<_>>().join(" "),
+        Reply::Array(replies) => replies.iter().map(reply_text).collect::<Vec<_>>().join(" "),
     }
 }
 
-/// The same with `redis-cli -c`, where it is installed. Each of its connections asks for the map before it is redirected.
-pub fn redis_cli_follows(published: [SocketAddr; 3]) {
-    for at in published {
+/// Checks redirects with `redis-cli -c`, if installed. Each session first sends CLUSTER SLOTS, so that the node redirects
+/// it.
+pub fn check_redis_cli_redirects(published: [SocketAddr; 3]) {
+    for entry_node in published {
         let started = Command::new("redis-cli")
-            .args(["-c", "-p", &at.port().to_string()])
+            .args(["-c", "-p", &entry_node.port().to_string()])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn();
@@ -71,7 +76,7 @@ pub fn redis_cli_follows(published: [SocketAddr; 3]) {
         let redirected = output.split("located at ").skip(1);
         let mut redirected = redirected.map(|rest| rest.split_whitespace().next().unwrap());
         let to = redirected.next().unwrap().parse().unwrap();
-        assert!(published.contains(&to) && to != at, "{output}");
+        assert!(published.contains(&to) && to != entry_node, "{output}");
         let last = published[2].to_string();
         let values = output.lines().filter(|line| line.trim_matches('"') == last);
         assert_eq!(values.count(), KEYS, "{output}");

@@ -1,5 +1,5 @@
-//! Nodes that were not told their address, and nodes that come back at another one: on machines of their own, with the
-//! settings of the images in packaging/.
+//! Nodes without a configured address, and nodes that restart at a new one. Each runs in its own network namespace, with
+//! the settings of the images in packaging/.
 #![cfg(target_os = "linux")]
 
 mod client;
@@ -7,60 +7,60 @@ mod nodes;
 mod packaging;
 
 use serde_json::Value;
-use trilith_tests::cluster::await_some;
-use trilith_tests::namespaces::{Place, enter};
+use trilith_tests::cluster::poll_for;
+use trilith_tests::namespaces::{NamespaceStatus, enter};
 use trilith_tests::skip;
 
-use nodes::{Nodes, PATIENCE};
-use packaging::{Setting, compose, stateful_set};
+use nodes::{Nodes, TIMEOUT};
+use packaging::{NodeConfig, compose, stateful_set};
 
-/// Runs a test in namespaces, or says that there are none.
+/// Runs a test in Linux namespaces, or skips it if they are unavailable.
 fn in_namespaces(test: impl FnOnce()) {
     match enter().unwrap() {
-        Place::Inside => test(),
-        Place::Done => {}
-        Place::Outside(why) => skip(why),
+        NamespaceStatus::Inside => test(),
+        NamespaceStatus::Done => {}
+        NamespaceStatus::Unavailable(reason) => skip(reason),
     }
 }
 
 #[test]
-fn nodes_that_listen_everywhere_become_a_cluster_and_find_each_other_at_new_addresses() {
+fn nodes_bound_to_all_interfaces_form_a_cluster_and_reconnect_at_new_addresses() {
     in_namespaces(|| {
-        let mut nodes = Nodes::new(["", "node-1:6379", "node-1:6379"].map(Setting::joining));
+        let mut nodes = Nodes::new(["", "node-1:6379", "node-1:6379"].map(NodeConfig::joining));
         nodes.start([0; 3]);
         nodes.await_complete();
-        nodes.are_told_as_they_are_reached();
-        nodes.write();
-        nodes.compare();
+        nodes.assert_announced_addresses();
+        nodes.write_keys();
+        nodes.assert_all_keys();
         for numbers in [[11, 12, 13], [12, 13, 11]] {
-            nodes.kill();
+            nodes.kill_all();
             nodes.move_to(numbers);
             nodes.start([0; 3]);
             nodes.await_complete();
-            nodes.are_told_as_they_are_reached();
-            nodes.compare();
+            nodes.assert_announced_addresses();
+            nodes.assert_all_keys();
         }
     });
 }
 
 #[test]
-fn members_that_are_not_found_are_named_and_none_is_to_be_removed() {
+fn unreachable_members_are_reported_without_advice_to_remove_them() {
     in_namespaces(|| {
-        let mut nodes = Nodes::new(["", "node-1:6379", "node-1:6379"].map(Setting::joining));
+        let mut nodes = Nodes::new(["", "node-1:6379", "node-1:6379"].map(NodeConfig::joining));
         nodes.start([0; 3]);
         nodes.await_complete();
-        nodes.write();
-        nodes.kill();
+        nodes.write_keys();
+        nodes.kill_all();
         nodes.move_to([11, 12, 13]);
-        // As if the operator had given them no contacts.
+        // Restart without any `--join` addresses.
         for node in 0..3 {
-            nodes.set(node, Setting::default());
+            nodes.configure(node, NodeConfig::default());
         }
         nodes.start([0; 3]);
-        await_some("a word on it in the log", PATIENCE, || {
-            let told = "2 of 3 members are unreachable at their last known addresses";
+        poll_for("a warning in the log", TIMEOUT, || {
+            let warning = "2 of 3 members are unreachable at their last known addresses";
             let output = nodes.output(1);
-            (output.contains(told) && output.contains("--join HOST:PORT")).then_some(())
+            (output.contains(warning) && output.contains("--join HOST:PORT")).then_some(())
         })
         .unwrap();
         let status = nodes.status(1);
@@ -69,56 +69,56 @@ fn members_that_are_not_found_are_named_and_none_is_to_be_removed() {
             "{status}"
         );
         assert!(!status.contains("cluster remove"), "{status}");
-        // One that is told where another is suffices.
+        // It is enough to give a node the address of one other member.
         nodes.stop(2);
-        nodes.set(2, Setting::joining("node-2:6379"));
+        nodes.configure(2, NodeConfig::joining("node-2:6379"));
         nodes.start_one(2);
         nodes.stop(0);
-        nodes.set(0, Setting::joining("node-3:6379"));
+        nodes.configure(0, NodeConfig::joining("node-3:6379"));
         nodes.start_one(0);
         nodes.await_complete();
-        nodes.compare();
+        nodes.assert_all_keys();
     });
 }
 
 #[test]
-fn a_stateful_set_that_was_scaled_to_nothing_comes_back_in_any_order() {
+fn a_stateful_set_scaled_to_zero_restarts_in_any_order() {
     in_namespaces(|| {
         let mut nodes = Nodes::new(stateful_set());
         nodes.start([0; 3]);
         nodes.await_complete();
-        nodes.write();
+        nodes.write_keys();
         for (numbers, delays_ms) in [([21, 22, 23], [0, 0, 0]), ([31, 32, 33], [0, 1500, 3000])] {
             nodes.stop_all();
             nodes.move_to(numbers);
             nodes.start(delays_ms);
             nodes.await_complete();
-            nodes.compare();
+            nodes.assert_all_keys();
         }
     });
 }
 
 #[test]
-fn a_founder_that_has_lost_its_store_replaces_its_former_self() {
+fn a_bootstrap_node_that_lost_its_store_rejoins_as_a_replacement() {
     in_namespaces(|| {
         let mut nodes = Nodes::new(stateful_set());
-        // The others are new as well, and there before it.
+        // The other nodes are also empty, and start before the bootstrap node.
         nodes.start([1000, 0, 500]);
         nodes.await_complete();
-        nodes.write();
+        nodes.write_keys();
         let before = nodes.members(1).unwrap();
         nodes.stop_all();
-        nodes.lose_store(0);
-        // It is there first, and must not take the silence of the others for a reason to found another cluster.
+        nodes.delete_store(0);
+        // The empty node starts first. It must not bootstrap a second cluster while the others are unreachable.
         nodes.start([0, 2000, 3000]);
-        await_some("its place in the cluster", PATIENCE, || {
+        poll_for("the replacement member", TIMEOUT, || {
             let members = nodes.members(0)?;
             let is_new = |member: &&Value| before.iter().all(|old| old["id"] != member["id"]);
             (members.iter().filter(is_new).count() == 1).then_some(())
         })
         .unwrap();
         nodes.await_complete();
-        nodes.compare();
+        nodes.assert_all_keys();
     });
 }
 
@@ -129,9 +129,9 @@ fn cluster_clients_on_the_host_reach_every_node_of_the_compose_file() {
         nodes.start([0; 3]);
         nodes.await_complete();
         let published = nodes.publish();
-        client::follows_every_redirect(published);
-        client::redis_cli_follows(published);
-        // `docker compose down` and `up`: the names stand for other addresses.
+        client::check_redirects(published);
+        client::check_redis_cli_redirects(published);
+        // After `docker compose down` and `up`, the host names resolve to new addresses.
         nodes.stop_all();
         nodes.move_to([11, 12, 13]);
         nodes.start([0; 3]);

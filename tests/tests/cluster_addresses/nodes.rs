@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
-use trilith_tests::cluster::{await_some, trilith};
+use trilith_tests::cluster::{poll_for, trilith};
 use trilith_tests::network::Network;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use crate::cluster_addresses::packaging::{SECRET, Setting};
+use crate::cluster_addresses::packaging::{NodeConfig, SECRET_PATH};
 
-/// How long anything may take that is not measured.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+/// The timeout for waits whose duration is not under test.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The images' port.
+/// The client port of the container images.
 const PORT: u16 = 6379;
 
 const KEYS: usize = 2_000;
@@ -27,69 +27,69 @@ const KEYS: usize = 2_000;
 pub struct Nodes {
     directory: TempDir,
     network: Network,
-    settings: [Setting; 3],
+    configs: [NodeConfig; 3],
     servers: [Option<Server>; 3],
 }
 
-/// As services and pods are called.
-fn names(machine: usize) -> String {
+/// Returns a machine's host names, as a Compose service and as a Kubernetes pod.
+fn host_names(machine: usize) -> String {
     format!("node-{} trilith-{machine}.trilith", machine + 1)
 }
 
 impl Nodes {
-    /// Nodes with these settings besides those of the images. None is started.
-    pub fn new(settings: [Setting; 3]) -> Self {
-        fs::create_dir_all(Path::new(SECRET).parent().unwrap()).unwrap();
-        fs::write(SECRET, "a secret that only these three nodes know\n").unwrap();
-        fs::set_permissions(SECRET, fs::Permissions::from_mode(0o600)).unwrap();
+    /// Prepares nodes with these settings on top of the images' own, without starting them.
+    pub fn new(configs: [NodeConfig; 3]) -> Self {
+        fs::create_dir_all(Path::new(SECRET_PATH).parent().unwrap()).unwrap();
+        fs::write(SECRET_PATH, "a secret that only these three nodes know\n").unwrap();
+        fs::set_permissions(SECRET_PATH, fs::Permissions::from_mode(0o600)).unwrap();
         let network = Network::new(3).unwrap();
-        network.name(names).unwrap();
+        network.set_host_names(host_names).unwrap();
         Self {
             directory: tempfile::tempdir().unwrap(),
             network,
-            settings,
+            configs,
             servers: [None, None, None],
         }
     }
 
     fn options(&self, node: usize) -> ServerOptions {
         let machine = self.network.machines().swap_remove(node);
-        let setting = &self.settings[node];
+        let config = &self.configs[node];
         let mut options = ServerOptions::default()
             .host(machine.host)
             .port(self.port(node))
-            .within([machine.within, setting.within.clone()].concat())
+            .launcher([machine.launcher, config.wrapper.clone()].concat())
             .bind(Ipv4Addr::UNSPECIFIED.into())
-            .variable("TRILITH_HTTP_BIND", "0.0.0.0")
-            .variable("TRILITH_SECRET_FILE", SECRET)
-            .start_limit(PATIENCE);
-        for (name, value) in &setting.variables {
-            options = options.variable(name, value);
+            .env("TRILITH_HTTP_BIND", "0.0.0.0")
+            .env("TRILITH_SECRET_FILE", SECRET_PATH)
+            .start_timeout(TIMEOUT);
+        for (name, value) in &config.variables {
+            options = options.env(name, value);
         }
         options
     }
 
     fn port(&self, node: usize) -> u16 {
-        let port = self.settings[node].variable("TRILITH_PORT");
+        let port = self.configs[node].variable("TRILITH_PORT");
         port.map_or(PORT, |port| port.parse().unwrap())
     }
 
-    /// Publishes each node's port on this machine, as Docker does for 127.0.0.1. Where clients connect then.
+    /// Publishes each node's port on 127.0.0.1, as Docker does. Returns the published addresses.
     pub fn publish(&self) -> [SocketAddr; 3] {
         [0, 1, 2].map(|node| {
             let to = self.address(node);
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, to.port())).unwrap();
-            let at = listener.local_addr().unwrap();
+            let published = listener.local_addr().unwrap();
             thread::spawn(move || {
                 for client in listener.incoming() {
                     forward(client.unwrap(), TcpStream::connect(to).unwrap()).unwrap();
                 }
             });
-            at
+            published
         })
     }
 
-    /// Starts all, each so many milliseconds later, whether the others answer or not, and waits until all do.
+    /// Starts all nodes concurrently, each after its delay, and waits until all accept requests.
     pub fn start(&mut self, delays_ms: [u64; 3]) {
         let started = thread::scope(|scope| {
             let starts = [0, 1, 2].map(|node| {
@@ -110,7 +110,7 @@ impl Nodes {
         self.servers[node] = Some(self.options(node).start(&data).unwrap());
     }
 
-    pub fn kill(&mut self) {
+    pub fn kill_all(&mut self) {
         for server in self.servers.iter_mut().filter_map(Option::take) {
             server.kill().unwrap();
         }
@@ -118,28 +118,28 @@ impl Nodes {
 
     pub fn stop(&mut self, node: usize) {
         let server = self.servers[node].take().unwrap();
-        assert!(server.terminate(PATIENCE).unwrap().success());
+        assert!(server.terminate(TIMEOUT).unwrap().success());
     }
 
-    /// Stops all at once, as scaling a set to zero does.
+    /// Stops all nodes concurrently, as scaling a StatefulSet to zero does.
     pub fn stop_all(&mut self) {
         thread::scope(|scope| {
             for server in self.servers.iter_mut().filter_map(Option::take) {
-                scope.spawn(|| assert!(server.terminate(PATIENCE).unwrap().success()));
+                scope.spawn(|| assert!(server.terminate(TIMEOUT).unwrap().success()));
             }
         });
     }
 
     pub fn move_to(&mut self, numbers: [u8; 3]) {
-        self.network.move_to(&numbers).unwrap();
-        self.network.name(names).unwrap();
+        self.network.renumber(&numbers).unwrap();
+        self.network.set_host_names(host_names).unwrap();
     }
 
-    pub fn set(&mut self, node: usize, setting: Setting) {
-        self.settings[node] = setting;
+    pub fn configure(&mut self, node: usize, config: NodeConfig) {
+        self.configs[node] = config;
     }
 
-    pub fn lose_store(&self, node: usize) {
+    pub fn delete_store(&self, node: usize) {
         fs::remove_dir_all(self.directory.path().join(format!("node-{node}"))).unwrap();
     }
 
@@ -151,31 +151,32 @@ impl Nodes {
         self.servers[node].as_ref().unwrap().address()
     }
 
-    fn ask(&self, node: usize, commands: &[Vec<String>]) -> Vec<Reply> {
+    fn pipeline(&self, node: usize, commands: &[Vec<String>]) -> Vec<Reply> {
         let mut client = Client::connect(self.address(node)).unwrap();
         client.pipeline(commands).unwrap()
     }
 
-    /// What `trilith cluster status` says, for people.
+    /// Returns the text output of `trilith cluster status`.
     pub fn status(&self, node: usize) -> String {
         let output = trilith(&["status"], &self.address(node).to_string()).unwrap();
         String::from_utf8(output.stdout).unwrap()
     }
 
     fn status_json(&self, node: usize) -> Option<Value> {
-        let at = self.address(node).to_string();
-        let output = trilith(&["status", "--json"], &at).ok()?;
+        let address = self.address(node).to_string();
+        let output = trilith(&["status", "--json"], &address).ok()?;
         serde_json::from_slice(&output.stdout).ok()
     }
 
-    /// The members, as a node knows them.
+    /// Returns the member list that `node` reports.
     pub fn members(&self, node: usize) -> Option<Vec<Value>> {
         self.status_json(node)?["members"].as_array().cloned()
     }
 
-    /// Waits until all three are members, answer where the map has them, and hold what they should.
+    /// Waits until all three nodes are members, are reachable at their addresses in the cluster map, and have their
+    /// replicas.
     pub fn await_complete(&self) {
-        let complete = await_some("a complete cluster", PATIENCE, || {
+        let complete = poll_for("a complete cluster", TIMEOUT, || {
             let status = self.status_json(0)?;
             let members = status["members"].as_array()?.len();
             (members == 3 && status["complete"] == true).then_some(())
@@ -188,18 +189,18 @@ impl Nodes {
         }
     }
 
-    /// Whatever node a client asks, it hears of the same addresses, and these are where the nodes are.
-    pub fn are_told_as_they_are_reached(&self) {
+    /// Asserts that all nodes report the same addresses in CLUSTER SLOTS, and that these are the machines' real addresses.
+    pub fn assert_announced_addresses(&self) {
         let slots = ["CLUSTER", "SLOTS"].map(String::from).to_vec();
-        let told = await_some("one answer of all nodes", PATIENCE, || {
+        let slot_map = poll_for("the same reply from all nodes", TIMEOUT, || {
             let [one, two, three] =
-                [0, 1, 2].map(|node| self.ask(node, std::slice::from_ref(&slots)));
+                [0, 1, 2].map(|node| self.pipeline(node, std::slice::from_ref(&slots)));
             (one == two && two == three).then_some(one)
         });
-        let told = format!("{:?}", told.unwrap());
+        let slot_map = format!("{:?}", slot_map.unwrap());
         for machine in self.network.machines() {
             let host = format!("{:?}", Reply::bulk(machine.host.to_string()));
-            assert!(told.contains(&host), "{} in {told}", machine.host);
+            assert!(slot_map.contains(&host), "{} in {slot_map}", machine.host);
         }
         let members = self.members(0).unwrap();
         for member in members {
@@ -208,50 +209,55 @@ impl Nodes {
         }
     }
 
-    /// Writes every key by way of the last node.
-    pub fn write(&self) {
-        let sets: Vec<_> = (0..KEYS).map(set).collect();
-        await_some("a write of every key", PATIENCE, || {
-            let replies = self.ask(2, &sets);
+    /// Writes every key through the last node.
+    pub fn write_keys(&self) {
+        let sets: Vec<_> = (0..KEYS).map(set_command).collect();
+        poll_for("a write of every key", TIMEOUT, || {
+            let replies = self.pipeline(2, &sets);
             let all = replies.iter().all(|reply| *reply == Reply::ok());
             all.then_some(())
         })
         .unwrap();
     }
 
-    /// Reads every key by way of each node.
-    pub fn compare(&self) {
+    /// Reads and checks every key through each node.
+    pub fn assert_all_keys(&self) {
         let gets: Vec<_> = (0..KEYS)
-            .map(|key| vec!["GET".to_owned(), set(key).swap_remove(1)])
+            .map(|key| vec!["GET".to_owned(), set_command(key).swap_remove(1)])
             .collect();
-        let is_answered = |replies: &Vec<Reply>| {
+        let has_no_errors = |replies: &Vec<Reply>| {
             let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
             !replies.iter().any(is_error)
         };
         for node in 0..3 {
-            // A range may be without a leader for a moment after a start. What it answers then has to be right at once.
-            let replies = await_some("an answer for every key", PATIENCE, || {
-                Some(self.ask(node, &gets)).filter(is_answered)
+            // A range may briefly lack a leader after a start, so errors are retried. The first successful reply must be
+            // correct.
+            let replies = poll_for("a reply for every key", TIMEOUT, || {
+                Some(self.pipeline(node, &gets)).filter(has_no_errors)
             });
             for (key, reply) in replies.unwrap().into_iter().enumerate() {
-                assert_eq!(reply, Reply::bulk(&set(key)[2]), "key {key} by node {node}");
+                assert_eq!(
+                    reply,
+                    Reply::bulk(&set_command(key)[2]),
+                    "key {key} by node {node}"
+                );
             }
         }
     }
 }
 
-/// Carries what both say to each other.
+/// Relays bytes between two connections, in both directions.
 fn forward(client: TcpStream, node: TcpStream) -> io::Result<()> {
     for (mut from, mut to) in [(client.try_clone()?, node.try_clone()?), (node, client)] {
         thread::spawn(move || {
-            let _carried = io::copy(&mut from, &mut to);
+            let _copied = io::copy(&mut from, &mut to);
             to.shutdown(std::net::Shutdown::Write)
         });
     }
     Ok(())
 }
 
-fn set(key: usize) -> Vec<String> {
+fn set_command(key: usize) -> Vec<String> {
     vec![
         "SET".into(),
         format!("key:{key}"),

@@ -1,23 +1,23 @@
-//! How the files in packaging/ start three nodes.
+//! The node configurations of the three-node deployments in packaging/.
 
 use std::fs;
 
 use trilith_tests::source;
 
-/// Where a node finds the secret, as the compose file has it.
-pub const SECRET: &str = "/run/secrets/trilith";
+/// The path of the cluster secret, as in the Compose file.
+pub const SECRET_PATH: &str = "/run/secrets/trilith";
 
-/// What one node is started with, besides what the image sets.
+/// One node's configuration, in addition to the image's defaults.
 #[derive(Clone, Debug, Default)]
-pub struct Setting {
-    /// Variables of the environment.
+pub struct NodeConfig {
+    /// Environment variables.
     pub variables: Vec<(String, String)>,
-    /// The command that becomes the node.
-    pub within: Vec<String>,
+    /// A wrapper command that execs the node.
+    pub wrapper: Vec<String>,
 }
 
-impl Setting {
-    /// The node joins others; it founds the cluster if there are none.
+impl NodeConfig {
+    /// Configures a node to join `contacts`, or to bootstrap the cluster if that is empty.
     pub fn joining(contacts: &str) -> Self {
         Self {
             variables: vec![("TRILITH_JOIN".into(), contacts.into())],
@@ -25,7 +25,7 @@ impl Setting {
         }
     }
 
-    /// A variable's value.
+    /// Returns the value of an environment variable.
     pub fn variable(&self, wanted: &str) -> Option<&str> {
         let mut variables = self.variables.iter();
         let (_, value) = variables.find(|(name, _)| name == wanted)?;
@@ -37,8 +37,8 @@ fn read(name: &str) -> String {
     fs::read_to_string(source::root().join("packaging").join(name)).unwrap()
 }
 
-/// The services of compose.cluster.yaml. Passwords are left out.
-pub fn compose() -> [Setting; 3] {
+/// Parses the services of compose.cluster.yaml, omitting passwords.
+pub fn compose() -> [NodeConfig; 3] {
     let text = read("compose.cluster.yaml");
     let (common, services) = text.split_once("\nservices:").unwrap();
     let variables = |part: &str| {
@@ -52,41 +52,41 @@ pub fn compose() -> [Setting; 3] {
     [1, 2, 3].map(|number| {
         let (_, service) = services.split_once(&format!("\n  node-{number}:")).unwrap();
         let service = service.split("\n  node-").next().unwrap();
-        Setting {
+        NodeConfig {
             variables: [variables(common), variables(service)].concat(),
-            within: Vec::new(),
+            wrapper: Vec::new(),
         }
     })
 }
 
-/// The pods of kubernetes.yaml, whose shell script starts the nodes here too.
-pub fn stateful_set() -> [Setting; 3] {
+/// Parses the pods of kubernetes.yaml. The test starts the nodes with that file's shell script.
+pub fn stateful_set() -> [NodeConfig; 3] {
     let text = read("kubernetes.yaml");
     let (_, script) = text.split_once("- |\n").unwrap();
     let (script, _) = script.split_once("env:\n").unwrap();
     assert!(script.contains("exec trilith serve") && script.contains("/secrets/bus"));
     let script = script
         .replace("trilith serve", "\"$@\"")
-        .replace("/secrets/bus", SECRET);
-    [0, 1, 2].map(|pod| Setting {
+        .replace("/secrets/bus", SECRET_PATH);
+    [0, 1, 2].map(|pod| NodeConfig {
         variables: vec![("POD".into(), format!("trilith-{pod}"))],
-        within: ["sh", "-c", &script, "sh"].map(String::from).into(),
+        wrapper: ["sh", "-c", &script, "sh"].map(String::from).into(),
     })
 }
 
 #[test]
-fn the_kubernetes_files_of_the_two_modes_differ_in_nothing_else() {
+fn the_kubernetes_files_differ_only_in_the_mode() {
     let settings = |name| {
         let text = read(name);
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         lines.collect::<Vec<_>>().join("\n")
     };
     let mut standalone = settings("kubernetes.standalone.yaml");
-    for own in [
+    for standalone_only in [
         "--mode standalone --sentinel-port 26379 \\\n                ",
         "    - name: sentinel\n      port: 26379\n",
     ] {
-        let (before, after) = standalone.split_once(own).unwrap();
+        let (before, after) = standalone.split_once(standalone_only).unwrap();
         standalone = [before, after].concat();
     }
     assert_eq!(standalone, settings("kubernetes.yaml"));

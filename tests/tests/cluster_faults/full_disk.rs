@@ -1,112 +1,114 @@
-//! A node whose disk, a small one in memory, is full: nothing is lost, everything is read, and it goes on by itself once
-//! there is room.
+//! A node whose disk (a small tmpfs) is full: no data is lost, reads continue, and writes resume automatically once there
+//! is free space.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
-use trilith_tests::namespaces::{Place, enter, run};
+use trilith_tests::cluster::poll_for;
+use trilith_tests::namespaces::{NamespaceStatus, enter, run};
 use trilith_tests::ports::cluster_port;
 use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions, skip};
 
-use crate::cluster_faults::trial::{Trial, all_keys};
-use crate::cluster_faults::turn::Turn;
+use crate::cluster_faults::fixture::{Fixture, all_keys};
+use crate::cluster_faults::permit::Permit;
 
-/// How long it may take until a full disk is noticed, by the node and by the others.
-const NOTICED_WITHIN: Duration = Duration::from_secs(30);
+/// The time allowed for the node and its peers to detect a full disk.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Bytes of each write that fills what the node has set aside.
+/// The size of each write that uses up the node's preallocated space.
 const BULK_BYTES: usize = 32 << 10;
 
 #[test]
-fn a_node_whose_disk_is_full_loses_nothing_and_comes_back_by_itself() {
-    with_a_small_disk(1, ClusterOptions::default(), |trial, ballast| {
-        let led = trial.led_by(1);
-        fill_the_disk(&trial, 1, ballast);
-        trial.await_progress_meanwhile();
-        await_leaders(&trial, "the others lead", |leaders| leaders == 0);
-        // It serves all the same, what is here and what is elsewhere, and takes writes for others.
-        trial.read_every_key();
-        say_what_is_wrong(&trial, 1);
+fn a_node_with_a_full_disk_loses_nothing_and_recovers_automatically() {
+    with_a_small_disk(1, ClusterOptions::default(), |fixture, ballast| {
+        let led_keys = fixture.keys_led_by(1);
+        fill_the_disk(&fixture, 1, ballast);
+        fixture.await_progress();
+        await_led_ranges(&fixture, "the others lead", |leaders| leaders == 0);
+        // The node still serves reads of local and remote ranges, and forwards writes.
+        fixture.read_every_key();
+        assert_disk_full_reported(&fixture, 1);
         std::fs::remove_file(ballast).unwrap();
-        trial.note("made room");
-        await_leaders(&trial, "it leads again", |leaders| leaders > 0);
-        let writes = trial.load.await_writes("writes to what it led", &led, 1);
+        fixture.log("freed space");
+        await_led_ranges(&fixture, "the node leads again", |leaders| leaders > 0);
+        let writes = fixture
+            .load
+            .await_writes("writes to its former ranges", &led_keys, 1);
         writes.unwrap();
-        trial.finish();
+        fixture.finish();
     });
 }
 
 #[test]
-fn a_cluster_of_one_on_a_full_disk_reads_on_and_takes_writes_again_by_itself() {
-    with_a_small_disk(0, ClusterOptions::default().nodes(1), |trial, ballast| {
-        fill_the_disk(&trial, 0, ballast);
-        trial.await_refusals("READONLY");
-        let refused = trial.cluster.connect(0).unwrap().call(&["SET", "k", "v"]);
-        let Reply::Error(text) = refused.unwrap() else {
-            panic!("it was taken");
+fn a_single_node_with_a_full_disk_serves_reads_and_resumes_writes() {
+    with_a_small_disk(0, ClusterOptions::default().nodes(1), |fixture, ballast| {
+        fill_the_disk(&fixture, 0, ballast);
+        fixture.await_rejection("READONLY");
+        let reply = fixture.cluster.connect(0).unwrap().call(&["SET", "k", "v"]);
+        let Reply::Error(text) = reply.unwrap() else {
+            panic!("the write was accepted");
         };
         assert!(text.contains("nothing was written"), "{text}");
         assert!(text.contains("free some space"), "{text}");
-        let reads = trial.load.await_reads("reads meanwhile", &all_keys(), 3);
+        let reads = fixture.load.await_reads("reads meanwhile", &all_keys(), 3);
         reads.unwrap();
-        trial.note("read meanwhile");
-        say_what_is_wrong(&trial, 0);
+        fixture.log("read meanwhile");
+        assert_disk_full_reported(&fixture, 0);
         std::fs::remove_file(ballast).unwrap();
-        trial.note("made room");
-        let writes = trial.load.await_writes("writes again", &all_keys(), 3);
+        fixture.log("freed space");
+        let writes = fixture.load.await_writes("writes again", &all_keys(), 3);
         writes.unwrap();
-        trial.finish();
+        fixture.finish();
     });
 }
 
 #[test]
-fn a_full_disk_is_told_while_writes_are_still_taken() {
+fn a_full_disk_is_reported_while_writes_are_still_accepted() {
     match enter().unwrap() {
-        Place::Done => return,
-        Place::Outside(why) => return skip(why),
-        Place::Inside => {}
+        NamespaceStatus::Done => return,
+        NamespaceStatus::Unavailable(reason) => return skip(reason),
+        NamespaceStatus::Inside => {}
     }
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("store");
     std::fs::create_dir(&data).unwrap();
     mount_small_disk(&data);
-    // Without an archive, which would be the first to find no room.
+    // Disable the archive, which would run out of space first.
     let options = ServerOptions::default().arguments(["--appendonly", "no", "--save", ""]);
     let server = options.start(&data).unwrap();
     let mut client = server.connect().unwrap();
     assert_eq!(server.readiness().unwrap(), "ready");
 
     let ballast = data.join("ballast");
-    fill(&ballast);
-    let told = await_some("a full disk", NOTICED_WITHIN, || {
-        Some(server.readiness().unwrap()).filter(|told| told != "ready")
+    write_ballast(&ballast);
+    let readiness = poll_for("a full disk", DETECTION_TIMEOUT, || {
+        Some(server.readiness().unwrap()).filter(|readiness| readiness != "ready")
     });
-    let told = told.unwrap();
+    let readiness = readiness.unwrap();
     assert!(
-        told.starts_with("disk full: free some space before"),
-        "{told}"
+        readiness.starts_with("disk full: free some space before"),
+        "{readiness}"
     );
     assert_eq!(client.call(&["SET", "k", "v"]).unwrap(), Reply::ok());
     let Reply::Bulk(info) = client.call(&["INFO", "persistence"]).unwrap() else {
-        panic!("INFO is a text");
+        panic!("INFO is not a bulk string");
     };
     let info = String::from_utf8_lossy(&info);
     assert!(info.contains("disk_full:1\r\nread_only:0\r\n"), "{info}");
 
     std::fs::remove_file(&ballast).unwrap();
     let ready_again = || (server.readiness().unwrap() == "ready").then_some(());
-    await_some("room", NOTICED_WITHIN, ready_again).unwrap();
+    poll_for("free space", DETECTION_TIMEOUT, ready_again).unwrap();
 }
 
 #[test]
 fn a_node_stays_ready_while_only_its_archive_lacks_space() {
     match enter().unwrap() {
-        Place::Done => return,
-        Place::Outside(why) => return skip(why),
-        Place::Inside => {}
+        NamespaceStatus::Done => return,
+        NamespaceStatus::Unavailable(reason) => return skip(reason),
+        NamespaceStatus::Inside => {}
     }
     let directory = tempfile::tempdir().unwrap();
     let archive = directory.path().join("archive");
@@ -114,12 +116,12 @@ fn a_node_stays_ready_while_only_its_archive_lacks_space() {
     mount_small_disk(&archive);
     let server = ServerOptions::default().start(directory.path()).unwrap();
     let mut client = server.connect().unwrap();
-    fill(&archive.join("ballast"));
+    write_ballast(&archive.join("ballast"));
     let value = "x".repeat(BULK_BYTES);
-    let warning = await_some("a warning", NOTICED_WITHIN, || {
+    let warning = poll_for("a warning", DETECTION_TIMEOUT, || {
         assert_eq!(client.call(&["SET", "k", &value]).unwrap(), Reply::ok());
         let Reply::Bulk(info) = client.call(&["INFO", "persistence"]).unwrap() else {
-            panic!("INFO is a text");
+            panic!("INFO is not a bulk string");
         };
         (String::from_utf8_lossy(&info).contains("disk_full:1")).then_some(())
     });
@@ -131,33 +133,33 @@ fn a_node_stays_ready_while_only_its_archive_lacks_space() {
 fn a_standalone_follower_with_a_full_disk_disconnects_its_subscribers() {
     let server = ServerOptions::default().arguments(["--mode", "standalone"]);
     let options = ClusterOptions::default().server(server);
-    with_a_small_disk(1, options, |trial, ballast| {
-        let mut subscriber = trial.cluster.connect(1).unwrap();
+    with_a_small_disk(1, options, |fixture, ballast| {
+        let mut subscriber = fixture.cluster.connect(1).unwrap();
         let confirmed = subscriber.call(&["SUBSCRIBE", "news"]).unwrap();
         assert!(matches!(confirmed, Reply::Array(_)), "{confirmed:?}");
-        fill_the_disk(&trial, 1, ballast);
-        subscriber.set_limit(NOTICED_WITHIN).unwrap();
-        let ended = subscriber.receive().unwrap_err();
-        assert_eq!(ended.kind(), io::ErrorKind::UnexpectedEof);
-        let mut next = trial.cluster.connect(1).unwrap();
+        fill_the_disk(&fixture, 1, ballast);
+        subscriber.set_timeout(DETECTION_TIMEOUT).unwrap();
+        let error = subscriber.receive().unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
+        let mut next = fixture.cluster.connect(1).unwrap();
         let rejected = next.call(&["SUBSCRIBE", "news"]).unwrap();
         assert!(matches!(rejected, Reply::Error(text) if text.starts_with("TRYAGAIN")));
     });
 }
 
 #[test]
-fn a_sentinel_failover_passes_over_a_node_whose_disk_is_full() {
+fn a_sentinel_failover_skips_a_node_whose_disk_is_full() {
     let server = ServerOptions::default().arguments(["--mode", "standalone"]);
     let options = ClusterOptions::default().server(server.clone());
-    with_a_small_disk(1, options, |mut trial, ballast| {
+    with_a_small_disk(1, options, |mut fixture, ballast| {
         let port = cluster_port().unwrap();
         let server = server.arguments(["--sentinel-port", &port.to_string()]);
-        trial.cluster.stop(2).unwrap();
-        trial.cluster.set_server(server);
-        trial.cluster.restart(2).unwrap();
-        fill_the_disk(&trial, 1, ballast);
+        fixture.cluster.stop(2).unwrap();
+        fixture.cluster.set_server(server);
+        fixture.cluster.restart(2).unwrap();
+        fill_the_disk(&fixture, 1, ballast);
         let mut sentinel = Client::connect(([127, 0, 0, 1], port).into()).unwrap();
-        // Otherwise one of these would be its turn.
+        // If the full node were not skipped, one of these failovers would select it.
         for _ in 0..3 {
             let reply = sentinel.call(&["SENTINEL", "FAILOVER", "mymaster"]);
             assert_eq!(reply.unwrap(), Reply::ok());
@@ -165,33 +167,34 @@ fn a_sentinel_failover_passes_over_a_node_whose_disk_is_full() {
     });
 }
 
-/// Runs a test on a cluster of which one node has a disk of its own, with the path of a file that may fill it.
-fn with_a_small_disk(node: usize, options: ClusterOptions, of: impl FnOnce(Trial, &Path)) {
-    let turn = Turn::wait();
+/// Runs a test on a cluster in which `node` has a small disk. The test gets the path of a ballast file with which to fill
+/// it.
+fn with_a_small_disk(node: usize, options: ClusterOptions, test: impl FnOnce(Fixture, &Path)) {
+    let permit = Permit::acquire();
     match enter().unwrap() {
-        Place::Done => {}
-        Place::Outside(why) => skip(why),
-        Place::Inside => {
+        NamespaceStatus::Done => {}
+        NamespaceStatus::Unavailable(reason) => skip(reason),
+        NamespaceStatus::Inside => {
             let directory = tempfile::tempdir().unwrap();
             let disk: PathBuf = directory.path().join(format!("node-{node}"));
             std::fs::create_dir(&disk).unwrap();
             mount_small_disk(&disk);
-            let trial = Trial::start_in(options, directory, turn);
-            of(trial, &disk.join("ballast"));
+            let fixture = Fixture::start_in(options, directory, permit);
+            test(fixture, &disk.join("ballast"));
         }
     }
 }
 
-fn mount_small_disk(at: &Path) {
+fn mount_small_disk(mount_point: &Path) {
     run(&format!(
         "mount -t tmpfs -o size=16m tmpfs {}",
-        at.display()
+        mount_point.display()
     ))
     .unwrap();
 }
 
-/// Takes all the room that a disk has left.
-fn fill(ballast: &Path) {
+/// Writes to the ballast file until its disk is full.
+fn write_ballast(ballast: &Path) {
     let mut file = File::create(ballast).unwrap();
     let full = loop {
         if let Err(error) = file.write_all(&[0; 64 << 10]) {
@@ -201,47 +204,47 @@ fn fill(ballast: &Path) {
     assert_eq!(full.kind(), io::ErrorKind::StorageFull, "{full}");
 }
 
-/// Fills a node's disk, until it says so.
-fn fill_the_disk(trial: &Trial, node: usize, ballast: &Path) {
-    fill(ballast);
-    // What it had set aside for its log is used up by writes that all nodes take.
-    let mut client = trial.cluster.connect(0).unwrap();
+/// Fills a node's disk, and waits until the node reports it as full.
+fn fill_the_disk(fixture: &Fixture, node: usize, ballast: &Path) {
+    write_ballast(ballast);
+    // Use up the WAL's preallocated space with writes that are replicated to all nodes.
+    let mut client = fixture.cluster.connect(0).unwrap();
     let value = vec![b'x'; BULK_BYTES];
     let mut bulk = 0..;
-    let told = await_some("a full disk", NOTICED_WITHIN, || {
+    let reported = poll_for("a full disk", DETECTION_TIMEOUT, || {
         let key = format!("bulk:{}", bulk.next()?).into_bytes();
-        let _any = client.call(&[b"SET".to_vec(), key, value.clone()]).ok()?;
-        let trouble = trial.cluster.status(node).ok()?["trouble"].clone();
-        (trouble["full"] == true).then_some(trouble)
+        let _reply = client.call(&[b"SET".to_vec(), key, value.clone()]).ok()?;
+        let fault = fixture.cluster.status(node).ok()?["trouble"].clone();
+        (fault["full"] == true).then_some(fault)
     });
-    trial.note(&format!("full: {}", told.unwrap()));
+    fixture.log(&format!("full: {}", reported.unwrap()));
 }
 
-/// The node, and a client that asks by way of it, tell of the full disk and what to do.
-fn say_what_is_wrong(trial: &Trial, node: usize) {
-    let output = trial.cluster.trilith(node, &["status"]).unwrap();
+/// Asserts that `trilith cluster status` reports the full disk with advice, and that INFO reports it too.
+fn assert_disk_full_reported(fixture: &Fixture, node: usize) {
+    let output = fixture.cluster.trilith(node, &["status"]).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("1 member is rejecting writes"), "{text}");
     assert!(
         text.contains("its disk is full") && text.contains("free some space, and writes resume"),
         "{text}"
     );
-    let info = trial.cluster.connect(node).unwrap().call(&["INFO"]);
+    let info = fixture.cluster.connect(node).unwrap().call(&["INFO"]);
     let Reply::Bulk(info) = info.unwrap() else {
-        panic!("INFO is a text");
+        panic!("INFO is not a bulk string");
     };
     let info = String::from_utf8_lossy(&info);
     for line in ["disk_full:1", "read_only:1"] {
-        assert!(info.lines().any(|there| there == line), "{line}: {info}");
+        assert!(info.lines().any(|actual| actual == line), "{line}: {info}");
     }
 }
 
-/// Waits until node 1 leads so many ranges.
-fn await_leaders(trial: &Trial, what: &str, is_it: impl Fn(u64) -> bool) {
-    let seen = await_some(what, NOTICED_WITHIN, || {
-        let status = trial.cluster.status(1).ok()?;
-        is_it(status["progress"]["mastered"].as_u64()?).then_some(())
+/// Waits until the number of ranges that node 1 leads satisfies `predicate`.
+fn await_led_ranges(fixture: &Fixture, label: &str, predicate: impl Fn(u64) -> bool) {
+    let result = poll_for(label, DETECTION_TIMEOUT, || {
+        let status = fixture.cluster.status(1).ok()?;
+        predicate(status["progress"]["mastered"].as_u64()?).then_some(())
     });
-    seen.unwrap();
-    trial.note(what);
+    result.unwrap();
+    fixture.log(label);
 }

@@ -1,25 +1,24 @@
-//! The keys that clients share: what each holds, what is asked of it, and what an answer means.
+//! The keys that clients share: their data types, the operations on them, and the parsing of replies.
 //!
-//! Every value written to a register, and every element appended to a list, is written once only: the checkers are then
-//! exact.
+//! Register values and list elements are unique, which makes the checkers exact.
 
 use trilith::sim::checkers::{Key, Op, Reply as Seen, Value};
 use trilith_tests::Reply;
 
-/// How many keys there are, a third of each kind.
+/// The number of keys, a third of each kind.
 pub const KEYS: u32 = 36;
 
-/// The length of an element in a list's text.
+/// The length of one encoded list element.
 const ELEMENT_BYTES: usize = 9;
 
-/// What a key holds.
+/// The data type that a key models.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A number, written whole by SET and removed by DEL.
     Register,
     /// A number that INCR adds to.
     Counter,
-    /// A text of elements that APPEND adds to.
+    /// A string of fixed-width elements, extended by APPEND.
     List,
 }
 
@@ -40,7 +39,7 @@ pub fn name(key: Key) -> String {
     format!("{kind}:{key}")
 }
 
-/// The slot of a key's name, by CRC16 as Redis Cluster has it.
+/// Returns a key's Redis Cluster hash slot (CRC16).
 pub fn slot(key: Key) -> u16 {
     let mut crc = 0_u16;
     for byte in name(key).bytes() {
@@ -56,8 +55,8 @@ pub fn slot(key: Key) -> u16 {
     crc % 16_384
 }
 
-/// Something to ask of a key; `unique` is a number that was not drawn before.
-pub fn draw(key: Key, choice: u64, unique: u64) -> Op {
+/// Chooses an operation on `key` from the random number `choice`. `unique` must not have been used before.
+pub fn choose_op(key: Key, choice: u64, unique: u64) -> Op {
     match (kind(key), choice % 10) {
         (_, 0..=3) => Op::Get(key),
         (Kind::Register, 4) => Op::Delete(key),
@@ -72,7 +71,7 @@ pub fn key_of(op: &Op) -> Key {
         Op::Get(key) | Op::Set(key, _) | Op::Delete(key) | Op::Incr(key) | Op::Append(key, _) => {
             *key
         }
-        other => unreachable!("nobody draws {other:?}"),
+        other => unreachable!("the workload does not generate {other:?}"),
     }
 }
 
@@ -80,7 +79,7 @@ pub fn is_write(op: &Op) -> bool {
     !matches!(op, Op::Get(_))
 }
 
-/// The command that asks for it.
+/// Returns the Redis command for an operation.
 pub fn command(op: &Op) -> Vec<String> {
     let name = name(key_of(op));
     match op {
@@ -92,11 +91,11 @@ pub fn command(op: &Op) -> Vec<String> {
     }
 }
 
-/// What a reply says of an operation; none if it is none that the operation can have.
-pub fn seen(op: &Op, reply: &Reply) -> Option<Seen> {
+/// Converts a reply for the checkers. Returns `None` if it is not a valid reply to `op`.
+pub fn parse_reply(op: &Op, reply: &Reply) -> Option<Seen> {
     match (op, reply) {
         (Op::Get(_), Reply::Nil) => Some(Seen::Value(None)),
-        (Op::Get(key), Reply::Bulk(bytes)) => Some(Seen::Value(Some(value(*key, bytes)?))),
+        (Op::Get(key), Reply::Bulk(bytes)) => Some(Seen::Value(Some(parse_value(*key, bytes)?))),
         (Op::Set(..), Reply::Simple(text)) if text == "OK" => Some(Seen::Done),
         (Op::Delete(_), Reply::Integer(count @ 0..=1)) => Some(Seen::Existed(*count == 1)),
         (Op::Incr(_), Reply::Integer(count)) => Some(Seen::Count(*count)),
@@ -109,7 +108,7 @@ pub fn seen(op: &Op, reply: &Reply) -> Option<Seen> {
     }
 }
 
-fn value(key: Key, bytes: &[u8]) -> Option<Value> {
+fn parse_value(key: Key, bytes: &[u8]) -> Option<Value> {
     let text = std::str::from_utf8(bytes).ok()?;
     match kind(key) {
         Kind::Register => Some(Value::Register(text.parse().ok()?)),
@@ -127,14 +126,14 @@ fn value(key: Key, bytes: &[u8]) -> Option<Value> {
 
 #[test]
 fn slots_are_those_that_redis_cluster_computes() {
-    // By redis-cli: CLUSTER KEYSLOT register:0, counter:1, list:2.
+    // Expected values from redis-cli: CLUSTER KEYSLOT register:0, counter:1, list:2.
     assert_eq!([0, 1, 2].map(slot), [3226, 10_293, 1141]);
 }
 
 #[test]
-fn a_list_is_read_as_its_elements_and_a_torn_one_not_at_all() {
+fn a_list_is_parsed_into_elements_and_a_torn_list_is_rejected() {
     let list = |elements: &[u64]| Some(Seen::Value(Some(Value::List(elements.to_vec()))));
-    let read = |text: &str| seen(&Op::Get(2), &Reply::bulk(text));
+    let read = |text: &str| parse_reply(&Op::Get(2), &Reply::bulk(text));
     assert_eq!(read("00000007;00000012;"), list(&[7, 12]));
     assert_eq!(read("00000007;0000001"), None);
     assert_eq!(read("00000007,00000012;"), None);
@@ -143,8 +142,8 @@ fn a_list_is_read_as_its_elements_and_a_torn_one_not_at_all() {
         ["APPEND", "list:2", "00000007;"]
     );
     assert_eq!(
-        seen(&Op::Append(2, 7), &Reply::Integer(18)),
+        parse_reply(&Op::Append(2, 7), &Reply::Integer(18)),
         Some(Seen::Length(2))
     );
-    assert_eq!(seen(&Op::Append(2, 7), &Reply::Integer(17)), None);
+    assert_eq!(parse_reply(&Op::Append(2, 7), &Reply::Integer(17)), None);
 }

@@ -1,55 +1,55 @@
-//! Processes that end as `kill -9` ends them.
+//! Nodes that are killed with SIGKILL.
 
 use trilith_tests::{ClusterOptions, ServerOptions};
 
-use crate::cluster_faults::trial::Trial;
+use crate::cluster_faults::fixture::Fixture;
 
-/// Kills the node that leads most of a load, and starts it again.
-fn kill_one(mut trial: Trial) {
-    let led = trial.led_by(1);
-    trial.cluster.kill(1).unwrap();
-    trial.note("killed");
-    let writes = trial.load.await_writes("a new leader", &led, 1);
+/// Kills and restarts a node that leads some of the workload's keys.
+fn kill_one(mut fixture: Fixture) {
+    let led_keys = fixture.keys_led_by(1);
+    fixture.cluster.kill(1).unwrap();
+    fixture.log("killed");
+    let writes = fixture.load.await_writes("a new leader", &led_keys, 1);
     writes.unwrap();
-    trial.await_progress_meanwhile();
-    trial.cluster.restart(1).unwrap();
-    trial.note("restarted");
-    trial.finish();
+    fixture.await_progress();
+    fixture.cluster.restart(1).unwrap();
+    fixture.log("restarted");
+    fixture.finish();
 }
 
 #[test]
-fn a_leader_that_is_killed_is_replaced_and_comes_back() {
-    kill_one(Trial::start(ClusterOptions::default()));
+fn a_leader_that_is_killed_is_replaced_and_rejoins() {
+    kill_one(Fixture::start(ClusterOptions::default()));
 }
 
 #[test]
-fn a_leader_that_is_killed_under_everysec_takes_nothing_along() {
+fn killing_a_leader_under_everysec_loses_no_write() {
     let server = ServerOptions::default().appendfsync("everysec");
-    kill_one(Trial::start(ClusterOptions::default().server(server)));
+    kill_one(Fixture::start(ClusterOptions::default().server(server)));
 }
 
 #[test]
-fn three_nodes_that_are_killed_at_once_come_back_with_everything() {
-    let mut trial = Trial::start(ClusterOptions::default());
-    let nodes = trial.cluster.running();
-    trial.cluster.kill_all().unwrap();
-    trial.note("killed");
+fn killing_all_nodes_at_once_loses_no_write() {
+    let mut fixture = Fixture::start(ClusterOptions::default());
+    let nodes = fixture.cluster.running();
+    fixture.cluster.kill_all().unwrap();
+    fixture.log("killed");
     for node in nodes {
-        trial.cluster.restart(node).unwrap();
+        fixture.cluster.restart(node).unwrap();
     }
-    trial.note("restarted");
-    trial.finish();
+    fixture.log("restarted");
+    fixture.finish();
 }
 
-/// W is N: nothing is written while one is away, and that is said; reads go on.
+/// With W = N, writes are rejected with NOREPLICAS while any node is down, but reads continue.
 #[test]
-fn where_writes_take_all_copies_one_that_is_killed_stops_writes_and_not_reads() {
-    let mut trial = Trial::start(ClusterOptions::default().quorum(3, 3, 1));
-    trial.cluster.kill(1).unwrap();
-    trial.note("killed");
-    trial.await_refusals("NOREPLICAS");
-    trial.read_every_key();
-    trial.cluster.restart(1).unwrap();
-    trial.note("restarted");
-    trial.finish();
+fn with_w_equal_to_n_killing_a_node_stops_writes_but_not_reads() {
+    let mut fixture = Fixture::start(ClusterOptions::default().quorum(3, 3, 1));
+    fixture.cluster.kill(1).unwrap();
+    fixture.log("killed");
+    fixture.await_rejection("NOREPLICAS");
+    fixture.read_every_key();
+    fixture.cluster.restart(1).unwrap();
+    fixture.log("restarted");
+    fixture.finish();
 }

@@ -1,4 +1,4 @@
-//! Clients that ask and record until they are told to stop.
+//! Background clients that run and record operations until they are stopped.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,18 +8,18 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use trilith::sim::checkers::{Key, Op, OpId};
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 
-use crate::cluster_faults::caller::Caller;
-use crate::cluster_faults::dice::Dice;
+use crate::cluster_faults::client::ClusterClient;
 use crate::cluster_faults::keys::{self, KEYS};
-use crate::cluster_faults::recorder::{Ended, Recorder};
+use crate::cluster_faults::recorder::{Recorder, RequestResult};
+use crate::cluster_faults::rng::Rng;
 
-/// How long a client rests between two requests: a history of many requests a key is slow to judge.
-const REST: Duration = Duration::from_millis(2);
+/// The pause between a client's requests. Long histories per key are slow to check.
+const THINK_TIME: Duration = Duration::from_millis(2);
 
-/// How long every key may take to be written, or read, a few times more.
-const PROGRESS_WITHIN: Duration = Duration::from_secs(30);
+/// The time allowed for a few more writes or reads of every key.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Load {
     pub recorder: Arc<Recorder>,
@@ -28,17 +28,21 @@ pub struct Load {
 }
 
 impl Load {
-    /// For each node one client that knows the map and one that does not.
+    /// Starts one plain and one cluster-aware client for each node.
     pub fn start(nodes: &[SocketAddr]) -> Self {
         let nodes: Arc<[SocketAddr]> = nodes.into();
         let recorder = Arc::new(Recorder::new());
         let stop = Arc::new(AtomicBool::new(false));
-        let plain = (0..nodes.len()).map(|at| Caller::plain(Arc::clone(&nodes), at));
-        let routing = (0..nodes.len()).map(|at| Caller::routing(Arc::clone(&nodes), at));
-        let threads = plain.chain(routing).enumerate().map(|(number, caller)| {
-            let (recorder, stop) = (Arc::clone(&recorder), Arc::clone(&stop));
-            thread::spawn(move || run(number as u32, caller, &recorder, &stop))
-        });
+        let plain = (0..nodes.len()).map(|index| ClusterClient::plain(Arc::clone(&nodes), index));
+        let cluster_aware =
+            (0..nodes.len()).map(|index| ClusterClient::cluster_aware(Arc::clone(&nodes), index));
+        let threads = plain
+            .chain(cluster_aware)
+            .enumerate()
+            .map(|(client_id, client)| {
+                let (recorder, stop) = (Arc::clone(&recorder), Arc::clone(&stop));
+                thread::spawn(move || run(client_id as u32, client, &recorder, &stop))
+            });
         let threads = threads.collect();
         Self {
             recorder,
@@ -47,40 +51,45 @@ impl Load {
         }
     }
 
-    /// Waits until each of these keys was written so many times more.
-    pub fn await_writes(&self, when: &str, keys: &[Key], more: u64) -> io::Result<()> {
-        await_more(when, keys, more, || self.recorder.writes())
+    /// Waits until each of `keys` has had `more` further acknowledged writes.
+    pub fn await_writes(&self, label: &str, keys: &[Key], more: u64) -> io::Result<()> {
+        await_more(label, keys, more, || self.recorder.writes())
     }
 
-    /// Waits until each of these keys was read so many times more.
-    pub fn await_reads(&self, when: &str, keys: &[Key], more: u64) -> io::Result<()> {
-        await_more(when, keys, more, || self.recorder.reads())
+    /// Waits until each of `keys` has had `more` further successful reads.
+    pub fn await_reads(&self, label: &str, keys: &[Key], more: u64) -> io::Result<()> {
+        await_more(label, keys, more, || self.recorder.reads())
     }
 
-    /// Has every client finish what it is at.
-    pub fn end(&mut self) {
+    /// Stops the clients, and waits for their requests in flight.
+    pub fn stop(&mut self) {
         self.stop.store(true, Relaxed);
         for thread in self.threads.drain(..) {
-            // One that panicked has said so, and has left its operation open.
-            let _ended = thread.join();
+            // A client that panicked has printed its message, and left its operation pending.
+            let _result = thread.join();
         }
     }
 }
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.end();
+        self.stop();
     }
 }
 
-fn await_more(when: &str, keys: &[Key], more: u64, count: impl Fn() -> Vec<u64>) -> io::Result<()> {
+fn await_more(
+    label: &str,
+    keys: &[Key],
+    more: u64,
+    count: impl Fn() -> Vec<u64>,
+) -> io::Result<()> {
     let before = count();
     let enough = || {
         let now = count();
         let has_more = |&&key: &&Key| now[key as usize] >= before[key as usize] + more;
         (keys.iter().filter(has_more).count() == keys.len()).then_some(())
     };
-    let progress = await_some(when, PROGRESS_WITHIN, enough);
+    let progress = poll_for(label, PROGRESS_TIMEOUT, enough);
     progress.map_err(|error| {
         let now = count().into_iter().zip(&before);
         let counts: Vec<u64> = now.map(|(now, before)| now - before).collect();
@@ -90,20 +99,25 @@ fn await_more(when: &str, keys: &[Key], more: u64, count: impl Fn() -> Vec<u64>)
     })
 }
 
-fn run(number: u32, mut caller: Caller, recorder: &Recorder, stop: &AtomicBool) {
-    let mut dice = Dice::new(u64::from(number) + 100);
+fn run(client_id: u32, mut client: ClusterClient, recorder: &Recorder, stop: &AtomicBool) {
+    let mut rng = Rng::new(u64::from(client_id) + 100);
     while !stop.load(Relaxed) {
-        let key = dice.below(u64::from(KEYS)) as Key;
-        let op = keys::draw(key, dice.below(10), recorder.unique());
-        ask(number, &mut caller, recorder, op);
-        thread::sleep(REST);
+        let key = rng.below(u64::from(KEYS)) as Key;
+        let op = keys::choose_op(key, rng.below(10), recorder.next_unique());
+        execute(client_id, &mut client, recorder, op);
+        thread::sleep(THINK_TIME);
     }
 }
 
-/// Asks for one operation and records it.
-pub fn ask(number: u32, caller: &mut Caller, recorder: &Recorder, op: Op) -> (OpId, Ended) {
-    let id = recorder.invoke(number, op.clone());
-    let ended = caller.call(keys::slot(keys::key_of(&op)), &keys::command(&op));
-    recorder.finish(id, &op, &ended);
-    (id, ended)
+/// Executes one operation and records it.
+pub fn execute(
+    client_id: u32,
+    client: &mut ClusterClient,
+    recorder: &Recorder,
+    op: Op,
+) -> (OpId, RequestResult) {
+    let id = recorder.invoke(client_id, op.clone());
+    let result = client.call(keys::slot(keys::key_of(&op)), &keys::command(&op));
+    recorder.finish(id, &op, &result);
+    (id, result)
 }

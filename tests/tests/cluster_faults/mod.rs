@@ -1,20 +1,19 @@
-//! Clusters of real processes under faults and load: what clients recorded is linearizable, and nothing that was
-//! acknowledged is lost.
+//! Multi-process clusters under faults and load: client histories are linearizable, and no acknowledged write is lost.
 //!
-//! Clients of two kinds, those that know the cluster's map and those that do not, share a few dozen keys and record every
-//! call and return. When all is well again, the simulator's checkers judge the record.
+//! Plain and cluster-aware clients share a few dozen keys, and record every invocation and reply. After the cluster has
+//! recovered, the simulator's checkers verify the history.
 #![cfg(unix)]
 
-mod caller;
-mod dice;
+mod client;
+mod fixture;
 mod full_disk;
-mod judge;
 mod keys;
 mod kills;
 mod load;
 mod partition;
 mod pause;
+mod permit;
 pub mod proxies;
 mod recorder;
-mod trial;
-mod turn;
+mod rng;
+mod verify;

@@ -1,56 +1,56 @@
-//! A node that the others do not hear, nor it them, while clients reach all of them.
+//! A node that is partitioned from its peers, while clients can reach all nodes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use trilith_tests::namespaces::{Place, enter};
+use trilith_tests::namespaces::{NamespaceStatus, enter};
 use trilith_tests::network::Network;
 use trilith_tests::{ClusterOptions, ServerOptions, skip};
 
+use crate::cluster_faults::fixture::Fixture;
+use crate::cluster_faults::permit::Permit;
 use crate::cluster_faults::proxies::Proxies;
-use crate::cluster_faults::trial::Trial;
-use crate::cluster_faults::turn::Turn;
 
 #[test]
-fn a_leader_that_is_cut_off_serves_nothing_stale_and_is_taken_back() {
-    let turn = Turn::wait();
+fn a_partitioned_leader_serves_no_stale_reads_and_rejoins() {
+    let permit = Permit::acquire();
     match enter().unwrap() {
-        Place::Done => {}
-        Place::Inside => in_namespaces(turn),
-        Place::Outside(why) => skip(why),
+        NamespaceStatus::Done => {}
+        NamespaceStatus::Inside => in_namespaces(permit),
+        NamespaceStatus::Unavailable(reason) => skip(reason),
     }
 }
 
-/// The same where there are no namespaces. What was on its way arrives late instead of never.
+/// A partition that needs no namespaces. Data in flight is delayed instead of dropped.
 #[test]
-fn a_leader_whose_proxies_hold_everything_back_is_taken_back() {
-    let turn = Turn::wait();
+fn a_leader_partitioned_by_proxies_rejoins() {
+    let permit = Permit::acquire();
     let proxies = Proxies::new(3).unwrap();
     let options = ClusterOptions::default().machines(proxies.machines());
-    let trial = Trial::start_in(options, tempfile::tempdir().unwrap(), turn);
-    through(&trial, || proxies.cut(1), || proxies.mend());
-    trial.finish();
+    let fixture = Fixture::start_in(options, tempfile::tempdir().unwrap(), permit);
+    partition_and_heal(&fixture, || proxies.cut(1), || proxies.heal());
+    fixture.finish();
 }
 
-/// So that it is known that what is lost would be noticed: with W 1 and R 1 a leader that is cut off acknowledges what
-/// nobody else has.
+/// Shows that the checkers detect lost writes: with W = 1 and R = 1, a partitioned leader acknowledges writes that no other
+/// replica has.
 #[test]
-fn where_w_and_r_are_one_what_a_leader_acknowledges_that_is_cut_off_is_seen_to_be_lost() {
-    let turn = Turn::wait();
+fn with_w_and_r_of_one_the_lost_writes_of_a_partitioned_leader_are_detected() {
+    let permit = Permit::acquire();
     let proxies = Proxies::new(3).unwrap();
     let options = ClusterOptions::default()
         .machines(proxies.machines())
         .quorum(3, 1, 1);
-    let trial = Trial::start_in(options, tempfile::tempdir().unwrap(), turn);
-    through(&trial, || proxies.cut(1), || proxies.mend());
-    let wrong = trial.end();
-    let lost = |what: &&String| what.starts_with("an acknowledged write was lost");
-    let lost = wrong.iter().filter(lost).count();
+    let fixture = Fixture::start_in(options, tempfile::tempdir().unwrap(), permit);
+    partition_and_heal(&fixture, || proxies.cut(1), || proxies.heal());
+    let violations = fixture.into_violations();
+    let lost = |message: &&String| message.starts_with("an acknowledged write was lost");
+    let lost = violations.iter().filter(lost).count();
     println!("{lost} lost");
-    assert!(lost > 0, "{wrong:?}");
+    assert!(lost > 0, "{violations:?}");
 }
 
-fn in_namespaces(turn: Turn) {
+fn in_namespaces(permit: Permit) {
     let directory = tempfile::tempdir().unwrap();
     let secret = directory.path().join("secret");
     fs::write(&secret, "a secret that only these three nodes know\n").unwrap();
@@ -60,24 +60,24 @@ fn in_namespaces(turn: Turn) {
     let options = ClusterOptions::default()
         .server(server)
         .machines(network.machines());
-    let trial = Trial::start_in(options, directory, turn);
-    through(
-        &trial,
-        || network.cut(1).unwrap(),
-        || network.mend(1).unwrap(),
+    let fixture = Fixture::start_in(options, directory, permit);
+    partition_and_heal(
+        &fixture,
+        || network.isolate(1).unwrap(),
+        || network.reconnect(1).unwrap(),
     );
-    trial.finish();
+    fixture.finish();
 }
 
-fn through(trial: &Trial, cut: impl Fn(), mend: impl Fn()) {
-    let led = trial.led_by(1);
+fn partition_and_heal(fixture: &Fixture, cut: impl Fn(), heal: impl Fn()) {
+    let led_keys = fixture.keys_led_by(1);
     cut();
-    trial.note("cut off");
-    let writes = trial.load.await_writes("a new leader", &led, 1);
+    fixture.log("cut off");
+    let writes = fixture.load.await_writes("a new leader", &led_keys, 1);
     writes.unwrap();
-    trial.await_progress_meanwhile();
-    trial.await_silence(0, 1);
-    trial.await_silence(1, 2);
-    mend();
-    trial.note("mended");
+    fixture.await_progress();
+    fixture.await_unreachable(0, 1);
+    fixture.await_unreachable(1, 2);
+    heal();
+    fixture.log("healed");
 }

@@ -1,27 +1,27 @@
-//! A process that stands still and goes on, without having noticed.
+//! A node that is suspended and later resumed.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use trilith_tests::ClusterOptions;
 
-use crate::cluster_faults::trial::Trial;
+use crate::cluster_faults::fixture::Fixture;
 
-/// Longer than elections take.
+/// Longer than an election takes.
 const PAUSE: Duration = Duration::from_secs(3);
 
 #[test]
-fn a_leader_that_was_paused_finds_that_others_have_gone_on() {
-    let trial = Trial::start(ClusterOptions::default());
-    let led = trial.led_by(1);
-    trial.cluster.pause(1).unwrap();
-    let began = Instant::now();
-    trial.note("paused");
-    let writes = trial.load.await_writes("a new leader", &led, 1);
+fn a_paused_leader_is_replaced_and_rejoins() {
+    let fixture = Fixture::start(ClusterOptions::default());
+    let led_keys = fixture.keys_led_by(1);
+    fixture.cluster.pause(1).unwrap();
+    let start = Instant::now();
+    fixture.log("paused");
+    let writes = fixture.load.await_writes("a new leader", &led_keys, 1);
     writes.unwrap();
-    trial.await_progress_meanwhile();
-    sleep(PAUSE.saturating_sub(began.elapsed()));
-    trial.cluster.resume(1).unwrap();
-    trial.note("resumed");
-    trial.finish();
+    fixture.await_progress();
+    sleep(PAUSE.saturating_sub(start.elapsed()));
+    fixture.cluster.resume(1).unwrap();
+    fixture.log("resumed");
+    fixture.finish();
 }

@@ -1,7 +1,7 @@
-//! Proxies before the ports of nodes, which can hold back what one node and the others say to each other.
+//! TCP proxies in front of the nodes, which simulate a partition by delaying cluster bus traffic.
 //!
-//! A node sends on connections that it makes itself. So one is cut off by holding back what comes to its bus, and what it
-//! sends to others' buses: the sender is known from the address that each announces when it connects.
+//! A node sends only on connections that it opens. Isolating it therefore blocks both the connections to its bus port and
+//! its own connections to other nodes, which are identified by the address announced in the handshake.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -13,14 +13,12 @@ use std::time::Duration;
 use trilith_tests::cluster::Machine;
 use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 
-/// How often what waits looks whether it still has to.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A connecting node has named itself within so many bytes.
-const HELLO_BYTES: usize = 512;
+/// A connecting node announces its address within this many bytes.
+const MAX_HELLO_BYTES: usize = 512;
 
-/// The number of no node.
-const NOBODY: usize = usize::MAX;
+const NO_NODE: usize = usize::MAX;
 
 pub struct Proxies {
     machines: Vec<Machine>,
@@ -29,13 +27,13 @@ pub struct Proxies {
 
 struct State {
     announced: Vec<SocketAddr>,
-    /// The ends of the link that is cut. If the second is `NOBODY`, all links of the first are.
+    /// The two nodes whose link is cut. If the second is `NO_NODE`, all links of the first are cut.
     cut: Mutex<[usize; 2]>,
-    ended: AtomicBool,
+    stopped: AtomicBool,
 }
 
 impl Proxies {
-    /// Proxies for so many nodes, which are reached by them alone.
+    /// Starts proxies for `nodes` nodes, which announce the proxies' addresses instead of their own.
     pub fn new(nodes: usize) -> io::Result<Self> {
         let mut machines = Vec::new();
         let mut listeners = Vec::new();
@@ -45,7 +43,7 @@ impl Proxies {
                 host: Ipv4Addr::LOCALHOST.into(),
                 port: cluster_port()?,
                 announce: Some(announced),
-                within: Vec::new(),
+                launcher: Vec::new(),
             });
             for offset in [0, BUS_OFFSET] {
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, announced.port() + offset))?;
@@ -56,11 +54,11 @@ impl Proxies {
         let announced = machines.iter().filter_map(|machine| machine.announce);
         let state = Arc::new(State {
             announced: announced.collect(),
-            cut: Mutex::new([NOBODY; 2]),
-            ended: AtomicBool::new(false),
+            cut: Mutex::new([NO_NODE; 2]),
+            stopped: AtomicBool::new(false),
         });
-        for (place, listener) in listeners.into_iter().enumerate() {
-            let (node, is_bus) = (place / 2, place % 2 == 1);
+        for (index, listener) in listeners.into_iter().enumerate() {
+            let (node, is_bus) = (index / 2, index % 2 == 1);
             let port = machines[node].port + if is_bus { BUS_OFFSET } else { 0 };
             let state = Arc::clone(&state);
             thread::spawn(move || accept(&listener, &state, port, is_bus.then_some(node)));
@@ -68,128 +66,132 @@ impl Proxies {
         Ok(Self { machines, state })
     }
 
-    /// Where nodes can run.
+    /// Returns the network configuration for each node.
     pub fn machines(&self) -> Vec<Machine> {
         self.machines.clone()
     }
 
-    /// Holds back what a node and others say to each other from now on. Clients still reach it.
+    /// Blocks all traffic between `node` and its peers. Clients can still reach it.
     pub fn cut(&self, node: usize) {
-        self.cut_link(node, NOBODY);
+        self.cut_link(node, NO_NODE);
     }
 
-    /// Holds back only what these two nodes say to each other.
+    /// Blocks only the traffic between these two nodes.
     pub fn cut_link(&self, node: usize, other: usize) {
         *self.state.cut.lock().unwrap() = [node, other];
     }
 
-    /// Lets it all through again, with what was held back.
-    pub fn mend(&self) {
-        self.cut(NOBODY);
+    /// Ends the partition, and delivers the delayed data.
+    pub fn heal(&self) {
+        self.cut(NO_NODE);
     }
 }
 
 impl Drop for Proxies {
     fn drop(&mut self) {
-        self.state.ended.store(true, Relaxed);
+        self.state.stopped.store(true, Relaxed);
     }
 }
 
-/// Takes connections for a port of a node; for its bus, if there is one that it says.
+/// Accepts connections and forwards them to `port`. For a cluster bus port, `bus_of` is the node that owns it.
 fn accept(listener: &TcpListener, state: &Arc<State>, port: u16, bus_of: Option<usize>) {
-    while !state.ended.load(Relaxed) {
+    while !state.stopped.load(Relaxed) {
         match listener.accept() {
             Ok((stream, _)) => {
                 let state = Arc::clone(state);
-                // A connection that cannot be made on is closed.
+                // If forwarding fails, the connection is closed.
                 thread::spawn(move || forward(stream, &state, port, bus_of));
             }
-            Err(_) => sleep(LOOK_EVERY),
+            Err(_) => sleep(POLL_INTERVAL),
         }
     }
 }
 
 fn forward(
-    mut near: TcpStream,
+    mut inbound: TcpStream,
     state: &Arc<State>,
     port: u16,
     bus_of: Option<usize>,
 ) -> io::Result<()> {
-    near.set_nonblocking(false)?;
-    near.set_nodelay(true)?;
-    near.set_read_timeout(Some(Duration::from_millis(100)))?;
-    let mut ends = [NOBODY, NOBODY];
+    inbound.set_nonblocking(false)?;
+    inbound.set_nodelay(true)?;
+    inbound.set_read_timeout(Some(Duration::from_millis(100)))?;
+    let mut link = [NO_NODE, NO_NODE];
     let mut hello = Vec::new();
     if let Some(node) = bus_of {
-        let dialler = state.hear_hello(&mut near, &mut hello)?;
-        ends = [node, dialler];
+        let dialler = state.identify_peer(&mut inbound, &mut hello)?;
+        link = [node, dialler];
     }
-    state.wait(ends);
-    let mut far = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    far.set_nodelay(true)?;
-    far.set_read_timeout(Some(Duration::from_millis(100)))?;
-    far.write_all(&hello)?;
-    let (back_from, back_to, of) = (far.try_clone()?, near.try_clone()?, Arc::clone(state));
-    thread::spawn(move || pump(back_from, back_to, &of, ends));
-    pump(near, far, state, ends);
+    state.await_link(link);
+    let mut outbound = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    outbound.set_nodelay(true)?;
+    outbound.set_read_timeout(Some(Duration::from_millis(100)))?;
+    outbound.write_all(&hello)?;
+    let (back_from, back_to, shared) = (
+        outbound.try_clone()?,
+        inbound.try_clone()?,
+        Arc::clone(state),
+    );
+    thread::spawn(move || pump(back_from, back_to, &shared, link));
+    pump(inbound, outbound, state, link);
     Ok(())
 }
 
-/// Carries what comes from one side to the other, until either ends.
-fn pump(mut from: TcpStream, mut to: TcpStream, state: &State, ends: [usize; 2]) {
+/// Relays bytes from `from` to `to`, until either is closed.
+fn pump(mut from: TcpStream, mut to: TcpStream, state: &State, link: [usize; 2]) {
     let mut bytes = vec![0; 64 << 10];
-    while !state.ended.load(Relaxed) {
+    while !state.stopped.load(Relaxed) {
         match from.read(&mut bytes) {
-            Err(error) if is_late(&error) => {}
+            Err(error) if is_timeout(&error) => {}
             Ok(0) | Err(_) => break,
             Ok(len) => {
-                state.wait(ends);
+                state.await_link(link);
                 if to.write_all(&bytes[..len]).is_err() {
                     break;
                 }
             }
         }
     }
-    // The other direction ends with this one; it may have ended already.
-    let _ends = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
+    // Close the other direction too. It may be closed already.
+    let _closed = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
 }
 
 impl State {
-    /// The node that connects, by the address that it announces.
-    fn hear_hello(&self, stream: &mut TcpStream, hello: &mut Vec<u8>) -> io::Result<usize> {
-        let mut bytes = [0; HELLO_BYTES];
-        while hello.len() < HELLO_BYTES && !self.ended.load(Relaxed) {
+    /// Reads the start of the handshake, and identifies the connecting node by its announced address.
+    fn identify_peer(&self, stream: &mut TcpStream, hello: &mut Vec<u8>) -> io::Result<usize> {
+        let mut bytes = [0; MAX_HELLO_BYTES];
+        while hello.len() < MAX_HELLO_BYTES && !self.stopped.load(Relaxed) {
             match stream.read(&mut bytes) {
-                Err(error) if is_late(&error) => {}
+                Err(error) if is_timeout(&error) => {}
                 Err(error) => return Err(error),
                 Ok(0) => break,
                 Ok(len) => hello.extend_from_slice(&bytes[..len]),
             }
-            let says = |address: &SocketAddr| {
+            let is_announced = |address: &SocketAddr| {
                 let address = address.to_string().into_bytes();
                 hello.windows(address.len()).any(|part| part == address)
             };
-            if let Some(node) = self.announced.iter().position(says) {
+            if let Some(node) = self.announced.iter().position(is_announced) {
                 return Ok(node);
             }
         }
-        Err(io::Error::other("nobody said who connects"))
+        Err(io::Error::other("no known address in the handshake"))
     }
 
-    /// Waits while one of these is cut off.
-    fn wait(&self, ends: [usize; 2]) {
-        let is_held = || {
+    /// Blocks while the link between these two nodes is cut.
+    fn await_link(&self, link: [usize; 2]) {
+        let is_blocked = || {
             let [node, other] = *self.cut.lock().unwrap();
-            let is_cut = ends.contains(&node) && (other == NOBODY || ends.contains(&other));
-            node != NOBODY && is_cut && !self.ended.load(Relaxed)
+            let is_cut = link.contains(&node) && (other == NO_NODE || link.contains(&other));
+            node != NO_NODE && is_cut && !self.stopped.load(Relaxed)
         };
-        while is_held() {
-            sleep(LOOK_EVERY);
+        while is_blocked() {
+            sleep(POLL_INTERVAL);
         }
     }
 }
 
-fn is_late(error: &io::Error) -> bool {
+fn is_timeout(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut

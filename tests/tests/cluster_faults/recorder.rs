@@ -1,4 +1,4 @@
-//! What clients asked and heard, in the order in which it happened, and how much of it was acknowledged.
+//! Records the clients' requests and replies in order, and counts the acknowledged operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -10,64 +10,63 @@ use trilith_tests::Reply;
 
 use crate::cluster_faults::keys::{self, KEYS};
 
-/// Errors that say that nothing was done and nothing will be.
-const REFUSALS: [&str; 5] = ["MOVED", "TRYAGAIN", "NOREPLICAS", "CLUSTERDOWN", "READONLY"];
+/// Error codes that guarantee that the operation had no effect, and never will.
+const REJECTIONS: [&str; 5] = ["MOVED", "TRYAGAIN", "NOREPLICAS", "CLUSTERDOWN", "READONLY"];
 
-/// Errors that leave open what was done.
-const UNCERTAIN: [&str; 2] = ["UNKNOWN", "IOERR"];
+/// Error codes after which the outcome is unknown.
+const INDETERMINATE: [&str; 2] = ["UNKNOWN", "IOERR"];
 
-/// How one request ended, for its sender.
+/// The result of a request, as seen by its client.
 #[derive(Debug)]
-pub enum Ended {
-    /// The server answered.
-    Answered(Reply),
-    /// The connection broke or stayed silent after the request had left.
+pub enum RequestResult {
+    Replied(Reply),
+    /// The connection failed or timed out after the request was sent.
     Lost,
-    /// No server could be found to take it.
+    /// No node accepted the request.
     Unsent,
 }
 
-/// The record of a run. Clients share it.
+/// The history of a run, shared by all clients.
 pub struct Recorder {
-    began: Instant,
+    start: Instant,
     history: Mutex<History>,
     reads: Vec<AtomicU64>,
     writes: Vec<AtomicU64>,
-    unique: AtomicU64,
+    next_unique: AtomicU64,
     errors: Mutex<BTreeMap<String, u64>>,
-    surprises: Mutex<BTreeSet<String>>,
+    unexpected_replies: Mutex<BTreeSet<String>>,
 }
 
 impl Recorder {
     pub fn new() -> Self {
         let zeros = || (0..KEYS).map(|_| AtomicU64::new(0)).collect();
         Self {
-            began: Instant::now(),
+            start: Instant::now(),
             history: Mutex::new(History::new()),
             reads: zeros(),
             writes: zeros(),
-            unique: AtomicU64::new(1),
+            next_unique: AtomicU64::new(1),
             errors: Mutex::default(),
-            surprises: Mutex::default(),
+            unexpected_replies: Mutex::default(),
         }
     }
 
-    /// A number that nobody had before.
-    pub fn unique(&self) -> u64 {
-        self.unique.fetch_add(1, Relaxed)
+    /// Returns a number that has not been used before.
+    pub fn next_unique(&self) -> u64 {
+        self.next_unique.fetch_add(1, Relaxed)
     }
 
-    /// Notes that an operation is about to be asked for.
+    /// Records the invocation of an operation. Call this before sending it.
     pub fn invoke(&self, client: u32, op: Op) -> OpId {
-        // Keys are judged one by one, so each may pass for a slot of its own.
+        // Keys are checked independently, so each can be treated as a separate slot.
         let slot = keys::key_of(&op) as u16;
         let mut history = self.history.lock().unwrap();
         history.invoke(client, slot, op, self.now_us())
     }
 
-    /// Notes how it ended.
-    pub fn finish(&self, id: OpId, op: &Op, ended: &Ended) {
-        let outcome = self.judge(op, ended);
+    /// Records the result of an operation.
+    pub fn finish(&self, id: OpId, op: &Op, result: &RequestResult) {
+        let outcome = self.classify(op, result);
         if matches!(outcome, Outcome::Ok(_)) {
             let counts = if keys::is_write(op) {
                 &self.writes
@@ -80,95 +79,99 @@ impl Recorder {
         history.finish(id, outcome, self.now_us());
     }
 
-    fn judge(&self, op: &Op, ended: &Ended) -> Outcome {
-        let text = match ended {
-            Ended::Lost => "(no answer)",
-            Ended::Unsent => "(nobody to ask)",
-            Ended::Answered(Reply::Error(text)) => text,
-            Ended::Answered(reply) => {
-                return match keys::seen(op, reply) {
-                    Some(seen) => Outcome::Ok(seen),
-                    None => self.surprise(format!("{op:?} was answered {reply:?}")),
+    fn classify(&self, op: &Op, result: &RequestResult) -> Outcome {
+        let text = match result {
+            RequestResult::Lost => "(no reply)",
+            RequestResult::Unsent => "(no reachable node)",
+            RequestResult::Replied(Reply::Error(text)) => text,
+            RequestResult::Replied(reply) => {
+                return match keys::parse_reply(op, reply) {
+                    Some(parsed) => Outcome::Ok(parsed),
+                    None => self.record_unexpected(format!("{op:?} got the reply {reply:?}")),
                 };
             }
         };
-        let word = text.split(' ').next().unwrap_or_default();
-        let named = if text.starts_with('(') { text } else { word };
+        let code = text.split(' ').next().unwrap_or_default();
+        let category = if text.starts_with('(') { text } else { code };
         let mut errors = self.errors.lock().unwrap();
-        *errors.entry(named.to_owned()).or_default() += 1;
-        match ended {
-            Ended::Unsent => Outcome::Failed,
-            Ended::Lost => Outcome::Unknown,
-            Ended::Answered(_) if REFUSALS.contains(&word) => Outcome::Failed,
-            Ended::Answered(_) if UNCERTAIN.contains(&word) => Outcome::Unknown,
-            Ended::Answered(_) => self.surprise(format!("{op:?} was refused with {text:?}")),
+        *errors.entry(category.to_owned()).or_default() += 1;
+        match result {
+            RequestResult::Unsent => Outcome::Failed,
+            RequestResult::Lost => Outcome::Unknown,
+            RequestResult::Replied(_) if REJECTIONS.contains(&code) => Outcome::Failed,
+            RequestResult::Replied(_) if INDETERMINATE.contains(&code) => Outcome::Unknown,
+            RequestResult::Replied(_) => {
+                self.record_unexpected(format!("{op:?} was rejected with {text:?}"))
+            }
         }
     }
 
-    fn surprise(&self, what: String) -> Outcome {
-        self.surprises.lock().unwrap().insert(what);
+    fn record_unexpected(&self, message: String) -> Outcome {
+        self.unexpected_replies.lock().unwrap().insert(message);
         Outcome::Unknown
     }
 
-    /// How many reads of each key were answered.
+    /// Returns the number of successful reads of each key.
     pub fn reads(&self) -> Vec<u64> {
         self.reads.iter().map(|count| count.load(Relaxed)).collect()
     }
 
-    /// How many writes of each key were acknowledged.
+    /// Returns the number of acknowledged writes of each key.
     pub fn writes(&self) -> Vec<u64> {
         let counts = self.writes.iter();
         counts.map(|count| count.load(Relaxed)).collect()
     }
 
-    /// How often each kind of error was heard.
+    /// Returns the number of errors of each kind.
     pub fn errors(&self) -> BTreeMap<String, u64> {
         self.errors.lock().unwrap().clone()
     }
 
-    /// Answers that no server should have given.
-    pub fn surprises(&self) -> BTreeSet<String> {
-        self.surprises.lock().unwrap().clone()
+    /// Returns the replies that a correct server would never send.
+    pub fn unexpected_replies(&self) -> BTreeSet<String> {
+        self.unexpected_replies.lock().unwrap().clone()
     }
 
-    /// How an operation ended.
     pub fn outcome(&self, id: OpId) -> Outcome {
         let history = self.history.lock().unwrap();
         history.operations()[id].outcome.clone()
     }
 
-    /// All that was noted so far.
+    /// Returns a copy of the history so far.
     pub fn history(&self) -> History {
         self.history.lock().unwrap().clone()
     }
 
     fn now_us(&self) -> u64 {
-        self.began.elapsed().as_micros() as u64
+        self.start.elapsed().as_micros() as u64
     }
 }
 
 #[test]
-fn errors_that_promise_that_nothing_was_done_are_believed_and_others_are_not() {
+fn only_definite_rejections_are_classified_as_failed() {
     let recorder = Recorder::new();
     let outcome = |text: &str| {
-        let ended = Ended::Answered(Reply::Error(text.into()));
-        recorder.judge(&Op::Incr(1), &ended)
+        let result = RequestResult::Replied(Reply::Error(text.into()));
+        recorder.classify(&Op::Incr(1), &result)
     };
     assert_eq!(
         outcome("TRYAGAIN nothing was written, try again"),
         Outcome::Failed
     );
     assert_eq!(outcome("UNKNOWN may or may not"), Outcome::Unknown);
-    assert!(recorder.surprises().is_empty());
+    assert!(recorder.unexpected_replies().is_empty());
     assert_eq!(outcome("ERR what is this"), Outcome::Unknown);
-    assert_eq!(recorder.surprises().len(), 1);
-    assert_eq!(recorder.judge(&Op::Incr(1), &Ended::Lost), Outcome::Unknown);
+    assert_eq!(recorder.unexpected_replies().len(), 1);
     assert_eq!(
-        recorder.judge(&Op::Incr(1), &Ended::Unsent),
+        recorder.classify(&Op::Incr(1), &RequestResult::Lost),
+        Outcome::Unknown
+    );
+    assert_eq!(
+        recorder.classify(&Op::Incr(1), &RequestResult::Unsent),
         Outcome::Failed
     );
     assert_eq!(
-        recorder.judge(&Op::Incr(1), &Ended::Answered(Reply::Integer(3))),
+        recorder.classify(&Op::Incr(1), &RequestResult::Replied(Reply::Integer(3))),
         Outcome::Ok(Seen::Count(3))
     );
 }

@@ -1,4 +1,4 @@
-//! Certificates, and connections that show them.
+//! Test certificates, and TLS connections that present them.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -14,15 +14,14 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned};
 
-use super::intruder;
+use super::mock_peer;
 
-/// An authority that signs certificates.
-pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+/// A self-signed certificate authority.
+pub struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
-/// A connection within TLS.
-pub type Private = StreamOwned<ClientConnection, TcpStream>;
+pub type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
-impl Authority {
+impl TestCa {
     pub fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -35,49 +34,49 @@ impl Authority {
         self.0.pem()
     }
 
-    /// A certificate that holds until this year, and its key.
-    pub fn sign(&self, until: i32) -> [String; 2] {
+    /// Issues a certificate that expires at the start of `expiry_year`. Returns the certificate and its key as PEM.
+    pub fn sign(&self, expiry_year: i32) -> [String; 2] {
         let mut params = CertificateParams::default();
-        params.not_after = date_time_ymd(until, 1, 1);
+        params.not_after = date_time_ymd(expiry_year, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
         [certificate.pem(), key.serialize_pem()]
     }
 
-    /// Writes a certificate and its key.
-    pub fn write(&self, directory: &Path, name: &str, until: i32) {
-        let [certificate, key] = self.sign(until);
+    /// Issues a certificate, and writes it and its key to `directory`.
+    pub fn write(&self, directory: &Path, name: &str, expiry_year: i32) {
+        let [certificate, key] = self.sign(expiry_year);
         std::fs::write(directory.join(format!("{name}.crt")), certificate).unwrap();
         std::fs::write(directory.join(format!("{name}.key")), key).unwrap();
     }
 
-    /// The options of a node that has a certificate of this authority, which is put in files.
-    pub fn option(&self, directory: &Path, name: &str) -> Vec<String> {
+    /// Writes a node's certificate, key and CA files, and returns the command-line arguments for them.
+    pub fn node_args(&self, directory: &Path, name: &str) -> Vec<String> {
         self.write(directory, name, 2900);
         std::fs::write(directory.join(format!("{name}.ca")), self.pem()).unwrap();
         let pairs = [("cert", "crt"), ("key", "key"), ("ca", "ca")];
-        let option = |(option, ending)| {
-            let file = directory.join(format!("{name}.{ending}"));
+        let option = |(option, extension)| {
+            let file = directory.join(format!("{name}.{extension}"));
             [format!("--bus-tls-{option}"), file.display().to_string()]
         };
         pairs.map(option).concat()
     }
 
-    /// Connects with a certificate of this authority.
-    pub fn connect(&self, bus: SocketAddr) -> io::Result<Private> {
+    /// Connects with a client certificate from this CA.
+    pub fn connect(&self, bus: SocketAddr) -> io::Result<TlsStream> {
         connect(bus, Some(self.sign(2900)))
     }
 }
 
-/// Connects with a certificate and its key, or without any, and trusts any peer.
-pub fn connect(bus: SocketAddr, shown: Option<[String; 2]>) -> io::Result<Private> {
+/// Connects over TLS with an optional client certificate and key. Does not verify the server's certificate.
+pub fn connect(bus: SocketAddr, identity: Option<[String; 2]>) -> io::Result<TlsStream> {
     let provider = Arc::new(ring::default_provider());
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody(provider)));
-    let config = match shown {
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyCert(provider)));
+    let config = match identity {
         None => config.with_no_client_auth(),
         Some([certificate, key]) => {
             let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
@@ -89,18 +88,17 @@ pub fn connect(bus: SocketAddr, shown: Option<[String; 2]>) -> io::Result<Privat
     };
     let name = ServerName::try_from("node.invalid").unwrap();
     let mut tls = ClientConnection::new(Arc::new(config), name).unwrap();
-    let mut stream = intruder::connect(bus);
+    let mut stream = mock_peer::connect(bus);
     while tls.is_handshaking() {
         tls.complete_io(&mut stream)?;
     }
     Ok(StreamOwned::new(tls, stream))
 }
 
-/// Accepts any certificate.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AcceptAnyCert(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCert {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

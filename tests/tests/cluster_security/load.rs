@@ -1,4 +1,4 @@
-//! A client that goes on while others mean harm.
+//! Background load during hostile connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply};
 
-/// Keys that are written over and over.
+/// The number of keys that the client overwrites in turn.
 const KEYS: u64 = 50;
 
-/// Writes and reads by way of one node until it is dropped.
+/// A client that writes and reads through one node until it is dropped.
 pub struct Load {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -20,26 +20,26 @@ pub struct Load {
 
 #[derive(Default)]
 struct Shared {
-    done: AtomicU64,
-    is_over: AtomicBool,
+    completed: AtomicU64,
+    stop: AtomicBool,
 }
 
 impl Load {
     pub fn start(address: SocketAddr) -> Self {
         let shared = Arc::new(Shared::default());
-        let sharing = Arc::clone(&shared);
-        let thread = std::thread::spawn(move || work(address, &sharing));
+        let thread_shared = Arc::clone(&shared);
+        let thread = std::thread::spawn(move || run(address, &thread_shared));
         Self {
             shared,
             thread: Some(thread),
         }
     }
 
-    /// Passes when it still gets on.
-    pub fn gets_on(&self) {
-        let before = self.shared.done.load(Relaxed);
-        await_some("the load's progress", Duration::from_secs(30), || {
-            (self.shared.done.load(Relaxed) >= before + 20).then_some(())
+    /// Asserts that the client is still making progress.
+    pub fn await_progress(&self) {
+        let before = self.shared.completed.load(Relaxed);
+        poll_for("the load's progress", Duration::from_secs(30), || {
+            (self.shared.completed.load(Relaxed) >= before + 20).then_some(())
         })
         .unwrap();
     }
@@ -47,25 +47,25 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.shared.is_over.store(true, Relaxed);
-        let ended = self.thread.take().map(JoinHandle::join);
-        let has_failed = matches!(ended, Some(Err(_)));
+        self.shared.stop.store(true, Relaxed);
+        let result = self.thread.take().map(JoinHandle::join);
+        let has_failed = matches!(result, Some(Err(_)));
         assert!(std::thread::panicking() || !has_failed, "the load failed");
     }
 }
 
-fn work(address: SocketAddr, shared: &Shared) {
+fn run(address: SocketAddr, shared: &Shared) {
     let mut client = Client::connect(address).unwrap();
     for number in 0.. {
-        if shared.is_over.load(Relaxed) {
+        if shared.stop.load(Relaxed) {
             return;
         }
         let (key, value) = (format!("load:{}", number % KEYS), number.to_string());
         assert_eq!(client.call(&["SET", &key, &value]).unwrap(), Reply::ok());
         let read = client.call(&["GET", &key]).unwrap();
         assert_eq!(read, Reply::bulk(&value));
-        shared.done.fetch_add(1, Relaxed);
-        // A little load: what is measured is not the load.
+        shared.completed.fetch_add(1, Relaxed);
+        // Keep the load light, so that it does not affect the measurements.
         std::thread::sleep(Duration::from_millis(2));
     }
 }

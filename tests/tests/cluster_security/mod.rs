@@ -1,14 +1,14 @@
-//! A cluster of real processes, at work, and peers with no business with it: without credentials, with wrong ones, of
-//! another version, and peers that hold connections open. They are refused, the log says so, and nothing is harmed.
+//! A multi-process cluster under load, with unauthorised peers: missing or wrong credentials, another protocol version, or
+//! idle connections. The peers are rejected and logged, and the cluster is unaffected.
 #![cfg(unix)]
 
 mod certificates;
+mod fixture;
 mod floods;
-mod intruder;
 mod load;
+mod mock_peer;
 mod ports;
-mod private;
 mod rotation;
 mod secret;
-mod trial;
+mod tls;
 mod versions;

@@ -1,4 +1,4 @@
-//! What listens where.
+//! The addresses on which a node listens.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
@@ -8,39 +8,41 @@ use trilith_tests::ports::cluster_port;
 use trilith_tests::server::binary;
 use trilith_tests::skip;
 
-use super::trial::names;
+use super::fixture::assert_contains_all;
 
-/// Another of this machine's own addresses, which stands for one that others reach.
-const ANOTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+/// A second loopback address, which stands in for an external interface.
+const EXTERNAL: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 fn is_open(host: Ipv4Addr, port: u16) -> bool {
     TcpStream::connect(SocketAddr::from((host, port))).is_ok()
 }
 
 #[test]
-fn http_is_on_loopback_unless_told_otherwise() {
+fn http_binds_to_loopback_by_default() {
     let directory = tempfile::tempdir().unwrap();
-    let everywhere = || {
+    let external_options = || {
         let port = cluster_port().unwrap();
-        ServerOptions::default().host(ANOTHER.into()).port(port)
+        ServerOptions::default().host(EXTERNAL.into()).port(port)
     };
-    let server = everywhere().start(&directory.path().join("one")).unwrap();
+    let server = external_options()
+        .start(&directory.path().join("one"))
+        .unwrap();
     let port = server.http_address().port();
     assert!(is_open(Ipv4Addr::LOCALHOST, port));
-    assert!(!is_open(ANOTHER, port));
-    assert!(is_open(ANOTHER, server.address().port()));
+    assert!(!is_open(EXTERNAL, port));
+    assert!(is_open(EXTERNAL, server.address().port()));
     assert!(!is_open(Ipv4Addr::LOCALHOST, server.address().port()));
-    let told = everywhere().arguments(["--http-bind", &ANOTHER.to_string()]);
-    let server = told.start(&directory.path().join("two")).unwrap();
+    let explicit = external_options().arguments(["--http-bind", &EXTERNAL.to_string()]);
+    let server = explicit.start(&directory.path().join("two")).unwrap();
     let port = server.http_address().port();
-    assert!(is_open(ANOTHER, port));
+    assert!(is_open(EXTERNAL, port));
     assert!(!is_open(Ipv4Addr::LOCALHOST, port));
 }
 
 #[test]
-fn a_node_that_joins_without_credentials_does_not_open_the_bus_to_others() {
+fn a_joining_node_without_credentials_does_not_expose_the_cluster_bus() {
     let directory = tempfile::tempdir().unwrap();
-    // In a network of its own, where nobody reaches it whatever it does.
+    // Use a separate network namespace, so that the node is unreachable even if it does bind.
     let output = Command::new("unshare")
         .args(["--user", "--map-root-user", "--net"])
         .arg(binary().unwrap())
@@ -60,13 +62,13 @@ fn a_node_that_joins_without_credentials_does_not_open_the_bus_to_others() {
     let Ok(output) = output else {
         return skip("unshare is not installed");
     };
-    let said = String::from_utf8_lossy(&output.stderr);
-    if said.contains("unshare") {
-        return skip(said);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    if stderr.contains("unshare") {
+        return skip(stderr);
     }
     assert!(!output.status.success());
-    names(
-        &said,
+    assert_contains_all(
+        &stderr,
         &[
             "cannot expose the cluster bus on 0.0.0.0",
             "--secret-file",

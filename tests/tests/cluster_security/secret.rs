@@ -1,33 +1,33 @@
-//! A cluster with a secret.
+//! A cluster bus that is protected by a shared secret.
 
 use std::io::Write;
 use std::path::Path;
 
 use trilith_tests::Reply;
 
-use super::intruder::{self, NO_SECRET, WRONG_PROOF, connect, last_words, shake_hands};
-use super::trial::{Trial, names};
+use super::fixture::{Fixture, assert_contains_all};
+use super::mock_peer::{self, NO_SECRET, WRONG_PROOF, connect, handshake, read_until_closed};
 
 pub const SECRET: &str = "5eb63bbbe01eeed093cb22bb8f5acdc3";
-const OTHER: &str = "2aae6c35c94fcfb415dbe95f408b9ce9";
+const WRONG_SECRET: &str = "2aae6c35c94fcfb415dbe95f408b9ce9";
 
-/// The options of a node that has a secret, which is put in a file.
-pub fn option(directory: &Path, secret: &str) -> Vec<String> {
+/// Writes a secret to a file, and returns the command-line arguments for it.
+pub fn secret_args(directory: &Path, secret: &str) -> Vec<String> {
     let file = directory.join(format!("secret-{}", &secret[..4]));
     std::fs::write(&file, secret).unwrap();
     vec!["--secret-file".into(), file.display().to_string()]
 }
 
-pub fn guarded() -> Trial {
-    Trial::start(|directory| option(directory, SECRET))
+pub fn secret_cluster() -> Fixture {
+    Fixture::start(|directory| secret_args(directory, SECRET))
 }
 
 #[test]
-fn a_peer_that_has_no_secret_or_another_is_refused() {
-    let trial = guarded();
-    let status = shake_hands(&mut connect(trial.bus(0)), None).unwrap();
+fn a_peer_with_a_missing_or_wrong_secret_is_rejected() {
+    let fixture = secret_cluster();
+    let status = handshake(&mut connect(fixture.bus_address(0)), None).unwrap();
     assert_eq!(status, NO_SECRET);
-    trial.says(
+    fixture.await_log(
         0,
         &[
             "rejected",
@@ -36,9 +36,9 @@ fn a_peer_that_has_no_secret_or_another_is_refused() {
             "--secret-file",
         ],
     );
-    let status = shake_hands(&mut connect(trial.bus(1)), Some(OTHER)).unwrap();
+    let status = handshake(&mut connect(fixture.bus_address(1)), Some(WRONG_SECRET)).unwrap();
     assert_eq!(status, WRONG_PROOF);
-    trial.says(
+    fixture.await_log(
         1,
         &[
             "rejected",
@@ -47,10 +47,10 @@ fn a_peer_that_has_no_secret_or_another_is_refused() {
             "--secret-file",
         ],
     );
-    let mut stream = connect(trial.bus(2));
+    let mut stream = connect(fixture.bus_address(2));
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
-    assert_eq!(last_words(&mut stream), b"");
-    trial.says(
+    assert_eq!(read_until_closed(&mut stream), b"");
+    fixture.await_log(
         2,
         &[
             "rejected",
@@ -58,32 +58,35 @@ fn a_peer_that_has_no_secret_or_another_is_refused() {
             "invalid cluster bus handshake",
         ],
     );
-    trial.is_unharmed();
+    fixture.assert_healthy();
 }
 
 #[test]
-fn a_node_without_the_secret_does_not_join_and_says_why() {
-    let trial = guarded();
-    let said = trial.fails_to_join("without", &[]);
-    names(&said, &["missing cluster secret", "--secret-file"]);
-    let said = trial.fails_to_join("other", &option(&trial.file(""), OTHER));
-    names(&said, &["secrets do not match", "--secret-file"]);
-    assert!(!said.contains(OTHER) && !said.contains(SECRET), "{said}");
-    trial.is_unharmed();
+fn a_node_without_the_secret_fails_to_join_and_reports_why() {
+    let fixture = secret_cluster();
+    let output = fixture.join_error("without", &[]);
+    assert_contains_all(&output, &["missing cluster secret", "--secret-file"]);
+    let output = fixture.join_error("other", &secret_args(&fixture.file(""), WRONG_SECRET));
+    assert_contains_all(&output, &["secrets do not match", "--secret-file"]);
+    assert!(
+        !output.contains(WRONG_SECRET) && !output.contains(SECRET),
+        "{output}"
+    );
+    fixture.assert_healthy();
 }
 
 #[test]
-fn the_secret_is_nowhere_to_be_read() {
-    let trial = Trial::start(|directory| {
-        let mut arguments = option(directory, SECRET);
-        arguments.extend(["--log-level".into(), "trace".into()]);
-        arguments
+fn the_secret_never_appears_in_logs_or_replies() {
+    let fixture = Fixture::start(|directory| {
+        let mut args = secret_args(directory, SECRET);
+        args.extend(["--log-level".into(), "trace".into()]);
+        args
     });
-    shake_hands(&mut connect(trial.bus(0)), Some(OTHER)).unwrap();
-    trial.says(0, &["rejected", "secrets do not match"]);
-    let mut shown = trial.fails_to_join("without", &[]);
+    handshake(&mut connect(fixture.bus_address(0)), Some(WRONG_SECRET)).unwrap();
+    fixture.await_log(0, &["rejected", "secrets do not match"]);
+    let mut all_output = fixture.join_error("without", &[]);
     for node in 0..3 {
-        let mut client = trial.cluster.connect(node).unwrap();
+        let mut client = fixture.cluster.connect(node).unwrap();
         for command in [
             &["INFO", "everything"][..],
             &["CONFIG", "GET", "*"],
@@ -92,39 +95,39 @@ fn the_secret_is_nowhere_to_be_read() {
         ] {
             let reply = client.call(command).unwrap();
             assert!(!matches!(reply, Reply::Error(_)), "{command:?}: {reply:?}");
-            shown += &text(&reply);
+            all_output += &reply_text(&reply);
         }
         for command in [&["status"][..], &["nodes"], &["status", "--json"]] {
-            let output = trial.cluster.trilith(node, command).unwrap();
-            shown += &String::from_utf8_lossy(&output.stdout);
+            let output = fixture.cluster.trilith(node, command).unwrap();
+            all_output += &String::from_utf8_lossy(&output.stdout);
         }
-        shown += &trial.cluster.output(node);
+        all_output += &fixture.cluster.output(node);
     }
-    names(&shown, &["bus_refused:", "maxmemory", "DEBUG"]);
+    assert_contains_all(&all_output, &["bus_refused:", "maxmemory", "DEBUG"]);
     let bytes = |secret: &str| format!("{:?}", secret.as_bytes());
-    for secret in [SECRET, OTHER] {
-        assert!(!shown.contains(secret));
-        assert!(!shown.contains(bytes(secret).trim_matches(['[', ']'])));
+    for secret in [SECRET, WRONG_SECRET] {
+        assert!(!all_output.contains(secret));
+        assert!(!all_output.contains(bytes(secret).trim_matches(['[', ']'])));
     }
-    trial.is_unharmed();
+    fixture.assert_healthy();
 }
 
-fn text(reply: &Reply) -> String {
+fn reply_text(reply: &Reply) -> String {
     match reply {
         Reply::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-        Reply::Array(replies) => replies.iter().map(text).collect(),
+        Reply::Array(replies) => replies.iter().map(reply_text).collect(),
         other => format!("{other:?}"),
     }
 }
 
 #[test]
-fn a_peer_that_knows_the_secret_is_let_in() {
-    // Or the others would be refused for some other reason.
-    let mut trial = guarded();
-    let status = shake_hands(&mut connect(trial.bus(0)), Some(SECRET)).unwrap();
+fn a_peer_with_the_secret_is_accepted() {
+    // Control case: shows that the other tests' peers are rejected because of their secrets.
+    let mut fixture = secret_cluster();
+    let status = handshake(&mut connect(fixture.bus_address(0)), Some(SECRET)).unwrap();
     assert_eq!(status, 0);
-    let hello = intruder::hello(intruder::VERSION, true);
+    let hello = mock_peer::hello(mock_peer::VERSION, true);
     assert_eq!(hello.len(), 53);
-    trial.one_more_joins();
-    trial.is_unharmed();
+    fixture.add_node();
+    fixture.assert_healthy();
 }

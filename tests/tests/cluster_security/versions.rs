@@ -1,52 +1,55 @@
-//! Nodes of another version of the protocol.
+//! Peers with a different cluster bus protocol version.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 
-use super::intruder::{OTHER_VERSION, VERSION, connect, head, hello, last_words};
-use super::secret::{SECRET, guarded, option};
-use super::trial::{fails_to_join, names};
+use super::fixture::{assert_contains_all, join_error};
+use super::mock_peer::{VERSION, VERSION_MISMATCH, connect, header, hello, read_until_closed};
+use super::secret::{SECRET, secret_args, secret_cluster};
 
 #[test]
-fn a_node_of_another_version_that_connects_is_refused() {
-    let trial = guarded();
+fn an_inbound_peer_of_another_version_is_rejected() {
+    let fixture = secret_cluster();
     for (node, version) in [(0, VERSION - 1), (1, VERSION + 1)] {
-        let mut stream = connect(trial.bus(node));
+        let mut stream = connect(fixture.bus_address(node));
         stream.write_all(&hello(version, true)).unwrap();
-        assert_eq!(last_words(&mut stream), head(VERSION, OTHER_VERSION));
-        let speaks = format!("uses version {version}, this node version {VERSION}");
-        trial.says(
+        assert_eq!(
+            read_until_closed(&mut stream),
+            header(VERSION, VERSION_MISMATCH)
+        );
+        let mismatch = format!("uses version {version}, this node version {VERSION}");
+        fixture.await_log(
             node,
             &[
                 "rejected",
                 "peer=127.0.0.1:",
-                &speaks,
+                &mismatch,
                 "upgrade the older node",
             ],
         );
     }
-    trial.is_unharmed();
+    fixture.assert_healthy();
 }
 
 #[test]
-fn a_node_of_another_version_that_is_connected_to_is_refused() {
+fn an_outbound_peer_of_another_version_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let port = cluster_port().unwrap();
     let bus = TcpListener::bind((Ipv4Addr::LOCALHOST, port + BUS_OFFSET)).unwrap();
-    let old = std::thread::spawn(move || {
+    let old_peer = std::thread::spawn(move || {
         let (mut stream, _) = bus.accept().unwrap();
         stream.read_exact(&mut [0; 53]).unwrap();
-        stream.write_all(&head(1, OTHER_VERSION)).unwrap();
-        last_words(&mut stream);
+        stream.write_all(&header(1, VERSION_MISMATCH)).unwrap();
+        read_until_closed(&mut stream);
     });
-    let said = fails_to_join(
+    let output = join_error(
         SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
         &directory.path().join("new"),
-        &option(directory.path(), SECRET),
+        &secret_args(directory.path(), SECRET),
     );
-    let speaks = format!("uses version 1, this node version {VERSION}");
-    names(&said, &[&speaks, "upgrade the older node"]);
-    old.join().unwrap();
+    let mismatch = format!("uses version 1, this node version {VERSION}");
+    assert_contains_all(&output, &[&mismatch, "upgrade the older node"]);
+    old_peer.join().unwrap();
 }

@@ -6,8 +6,8 @@ use std::process::Command;
 use serde_json::{Value, json};
 use trilith_tests::{ports, skip, source};
 
-use super::private::Authority;
-use super::trial::{Trial, await_that, say, scrape};
+use super::fixture::{Fixture, query, scrape, wait_for};
+use super::tls::TestCa;
 
 /// A metric, its values per minute during a fault, and the only alert that may fire then.
 const FAULTS: [(&str, &str, &str); 33] = [
@@ -58,23 +58,23 @@ const FAULTS: [(&str, &str, &str); 33] = [
     ("bus_dropped_messages_total", "0+1x20", "MessagesDropped"),
 ];
 
-/// The metrics of a healthy node that has a certificate and an AOF.
+/// Scrapes the metrics of a healthy node that has a certificate and an AOF.
 fn healthy_page() -> String {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
-    Authority::new(directory.path(), "ours").sign(directory.path(), "node");
+    TestCa::new(directory.path(), "ours").sign(directory.path(), "node");
     let options = [
         ["--tls-port", &ports::cluster_port().unwrap().to_string()],
         ["--tls-cert-file", &path("node.crt")],
         ["--tls-key-file", &path("node.key")],
         ["--tls-ca-cert-file", &path("ours.ca")],
     ];
-    let trial = Trial::new(&options.concat());
-    assert_eq!(say(&mut trial.connect(), "SET k v"), "OK");
+    let fixture = Fixture::new(&options.concat());
+    assert_eq!(query(&mut fixture.connect(), "SET k v"), "OK");
     let mut page = String::new();
     // Metrics that are read from files are omitted while the disk is slow.
-    await_that("a complete page", || {
-        page = scrape(trial.server.http_address());
+    wait_for("a complete page", || {
+        page = scrape(fixture.server.http_address());
         [
             "disk_free_bytes",
             "certificate_expiry",
@@ -87,8 +87,8 @@ fn healthy_page() -> String {
     page + "up{job=\"trilith\"} 1\n"
 }
 
-/// A test for promtool, in which the samples of `page` stay constant, apart from the fault's.
-fn case(page: &str, fault: Option<(&str, &str, &str)>) -> Value {
+/// Builds a promtool test case in which all samples of `page` stay constant, except for the fault's metric.
+fn promtool_case(page: &str, fault: Option<(&str, &str, &str)>) -> Value {
     let samples = page.lines().filter(|line| !line.starts_with('#'));
     let series = samples.map(|line| {
         let (series, value) = line.rsplit_once(' ').unwrap();
@@ -119,8 +119,8 @@ fn case(page: &str, fault: Option<(&str, &str, &str)>) -> Value {
 fn each_alert_fires_on_its_fault_and_none_on_a_healthy_node() {
     let path = source::root().join("packaging/prometheus-alerts.yaml");
     let (rules, page) = (std::fs::read_to_string(&path).unwrap(), healthy_page());
-    let words = rules.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    for name in words.filter(|word| word.starts_with("trilith_")) {
+    let tokens = rules.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    for name in tokens.filter(|token| token.starts_with("trilith_")) {
         assert!(
             page.contains(&format!("# TYPE {name} ")),
             "a node has no {name}"
@@ -135,7 +135,7 @@ fn each_alert_fires_on_its_fault_and_none_on_a_healthy_node() {
     );
 
     let faults = FAULTS.into_iter().map(Some).chain([None]);
-    let tests = Vec::from_iter(faults.map(|fault| case(&page, fault)));
+    let tests = Vec::from_iter(faults.map(|fault| promtool_case(&page, fault)));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(
         &file,

@@ -1,68 +1,70 @@
-//! CLIENT.
+//! The CLIENT command.
 
 use std::time::{Duration, Instant};
 
-use super::trial::{Trial, await_that, say};
+use super::fixture::{Fixture, query, wait_for};
 
 #[test]
-fn connections_are_listed_and_ended() {
-    let trial = Trial::new(&[]);
-    let (mut first, mut second) = (trial.connect(), trial.connect());
-    assert_eq!(say(&mut first, "CLIENT SETNAME one"), "OK");
-    assert_eq!(say(&mut second, "CLIENT SETNAME two"), "OK");
-    assert_eq!(say(&mut second, "GET k"), "(nil)");
-    let list = say(&mut first, "CLIENT LIST");
+fn connections_are_listed_and_killed() {
+    let fixture = Fixture::new(&[]);
+    let (mut first, mut second) = (fixture.connect(), fixture.connect());
+    assert_eq!(query(&mut first, "CLIENT SETNAME one"), "OK");
+    assert_eq!(query(&mut second, "CLIENT SETNAME two"), "OK");
+    assert_eq!(query(&mut second, "GET k"), "(nil)");
+    let list = query(&mut first, "CLIENT LIST");
     assert!(
         list.contains("name=one") && list.contains("name=two"),
         "{list}"
     );
     assert!(list.contains("cmd=get user=default"), "{list}");
-    // For the asking client, its progress: as long as the request of 26 bytes is being answered.
+    // The calling client's entry shows its current command, with the 26-byte request still in the query buffer.
     assert!(list.contains("cmd=client|list user=default"), "{list}");
     assert!(list.contains(" multi=-1 qbuf=26 qbuf-free="), "{list}");
     assert!(!list.contains(" fd=-1 "), "{list}");
-    let id = say(&mut second, "CLIENT ID");
-    assert_eq!(say(&mut first, &format!("CLIENT KILL ID {id}")), "1");
-    await_that("the end of the second", || second.call(&["PING"]).is_err());
-    assert_eq!(say(&mut first, &format!("CLIENT KILL ID {id}")), "0");
+    let id = query(&mut second, "CLIENT ID");
+    assert_eq!(query(&mut first, &format!("CLIENT KILL ID {id}")), "1");
+    wait_for("the second client's disconnection", || {
+        second.call(&["PING"]).is_err()
+    });
+    assert_eq!(query(&mut first, &format!("CLIENT KILL ID {id}")), "0");
     assert_eq!(
-        say(&mut first, "CLIENT KILL 1.1.1.1:1"),
+        query(&mut first, "CLIENT KILL 1.1.1.1:1"),
         "ERR No such client"
     );
     assert_eq!(
-        say(&mut first, "CLIENT KILL TYPE foo"),
+        query(&mut first, "CLIENT KILL TYPE foo"),
         "ERR Unknown client type 'foo'"
     );
-    // The asking client is spared unless it says otherwise, and told before it ends.
-    assert_eq!(say(&mut first, "CLIENT KILL TYPE normal"), "0");
-    assert_eq!(say(&mut first, "CLIENT KILL TYPE normal SKIPME no"), "1");
+    // The calling client is skipped unless it passes SKIPME no, and then gets the reply before it is disconnected.
+    assert_eq!(query(&mut first, "CLIENT KILL TYPE normal"), "0");
+    assert_eq!(query(&mut first, "CLIENT KILL TYPE normal SKIPME no"), "1");
     assert!(first.call(&["PING"]).is_err());
 }
 
-/// A field of CLIENT LIST's line about a connection of this name.
-fn listed(list: &str, name: &str, field: &str) -> usize {
+/// Returns a numeric field from the CLIENT LIST line of the client called `name`.
+fn client_field(list: &str, name: &str, field: &str) -> usize {
     let name = format!(" name={name} ");
     let line = list.lines().find(|line| line.contains(&name)).unwrap();
-    let mut fields = line.split(' ').filter_map(|word| word.split_once('='));
-    let (_, value) = fields.find(|(known, _)| *known == field).unwrap();
+    let mut fields = line.split(' ').filter_map(|pair| pair.split_once('='));
+    let (_, value) = fields.find(|(key, _)| *key == field).unwrap();
     value.parse().unwrap()
 }
 
 #[test]
-fn what_buffers_hold_is_listed() {
+fn client_list_reports_buffer_sizes() {
     const VALUE_BYTES: usize = 8 << 20;
-    let trial = Trial::new(&[]);
-    let mut client = trial.connect();
-    assert_eq!(say(&mut client, "CLIENT SETNAME me"), "OK");
-    let list = say(&mut client, "CLIENT LIST");
-    assert_eq!(listed(&list, "me", "argv-mem"), "CLIENTLIST".len());
-    assert!(listed(&list, "me", "qbuf-free") > 1000, "{list}");
-    assert!(listed(&list, "me", "rbs") > 0, "{list}");
-    assert_eq!(listed(&list, "me", "rbp"), "+OK\r\n".len());
-    assert_eq!(listed(&list, "me", "obl"), 0);
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect();
+    assert_eq!(query(&mut client, "CLIENT SETNAME me"), "OK");
+    let list = query(&mut client, "CLIENT LIST");
+    assert_eq!(client_field(&list, "me", "argv-mem"), "CLIENTLIST".len());
+    assert!(client_field(&list, "me", "qbuf-free") > 1000, "{list}");
+    assert!(client_field(&list, "me", "rbs") > 0, "{list}");
+    assert_eq!(client_field(&list, "me", "rbp"), "+OK\r\n".len());
+    assert_eq!(client_field(&list, "me", "obl"), 0);
 
-    // One that has sent half a request, and one that does not take its reply.
-    let (mut half, mut stuck) = (trial.raw(), trial.raw());
+    // One client sends half a request, and another does not read its replies.
+    let (mut half, mut stuck) = (fixture.raw(), fixture.raw());
     half.send("CLIENT SETNAME half\r\n");
     half.expect("+OK\r\n");
     half.send("GET ");
@@ -74,29 +76,29 @@ fn what_buffers_hold_is_listed() {
     stuck.send("CLIENT SETNAME stuck\r\n");
     stuck.expect("+OK\r\n");
     stuck.send("HGET hash long\r\n".repeat(4));
-    await_that("what they hold", || {
-        let list = say(&mut client, "CLIENT LIST");
-        let of = |name, field| listed(&list, name, field);
-        let waits = of("stuck", "obl");
-        of("half", "qbuf") == 4
-            && (1..=VALUE_BYTES).contains(&waits)
-            && of("stuck", "rbp") >= VALUE_BYTES
-            && of("stuck", "tot-mem") > waits
+    wait_for("the expected buffer sizes", || {
+        let list = query(&mut client, "CLIENT LIST");
+        let field_of = |name, field| client_field(&list, name, field);
+        let pending = field_of("stuck", "obl");
+        field_of("half", "qbuf") == 4
+            && (1..=VALUE_BYTES).contains(&pending)
+            && field_of("stuck", "rbp") >= VALUE_BYTES
+            && field_of("stuck", "tot-mem") > pending
     });
 }
 
 #[test]
-fn replies_are_left_out_on_demand() {
-    let trial = Trial::new(&[]);
-    let mut raw = trial.raw();
+fn client_reply_suppresses_replies() {
+    let fixture = Fixture::new(&[]);
+    let mut raw = fixture.raw();
     raw.send("SET k v\r\nCLIENT REPLY SKIP\r\nGET k\r\nPING\r\n");
     raw.expect("+OK\r\n+PONG\r\n");
-    // What confirms a subscription is a message and no reply.
+    // A subscription confirmation is a pushed message, not a reply.
     raw.send("CLIENT REPLY SKIP\r\nSUBSCRIBE c\r\nUNSUBSCRIBE c\r\n");
     raw.expect(
         "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n*3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:0\r\n",
     );
-    // ON takes SKIP back, and is answered.
+    // ON cancels SKIP, and gets a reply.
     raw.send("CLIENT REPLY SKIP\r\nCLIENT REPLY ON\r\nPING\r\n");
     raw.expect("+OK\r\n+PONG\r\n");
     raw.send("CLIENT REPLY OFF\r\nPING\r\nSET k w\r\nGET k\r\nCLIENT REPLY ON\r\nGET k\r\n");
@@ -105,34 +107,34 @@ fn replies_are_left_out_on_demand() {
 
 #[test]
 fn writes_wait_while_clients_are_paused() {
-    let trial = Trial::new(&[]);
-    let (mut admin, mut client) = (trial.connect(), trial.connect());
-    assert_eq!(say(&mut admin, "CLIENT PAUSE 300 WRITE"), "OK");
-    let began = Instant::now();
-    assert_eq!(say(&mut client, "GET k"), "(nil)");
-    assert!(began.elapsed() < Duration::from_millis(200));
-    assert_eq!(say(&mut client, "SET k v"), "OK");
-    assert!(began.elapsed() >= Duration::from_millis(250));
-    assert_eq!(say(&mut admin, "CLIENT PAUSE 60000"), "OK");
-    let waiting = std::thread::spawn(move || say(&mut client, "GET k"));
+    let fixture = Fixture::new(&[]);
+    let (mut admin, mut client) = (fixture.connect(), fixture.connect());
+    assert_eq!(query(&mut admin, "CLIENT PAUSE 300 WRITE"), "OK");
+    let start = Instant::now();
+    assert_eq!(query(&mut client, "GET k"), "(nil)");
+    assert!(start.elapsed() < Duration::from_millis(200));
+    assert_eq!(query(&mut client, "SET k v"), "OK");
+    assert!(start.elapsed() >= Duration::from_millis(250));
+    assert_eq!(query(&mut admin, "CLIENT PAUSE 60000"), "OK");
+    let waiting = std::thread::spawn(move || query(&mut client, "GET k"));
     std::thread::sleep(Duration::from_millis(100));
     assert!(!waiting.is_finished());
-    assert_eq!(say(&mut admin, "CLIENT UNPAUSE"), "OK");
+    assert_eq!(query(&mut admin, "CLIENT UNPAUSE"), "OK");
     assert_eq!(waiting.join().unwrap(), "v");
 }
 
 #[test]
 fn idle_connections_are_closed_and_subscribers_are_not() {
-    let trial = Trial::new(&["--timeout", "1"]);
-    let (mut idle, mut subscriber) = (trial.raw(), trial.raw());
+    let fixture = Fixture::new(&["--timeout", "1"]);
+    let (mut idle, mut subscriber) = (fixture.raw(), fixture.raw());
     idle.send("PING\r\n");
     idle.expect("+PONG\r\n");
     subscriber.send("SUBSCRIBE c\r\n");
     subscriber.expect("*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
-    let began = Instant::now();
-    assert_eq!(idle.rest(), "");
-    assert!(began.elapsed() < Duration::from_secs(6));
-    let mut publisher = trial.connect();
-    assert_eq!(say(&mut publisher, "PUBLISH c hi"), "1");
+    let start = Instant::now();
+    assert_eq!(idle.read_to_end(), "");
+    assert!(start.elapsed() < Duration::from_secs(6));
+    let mut publisher = fixture.connect();
+    assert_eq!(query(&mut publisher, "PUBLISH c hi"), "1");
     subscriber.expect("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$2\r\nhi\r\n");
 }

@@ -1,20 +1,20 @@
-//! What connections do about collections: long replies, access rules, tracking and settings.
+//! Connection features that involve collections: long replies, ACLs, tracking and settings.
 
 use trilith_tests::Reply;
 
-use crate::connections::trial::{Trial, converse, hear, pipe, say};
+use crate::connections::fixture::{Fixture, assert_replies, pipe, query, receive_text};
 
 #[test]
-fn a_long_reply_is_whole_and_of_one_moment() {
-    let trial = Trial::new(&[]);
-    let mut client = trial.connect();
+fn a_long_reply_is_complete_and_consistent() {
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect();
     let elements: Vec<String> = (0..20_000).map(|number| format!("{number:050}")).collect();
     for chunk in elements.chunks(1_000) {
         client
             .call(&[&["RPUSH".into(), "l".into()], chunk].concat())
             .unwrap();
     }
-    let usage: usize = say(&mut client, "MEMORY USAGE l").parse().unwrap();
+    let usage: usize = query(&mut client, "MEMORY USAGE l").parse().unwrap();
     assert!((1_000_000..2_000_000).contains(&usage), "{usage}");
     pipe(
         &mut client,
@@ -27,14 +27,14 @@ fn a_long_reply_is_whole_and_of_one_moment() {
         0,
     );
     assert!(client.receive().unwrap() == Reply::Array(elements.iter().map(Reply::bulk).collect()));
-    assert_eq!(hear(&mut client), "1");
+    assert_eq!(receive_text(&mut client), "1");
 }
 
 #[test]
-fn access_rules_cover_keys_wherever_a_command_has_them() {
-    let trial = Trial::new(&[]);
-    let mut client = trial.connect();
-    converse(
+fn acls_cover_keys_in_every_argument_position() {
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect();
+    assert_replies(
         &mut client,
         &[
             ("ACL SETUSER u on nopass ~my* %R~shared &my* +@all", "OK"),
@@ -57,14 +57,14 @@ fn access_rules_cover_keys_wherever_a_command_has_them() {
         "SSUBSCRIBE my other",
         "SPUBLISH other m",
     ] {
-        assert!(say(&mut client, line).starts_with("NOPERM"), "{line}");
+        assert!(query(&mut client, line).starts_with("NOPERM"), "{line}");
     }
     for option in ["BY", "GET"] {
         let denied =
             format!("ERR {option} option of SORT denied due to insufficient ACL permissions.");
-        assert_eq!(say(&mut client, &format!("SORT my {option} my*")), denied);
+        assert_eq!(query(&mut client, &format!("SORT my {option} my*")), denied);
     }
-    converse(
+    assert_replies(
         &mut client,
         &[("ACL SETUSER u %R~*", "OK"), ("SORT my GET other*", "[]")],
     );
@@ -72,9 +72,9 @@ fn access_rules_cover_keys_wherever_a_command_has_them() {
 
 #[test]
 fn a_change_of_an_element_invalidates_its_key() {
-    let trial = Trial::new(&[]);
-    let (mut client, mut other) = (trial.raw_resp3(), trial.connect());
-    converse(
+    let fixture = Fixture::new(&[]);
+    let (mut client, mut other) = (fixture.raw_resp3(), fixture.connect());
+    assert_replies(
         &mut other,
         &[
             ("DEBUG COLLECTION-LIMITS 0 64", "OK"),
@@ -84,19 +84,19 @@ fn a_change_of_an_element_invalidates_its_key() {
     );
     client.send("SELECT 1\r\nCLIENT TRACKING ON\r\nHGET h f\r\n");
     client.expect("+OK\r\n+OK\r\n$1\r\n1\r\n");
-    say(&mut other, "HSET h f 2");
+    query(&mut other, "HSET h f 2");
     client.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nh\r\n");
 }
 
 #[test]
-fn thresholds_of_encodings_are_taken_by_their_old_and_new_names() {
+fn encoding_thresholds_accept_their_old_and_new_names() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("redis.conf");
     let text = "databases 16\nhash-max-ziplist-entries 7\nlist-max-listpack-size -1\nset-max-listpack-entries 128\n";
     std::fs::write(&file, text).unwrap();
-    let trial = Trial::new(&["--config", file.to_str().unwrap()]);
-    converse(
-        &mut trial.connect(),
+    let fixture = Fixture::new(&["--config", file.to_str().unwrap()]);
+    assert_replies(
+        &mut fixture.connect(),
         &[
             (
                 "CONFIG GET hash-max-listpack-entries",

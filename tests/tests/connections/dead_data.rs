@@ -1,11 +1,11 @@
-//! No read fails for memory because of expired or deleted data.
+//! Expired or deleted data never makes a read exceed its memory quota.
 
 use trilith::command::table::{Flag, Handler, Spec, TABLE};
-use trilith_tests::dead_data::{Context, Size, cases, load};
+use trilith_tests::dead_data::{Context, DataSize, cases, load};
 use trilith_tests::{Reply, ServerOptions};
 
-/// The expired values of each hash exceed the quota of 32 MiB, and are enough to need a search.
-const SIZE: Size = Size {
+/// The expired values of each hash exceed the 32 MiB quota, and are numerous enough to require a search.
+const SIZE: DataSize = DataSize {
     fields: 4_300,
     value_bytes: 8_200,
     keys: 2_000,
@@ -58,8 +58,8 @@ fn every_read_command_succeeds_over_dead_data() {
             ("SCANRANGE a z", 40),
         ] {
             let reply = context.run(&mut client, case).unwrap();
-            let is_right = matches!(&reply, Reply::Array(items) if items.len() == expected);
-            assert!(is_right, "{case} ({context:?}): {reply:?}");
+            let is_expected = matches!(&reply, Reply::Array(items) if items.len() == expected);
+            assert!(is_expected, "{case} ({context:?}): {reply:?}");
         }
     }
 }

@@ -1,25 +1,24 @@
-//! A node that has few file descriptors, or none left.
+//! A node that is short of file descriptors, or has none left.
 #![cfg(target_os = "linux")]
 
 use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use super::trial::say;
+use super::fixture::query;
 
-/// Long enough to be stored in a file of large values, of which each flush writes one.
+/// Long enough to be stored in a value file. Each flush creates one such file.
 const VALUE_BYTES: usize = 20_000;
-/// Keys that are written at once.
-const BATCH: usize = 20;
+const KEYS_PER_BATCH: usize = 20;
 
 fn options(limits: &str) -> ServerOptions {
     ServerOptions::default()
         .appendfsync("everysec")
         .arguments(["--memory", "16mb"])
-        .within(["prlimit", &format!("--nofile={limits}")])
+        .launcher(["prlimit", &format!("--nofile={limits}")])
 }
 
 /// Writes the keys of one batch, and returns the first error.
@@ -31,7 +30,7 @@ fn write(client: &mut Client, batch: usize) -> Option<String> {
             "x".repeat(VALUE_BYTES),
         ]
     };
-    let commands: Vec<Vec<String>> = (0..BATCH).map(set).collect();
+    let commands: Vec<Vec<String>> = (0..KEYS_PER_BATCH).map(set).collect();
     let replies = client.pipeline(&commands).unwrap();
     replies.into_iter().find_map(|reply| match reply {
         Reply::Error(text) => Some(text),
@@ -51,13 +50,13 @@ fn assert_stored(client: &mut Client, batches: usize) {
 }
 
 fn set_soft_limit(server: &Server, limit: u64) {
-    let arguments = [
+    let args = [
         format!("--pid={}", server.pid()),
         format!("--nofile={limit}:"),
     ];
     assert!(
         Command::new("prlimit")
-            .args(arguments)
+            .args(args)
             .status()
             .unwrap()
             .success()
@@ -65,16 +64,16 @@ fn set_soft_limit(server: &Server, limit: u64) {
 }
 
 #[test]
-fn a_store_with_more_tables_than_descriptors_serves_a_crowd_and_restarts() {
+fn a_store_with_more_tables_than_descriptors_serves_many_clients_and_restarts() {
     let directory = tempfile::tempdir().unwrap();
     let (data, options) = (directory.path().join("store"), options("48:48"));
     let server = options.start(&data).unwrap();
     let mut client = server.connect().unwrap();
-    // Accepted before the crowd.
-    assert_eq!(say(&mut client, "PING"), "PONG");
+    // Ensure that this connection is accepted before the others.
+    assert_eq!(query(&mut client, "PING"), "PONG");
     let connect = |address| (0..40).map(move |_| TcpStream::connect(address).unwrap());
-    let mut crowd: Vec<_> = connect(server.address()).collect();
-    crowd.extend(connect(server.http_address()));
+    let mut connections: Vec<_> = connect(server.address()).collect();
+    connections.extend(connect(server.http_address()));
     let mut batches = 0;
     while std::fs::read_dir(&data).unwrap().count() < 56 {
         assert_eq!(write(&mut client, batches), None);
@@ -92,11 +91,11 @@ fn without_descriptors_writes_are_rejected_with_the_cause_and_resume() {
         .start(&directory.path().join("store"))
         .unwrap();
     let mut client = server.connect().unwrap();
-    // The connection has been accepted once it is answered.
-    assert_eq!(say(&mut client, "PING"), "PONG");
+    // The reply shows that the connection has been accepted.
+    assert_eq!(query(&mut client, "PING"), "PONG");
     set_soft_limit(&server, 3);
     let failed = (0..1_000).find(|&batch| write(&mut client, batch).is_some());
-    let batches = failed.expect("memory is not flushed, and holds less than this");
+    let batches = failed.expect("writes fail once the memtables are full and cannot be flushed");
     let error = write(&mut client, batches).unwrap();
     assert!(
         error.starts_with("READONLY") && error.contains("Too many open files"),
@@ -104,7 +103,7 @@ fn without_descriptors_writes_are_rejected_with_the_cause_and_resume() {
     );
     set_soft_limit(&server, 200);
     let is_written = || write(&mut client, batches).is_none().then_some(());
-    await_some("writes", Duration::from_secs(60), is_written).unwrap();
+    poll_for("writes", Duration::from_secs(60), is_written).unwrap();
     assert_stored(&mut client, batches + 1);
 }
 

@@ -1,4 +1,4 @@
-//! What monitoring tools read: INFO, CLIENT INFO and the log.
+//! Output for monitoring tools: INFO, CLIENT INFO and the log.
 
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -6,12 +6,12 @@ use std::process::{Child, Command, Stdio};
 use trilith_tests::redis::Oracle;
 use trilith_tests::{Client, ports, skip};
 
-use super::trial::{Trial, await_that, converse, info_number, say, scrape};
+use super::fixture::{Fixture, assert_replies, info_number, query, scrape, wait_for};
 
 #[test]
 fn resetstat_resets_the_counters_of_every_section() {
-    let trial = Trial::new(&["--mode", "standalone"]);
-    let client = &mut trial.connect();
+    let fixture = Fixture::new(&["--mode", "standalone"]);
+    let client = &mut fixture.connect();
     let counters = [
         "expired_keys",
         "keyspace_hits",
@@ -31,50 +31,52 @@ fn resetstat_resets_the_counters_of_every_section() {
         "AUTH a b",
         "SAVE",
     ] {
-        say(client, line);
+        query(client, line);
     }
     for name in counters {
-        await_that(name, || info_number(client, name) > 0);
+        wait_for(name, || info_number(client, name) > 0);
     }
-    assert_eq!(say(client, "CONFIG RESETSTAT"), "OK");
+    assert_eq!(query(client, "CONFIG RESETSTAT"), "OK");
     for name in counters {
         assert_eq!(info_number(client, name), 0, "{name}");
     }
-    say(client, "GET k");
+    query(client, "GET k");
     assert_eq!(info_number(client, "keyspace_hits"), 1);
     assert_eq!(info_number(client, "members"), 1);
-    assert!(scrape(trial.server.http_address()).contains("\ntrilith_hits_total 2\n"));
+    assert!(scrape(fixture.server.http_address()).contains("\ntrilith_hits_total 2\n"));
 }
 
 #[test]
-fn the_peak_outlasts_a_release_of_memory() {
-    let trial = Trial::new(&[]);
-    let client = &mut trial.connect();
+fn used_memory_peak_is_kept_after_memory_is_released() {
+    let fixture = Fixture::new(&[]);
+    let client = &mut fixture.connect();
     let set = |key: u32| vec!["SET".to_owned(), key.to_string(), "v".repeat(3_000)];
     client
         .pipeline(&Vec::from_iter((0..6_000).map(set)))
         .unwrap();
     let used = info_number(client, "used_memory");
-    converse(
+    assert_replies(
         client,
         &[("COMPACT", "OK"), ("CONFIG SET maxmemory 8mb", "OK")],
     );
-    await_that("the release", || info_number(client, "used_memory") < used);
+    wait_for("lower memory usage", || {
+        info_number(client, "used_memory") < used
+    });
     assert!(info_number(client, "used_memory_peak") >= used);
 }
 
 #[test]
-fn clients_and_the_machine_are_described_as_redis_does() {
+fn client_and_system_info_match_redis() {
     if !Oracle::Redis.is_installed() {
         return;
     }
-    let trial = Trial::new(&[]);
+    let fixture = Fixture::new(&[]);
     let redis = Oracle::Redis
-        .start(trial.directory.path(), &["--appendonly", "no"])
+        .start(fixture.directory.path(), &["--appendonly", "no"])
         .unwrap();
     let describe = |address| {
         let [client, subscriber] = &mut [(); 2].map(|()| Client::connect(address).unwrap());
-        say(subscriber, "SUBSCRIBE c");
+        query(subscriber, "SUBSCRIBE c");
         let lines = [
             "CLIENT SETINFO lib-name x",
             "RESET",
@@ -89,38 +91,41 @@ fn clients_and_the_machine_are_described_as_redis_does() {
             "CONFIG SET loglevel VERBOSE",
             "CONFIG GET loglevel",
         ];
-        let mut seen = Vec::from(lines.map(|line| say(client, line)));
+        let mut replies = Vec::from(lines.map(|line| query(client, line)));
         let names = ["flags=", "watch=", "lib-name=", "tot-net-out=", "tot-cmds="];
-        let info = say(client, "CLIENT INFO");
+        let info = query(client, "CLIENT INFO");
         let field = |name| {
             info.split_whitespace()
                 .find(|field| field.starts_with(name))
         };
-        seen.extend(names.map(|name| field(name).expect(name).to_owned()));
+        replies.extend(names.map(|name| field(name).expect(name).to_owned()));
         let mut names = vec!["pubsub_clients", "watching_clients"];
         names.extend(cfg!(target_os = "linux").then_some("total_system_memory"));
-        seen.extend(
+        replies.extend(
             names
                 .iter()
                 .map(|name| info_number(client, name).to_string()),
         );
-        seen
+        replies
     };
-    assert_eq!(describe(trial.server.address()), describe(redis.address()));
+    assert_eq!(
+        describe(fixture.server.address()),
+        describe(redis.address())
+    );
 }
 
 #[test]
 fn blocking_and_watched_keys_are_counted_once_each() {
-    let trial = Trial::new(&[]);
-    let admin = &mut trial.connect();
-    say(admin, "XGROUP CREATE s g 0 MKSTREAM");
+    let fixture = Fixture::new(&[]);
+    let admin = &mut fixture.connect();
+    query(admin, "XGROUP CREATE s g 0 MKSTREAM");
     let requests = [
         "WATCH w\r\nBLPOP a b 0",
         "WATCH w\r\nSELECT 1\r\nWATCH w\r\nSELECT 0\r\nBLPOP a 1000",
         "XREADGROUP GROUP g c BLOCK 0 STREAMS s >",
     ];
     let clients = requests.map(|requests| {
-        let mut client = trial.raw();
+        let mut client = fixture.raw();
         client.send(format!("{requests}\r\n"));
         client
     });
@@ -130,25 +135,25 @@ fn blocking_and_watched_keys_are_counted_once_each() {
         "total_blocking_keys_on_nokey",
         "clients_in_timeout_table",
     ];
-    await_that("the waits", || {
+    wait_for("the clients to block", || {
         names.map(|name| info_number(admin, name)) == [2, 3, 1, 1]
     });
     drop(clients);
-    await_that("their end", || {
+    wait_for("the counters to return to 0", || {
         names.map(|name| info_number(admin, name)) == [0; 4]
     });
 }
 
 #[test]
 fn clients_that_exceed_the_query_buffer_limit_are_counted() {
-    let trial = Trial::new(&["--client-query-buffer-limit", "1mb"]);
-    let admin = &mut trial.connect();
-    for (count, before) in [(1, ""), (2, "BLPOP a 0\r\n")] {
-        let mut client = trial.connect();
-        let request = format!("{before}*1\r\n$9000000\r\n{}", "x".repeat(2 << 20));
+    let fixture = Fixture::new(&["--client-query-buffer-limit", "1mb"]);
+    let admin = &mut fixture.connect();
+    for (count, prefix) in [(1, ""), (2, "BLPOP a 0\r\n")] {
+        let mut client = fixture.connect();
+        let request = format!("{prefix}*1\r\n$9000000\r\n{}", "x".repeat(2 << 20));
         // The server may close the connection first.
         let _sent = client.send(request.as_bytes());
-        await_that(before, || {
+        wait_for(prefix, || {
             info_number(admin, "client_query_buffer_limit_disconnections") == count
         });
     }
@@ -160,21 +165,21 @@ fn the_log_level_changes_at_once_and_is_rewritten() {
     let path = directory.path().join("settings").display().to_string();
     for text in ["loglevel warning\n", "loglevel = \"warning\"\n"] {
         std::fs::write(&path, text).unwrap();
-        let trial = Trial::new(&["--config", &path]);
-        let client = &mut trial.connect();
+        let fixture = Fixture::new(&["--config", &path]);
+        let client = &mut fixture.connect();
         for (word, is_logged, next) in [
             ("quince", false, "debug"),
             ("medlar", true, "notice"),
             ("damson", false, "nothing"),
         ] {
-            say(
+            query(
                 client,
                 &format!("EVAL redis.log(redis.LOG_DEBUG,'{word}') 0"),
             );
-            assert_eq!(trial.server.output().contains(word), is_logged, "{word}");
-            assert_eq!(say(client, &format!("CONFIG SET loglevel {next}")), "OK");
+            assert_eq!(fixture.server.output().contains(word), is_logged, "{word}");
+            assert_eq!(query(client, &format!("CONFIG SET loglevel {next}")), "OK");
         }
-        assert_eq!(say(client, "CONFIG REWRITE"), "OK");
+        assert_eq!(query(client, "CONFIG REWRITE"), "OK");
         let rewritten = std::fs::read_to_string(&path).unwrap();
         assert!(
             rewritten.contains("nothing") && !rewritten.contains("warning"),
@@ -194,12 +199,12 @@ impl Drop for Exporter {
 
 #[test]
 fn redis_exporter_scrapes_a_node() {
-    let trial = Trial::new(&[]);
-    let client = &mut trial.connect();
-    converse(client, &[("SET k v", "OK"), ("GET k", "v")]);
+    let fixture = Fixture::new(&[]);
+    let client = &mut fixture.connect();
+    assert_replies(client, &[("SET k v", "OK"), ("GET k", "v")]);
     let address = SocketAddr::from(([127, 0, 0, 1], ports::cluster_port().unwrap()));
     let exporter = Command::new("prometheus-redis-exporter")
-        .arg(format!("-redis.addr=redis://{}", trial.server.address()))
+        .arg(format!("-redis.addr=redis://{}", fixture.server.address()))
         .arg(format!("-web.listen-address={address}"))
         .arg("-include-system-metrics")
         .stderr(Stdio::null())
@@ -207,7 +212,7 @@ fn redis_exporter_scrapes_a_node() {
     let Ok(_exporter) = exporter.map(Exporter) else {
         return skip("prometheus-redis-exporter is not installed");
     };
-    await_that("the exporter", || TcpStream::connect(address).is_ok());
+    wait_for("the exporter", || TcpStream::connect(address).is_ok());
     let page = scrape(address);
     for start in [
         "redis_up 1\n",

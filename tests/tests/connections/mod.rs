@@ -1,5 +1,5 @@
-//! What a node does for connections, over real sockets: who is let in, what they may do, what they are told without having
-//! asked, and what it takes to be cut off. Replies are those of redis-server 7.0.
+//! Client connections over real sockets: authentication, authorisation, pushed messages, and the limits that cause
+//! disconnection. Expected replies are those of redis-server 7.0.
 #![cfg(unix)]
 
 mod access;
@@ -7,30 +7,30 @@ mod alerts;
 mod blocking;
 mod clients;
 mod collections;
-mod crowd;
+mod cross_protocol;
 mod databases;
 mod dead_data;
 mod descriptors;
 mod eviction;
-mod foreign;
+pub mod fixture;
 mod hostile;
 mod info;
+mod latency_probe;
+mod many_clients;
 mod memory;
-mod messages;
-mod neighbour;
+mod monitoring;
 mod no_loop;
 mod output_limits;
 mod pause;
-pub mod private;
+mod pubsub;
 mod redis_settings;
 mod revoked;
 mod scripts;
 mod settings;
-mod siege;
 mod startup;
+pub mod tls;
 mod tracking;
 mod transactions;
-pub mod trial;
+mod under_attack;
 mod unread_replies;
 mod users;
-mod watching;

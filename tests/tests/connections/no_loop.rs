@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use trilith_tests::{Client, ClusterOptions, ServerOptions};
 
-use super::trial::{Raw, Trial, say};
+use super::fixture::{Fixture, RawClient, query};
 
-/// Writes to the key `k`, by each of the ways into the log.
+/// Writes to the key `k`, covering each path into the log.
 const WRITES: [&str; 9] = [
     "SET k 1",
     "INCR k",
@@ -22,16 +22,16 @@ const WRITES: [&str; 9] = [
     "RENAME k other",
 ];
 
-struct Tracker {
+struct TrackingClient {
     stream: BufReader<TcpStream>,
-    /// The invalidations of `k`.
+    /// The number of invalidations of `k` received.
     count: usize,
 }
 
-impl Tracker {
+impl TrackingClient {
     fn new(address: SocketAddr, options: &str) -> Self {
-        let mut raw = Raw::connect(address);
-        raw.speak_resp3();
+        let mut raw = RawClient::connect(address);
+        raw.switch_to_resp3();
         raw.send(format!("CLIENT TRACKING ON {options}\r\n"));
         raw.expect("+OK\r\n");
         let mut this = Self {
@@ -43,7 +43,7 @@ impl Tracker {
         this
     }
 
-    /// Reads up to a line, and counts the invalidations on the way.
+    /// Reads up to the line `last`, counting invalidations.
     fn read_until(&mut self, last: &str) {
         let mut lines = (&mut self.stream).lines().map(Result::unwrap);
         loop {
@@ -65,45 +65,47 @@ impl Tracker {
         self.read_until("+PONG");
     }
 
-    /// The invalidations since the last call. They arrive in log order, so a later one shows that all are there.
+    /// Returns the number of invalidations since the last call. They arrive in log order, so waiting for a marker key's
+    /// invalidation collects them all.
     fn take_count(&mut self, writer: &mut Client) -> usize {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let marker = format!("{{k}}{}", NEXT.fetch_add(1, Relaxed));
         self.run(&format!("GET {marker}"));
-        assert_eq!(say(writer, &format!("SET {marker} 1")), "OK");
+        assert_eq!(query(writer, &format!("SET {marker} 1")), "OK");
         self.read_until(&marker);
         std::mem::take(&mut self.count)
     }
 }
 
-fn only_the_other_is_notified(addresses: [SocketAddr; 2]) {
+fn check_writer_is_not_notified(addresses: [SocketAddr; 2]) {
     let writer = &mut Client::connect(addresses[0]).unwrap();
     for options in ["NOLOOP", "BCAST NOLOOP"] {
-        let [mut own, mut other] = addresses.map(|address| Tracker::new(address, options));
-        own.run("EXISTS k");
+        let [mut author, mut other] =
+            addresses.map(|address| TrackingClient::new(address, options));
+        author.run("EXISTS k");
         for write in WRITES.iter().chain(&["RPUSH k 1 2", "BLPOP k 0"]) {
             other.run("EXISTS k");
-            own.run(write);
-            let counts = (own.take_count(writer), other.take_count(writer));
+            author.run(write);
+            let counts = (author.take_count(writer), other.take_count(writer));
             assert_eq!(counts, (0, 1), "{options}: {write}");
         }
-        // Its own writes have not ended the tracking of the key.
+        // The client's own writes have not stopped the tracking of the key.
         other.run("SET k 1");
-        assert_eq!(own.take_count(writer), 1, "{options}");
-        // The expiry of its own key is not its change.
-        own.run("EXISTS k\r\nPEXPIRE k 1");
-        if own.count == 0 {
-            own.read_until("k");
+        assert_eq!(author.take_count(writer), 1, "{options}");
+        // Expiry does not count as the client's own change, even if the client set the TTL.
+        author.run("EXISTS k\r\nPEXPIRE k 1");
+        if author.count == 0 {
+            author.read_until("k");
         }
         other.take_count(writer);
     }
 }
 
-/// Concurrent writes share steps, and concurrent scripts share entries.
-fn concurrent_writes_keep_their_authors(addresses: [SocketAddr; 3]) {
+/// Concurrent writes share apply batches, and concurrent scripts share entries.
+fn check_concurrent_write_attribution(addresses: [SocketAddr; 3]) {
     let writer = &mut Client::connect(addresses[0]).unwrap();
     let options = ["BCAST NOLOOP", "BCAST NOLOOP", "BCAST"];
-    let mut trackers = [0, 1, 2].map(|index| Tracker::new(addresses[index], options[index]));
+    let mut trackers = [0, 1, 2].map(|index| TrackingClient::new(addresses[index], options[index]));
     std::thread::scope(|scope| {
         for (tracker, rounds) in trackers.iter_mut().zip([10, 20, 40]) {
             scope.spawn(move || (0..rounds).for_each(|_| tracker.run(&WRITES[..6].join("\r\n"))));
@@ -114,14 +116,14 @@ fn concurrent_writes_keep_their_authors(addresses: [SocketAddr; 3]) {
 }
 
 #[test]
-fn on_a_single_node() {
-    let trial = Trial::new(&["--mode", "cluster"]);
-    only_the_other_is_notified([trial.server.address(); 2]);
-    concurrent_writes_keep_their_authors([trial.server.address(); 3]);
+fn noloop_works_on_a_single_node() {
+    let fixture = Fixture::new(&["--mode", "cluster"]);
+    check_writer_is_not_notified([fixture.server.address(); 2]);
+    check_concurrent_write_attribution([fixture.server.address(); 3]);
 }
 
 #[test]
-fn through_the_leader_and_its_followers() {
+fn noloop_works_through_the_leader_and_followers() {
     let directory = tempfile::tempdir().unwrap();
     let server = ServerOptions::default().appendfsync("no").arguments([
         "--memory",
@@ -133,10 +135,10 @@ fn through_the_leader_and_its_followers() {
         .server(server)
         .start(directory.path())
         .unwrap();
-    cluster.await_settled(Duration::from_secs(60)).unwrap();
+    cluster.await_converged(Duration::from_secs(60)).unwrap();
     let [a, b, c] = [0, 1, 2].map(|node| cluster.address(node));
     for pair in [[a, b], [b, c], [c, a]] {
-        only_the_other_is_notified(pair);
+        check_writer_is_not_notified(pair);
     }
-    concurrent_writes_keep_their_authors([a, b, c]);
+    check_concurrent_write_attribution([a, b, c]);
 }

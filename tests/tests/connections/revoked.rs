@@ -3,11 +3,14 @@
 use trilith_tests::Client;
 
 use crate::connections::blocking::await_blocked;
-use crate::connections::trial::{Trial, hear, pipe, say};
+use crate::connections::fixture::{Fixture, pipe, query, receive_text};
 
-/// A client of the user `worker`, with all permissions, that is blocked in this command.
+/// Authenticates `client` as the user `worker`, with all permissions, and blocks it in the command `line`.
 pub fn blocked_worker(mut client: Client, admin: &mut Client, line: &str) -> Client {
-    assert_eq!(say(admin, "ACL SETUSER worker reset on >pw ~* +@all"), "OK");
+    assert_eq!(
+        query(admin, "ACL SETUSER worker reset on >pw ~* +@all"),
+        "OK"
+    );
     assert_eq!(pipe(&mut client, &["AUTH worker pw", line], 1), ["OK"]);
     await_blocked(admin, 1);
     client
@@ -15,11 +18,11 @@ pub fn blocked_worker(mut client: Client, admin: &mut Client, line: &str) -> Cli
 
 #[test]
 fn no_blocking_command_is_served_after_its_permission_is_revoked() {
-    let trial = Trial::new(&[]);
-    let mut admin = trial.connect();
+    let fixture = Fixture::new(&[]);
+    let mut admin = fixture.connect();
     let (list, set) = (["RPUSH k job", "LLEN k"], ["ZADD k 1 job", "ZCARD k"]);
     let group = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
-    assert_eq!(say(&mut admin, "XGROUP CREATE s g $ MKSTREAM"), "OK");
+    assert_eq!(query(&mut admin, "XGROUP CREATE s g $ MKSTREAM"), "OK");
     for (line, rules, [add, count]) in [
         ("BLPOP k 0", "-blpop", list),
         ("BRPOP k 0", "resetkeys", list),
@@ -36,43 +39,43 @@ fn no_blocking_command_is_served_after_its_permission_is_revoked() {
         ),
         (group, "-xreadgroup", ["XADD s * a b", "XLEN s"]),
     ] {
-        let mut worker = blocked_worker(trial.connect(), &mut admin, line);
+        let mut worker = blocked_worker(fixture.connect(), &mut admin, line);
         pipe(
             &mut admin,
             &[&format!("ACL SETUSER worker {rules}"), add],
             2,
         );
-        let reply = hear(&mut worker);
+        let reply = receive_text(&mut worker);
         assert!(reply.starts_with("NOPERM"), "{line}: {reply}");
         assert_eq!(pipe(&mut admin, &[count, "DEL k"], 2)[0], "1", "{line}");
     }
-    assert!(say(&mut admin, "XPENDING s g").starts_with("[0 "));
-    assert!(say(&mut admin, "ACL LOG 1").contains("object xreadgroup"));
+    assert!(query(&mut admin, "XPENDING s g").starts_with("[0 "));
+    assert!(query(&mut admin, "ACL LOG 1").contains("object xreadgroup"));
 }
 
 #[test]
 fn a_deleted_users_blocked_client_takes_no_element() {
-    let trial = Trial::new(&[]);
-    let mut admin = trial.connect();
-    let mut worker = blocked_worker(trial.connect(), &mut admin, "BLPOP k 0");
+    let fixture = Fixture::new(&[]);
+    let mut admin = fixture.connect();
+    let mut worker = blocked_worker(fixture.connect(), &mut admin, "BLPOP k 0");
     pipe(&mut admin, &["ACL DELUSER worker", "RPUSH k job"], 2);
     assert!(worker.receive().is_err());
-    assert_eq!(say(&mut admin, "LLEN k"), "1");
+    assert_eq!(query(&mut admin, "LLEN k"), "1");
 }
 
 #[test]
-fn a_change_that_still_permits_the_command_does_not_end_its_wait() {
-    let trial = Trial::new(&[]);
-    let mut admin = trial.connect();
-    let mut worker = blocked_worker(trial.connect(), &mut admin, "BLPOP k 0");
+fn an_acl_change_that_still_permits_the_command_does_not_unblock_it() {
+    let fixture = Fixture::new(&[]);
+    let mut admin = fixture.connect();
+    let mut worker = blocked_worker(fixture.connect(), &mut admin, "BLPOP k 0");
     pipe(&mut admin, &["ACL SETUSER worker -get", "RPUSH k job"], 2);
-    assert_eq!(hear(&mut worker), "[k job]");
+    assert_eq!(receive_text(&mut worker), "[k job]");
 }
 
 #[test]
 fn a_paused_command_is_checked_again_when_the_pause_ends() {
-    let trial = Trial::new(&[]);
-    let (mut admin, mut worker) = (trial.connect(), trial.connect());
+    let fixture = Fixture::new(&[]);
+    let (mut admin, mut worker) = (fixture.connect(), fixture.connect());
     let setup = [
         "ACL SETUSER worker on >pw ~* +@all",
         "CLIENT PAUSE 600000 WRITE",
@@ -85,6 +88,6 @@ fn a_paused_command_is_checked_again_when_the_pause_ends() {
         &["ACL SETUSER worker -set", "CLIENT UNPAUSE"],
         2,
     );
-    assert!(hear(&mut worker).starts_with("NOPERM"));
-    assert_eq!(say(&mut admin, "EXISTS k"), "0");
+    assert!(receive_text(&mut worker).starts_with("NOPERM"));
+    assert_eq!(query(&mut admin, "EXISTS k"), "0");
 }

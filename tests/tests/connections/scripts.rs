@@ -1,27 +1,29 @@
-//! Scripts and functions: what they may do, and what other clients notice of those that misbehave.
+//! Scripts and functions: their permissions and limits, and the effect of misbehaving scripts on other clients.
 
 use std::thread;
 
 use trilith_tests::client::encode;
 use trilith_tests::{Client, Reply};
 
-use crate::connections::trial::{Trial, ask, await_that, converse, hear, pipe, say, shown, start};
+use crate::connections::fixture::{
+    Fixture, assert_replies, pipe, query, query_reply, receive_text, render, start, wait_for,
+};
 
-/// Takes too long for a serving thread, so that the script is run a second time.
-const DAWDLE: &str = "for i = 1, 5e6 do end";
+/// A loop that runs too long for a serving thread, so that the script is run a second time.
+const SLOW_LOOP: &str = "for i = 1, 5e6 do end";
 
 fn eval(client: &mut Client, body: &str) -> String {
-    shown(client.call(&["EVAL", body, "1", "k"]).unwrap())
+    render(client.call(&["EVAL", body, "1", "k"]).unwrap())
 }
 
 #[test]
 fn a_script_that_is_run_again_writes_and_publishes_once() {
-    let trial = Trial::new(&["--script-time-limit", "0"]);
-    let (mut client, mut subscriber) = (trial.connect(), trial.connect());
-    say(&mut subscriber, "SUBSCRIBE c");
+    let fixture = Fixture::new(&["--script-time-limit", "0"]);
+    let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
+    query(&mut subscriber, "SUBSCRIBE c");
     let publish = "local heard = redis.call('publish', 'c', redis.call('incr', 'k'))";
     assert_eq!(
-        eval(&mut client, &format!("{publish} {DAWDLE} return heard")),
+        eval(&mut client, &format!("{publish} {SLOW_LOOP} return heard")),
         "1"
     );
     assert!(eval(&mut client, &format!("{publish} error('own')")).contains("own"));
@@ -29,16 +31,19 @@ fn a_script_that_is_run_again_writes_and_publishes_once() {
         eval(&mut client, &format!("{publish} return ('x'):rep(2^30)"))
             .contains("script-memory-limit")
     );
-    converse(&mut client, &[("GET k", "2"), ("PUBLISH c end", "1")]);
+    assert_replies(&mut client, &[("GET k", "2"), ("PUBLISH c end", "1")]);
     for message in ["1", "2", "end"] {
-        assert_eq!(hear(&mut subscriber), format!("[message c {message}]"));
+        assert_eq!(
+            receive_text(&mut subscriber),
+            format!("[message c {message}]")
+        );
     }
 }
 
 #[test]
 fn messages_and_values_share_the_memory_limit_of_a_script() {
-    let trial = Trial::new(&["--script-memory-limit", "8mb"]);
-    let mut client = trial.connect();
+    let fixture = Fixture::new(&["--script-memory-limit", "8mb"]);
+    let mut client = fixture.connect();
     let publish = "local s = ('m'):rep(1e5) for _ = 1, 50 do redis.call('publish', 'c', s) end";
     let build = "return #('x'):rep(2.5e6)";
     assert_eq!(eval(&mut client, publish), "(nil)");
@@ -48,11 +53,11 @@ fn messages_and_values_share_the_memory_limit_of_a_script() {
 
 #[test]
 fn scripts_of_many_clients_lose_no_update() {
-    let trial = Trial::new(&[]);
+    let fixture = Fixture::new(&[]);
     let add = "redis.call('set', 'undeclared', (redis.call('get', 'undeclared') or 0) + 1)";
     thread::scope(|scope| {
         for _ in 0..4 {
-            let mut client = trial.connect();
+            let mut client = fixture.connect();
             scope.spawn(move || {
                 for _ in 0..100 {
                     client
@@ -62,13 +67,13 @@ fn scripts_of_many_clients_lose_no_update() {
             });
         }
     });
-    assert_eq!(say(&mut trial.connect(), "GET undeclared"), "800");
+    assert_eq!(query(&mut fixture.connect(), "GET undeclared"), "800");
 }
 
 #[test]
-fn a_script_in_a_transaction_has_its_place_and_its_database() {
-    let trial = Trial::new(&[]);
-    let mut client = trial.connect();
+fn a_script_in_a_transaction_runs_in_order_in_the_selected_database() {
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect();
     let script = r#"EVAL "local n = redis.call('incr', 'k') redis.call('select', 0) return redis.call('set', 'k', n * 10)" 0"#;
     let lines = [
         "MULTI", "SELECT 1", "SET k 1", script, "GET k", "EXEC", "SELECT 0", "GET k",
@@ -82,16 +87,16 @@ fn a_script_in_a_transaction_has_its_place_and_its_database() {
 
 #[test]
 fn a_script_may_do_no_more_than_its_user_and_its_flags_allow() {
-    let trial = Trial::new(&[]);
-    let mut client = trial.connect();
-    converse(
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect();
+    assert_replies(
         &mut client,
         &[
             ("ACL SETUSER u on nopass ~k +@all -del", "OK"),
             ("AUTH u any", "OK"),
         ],
     );
-    for (call, refusal) in [
+    for (call, error) in [
         ("'del', 'k'", "can't run this command"),
         ("'get', 'other'", "can't access"),
         ("'sort', 'k', 'get', '*'", "can't access"),
@@ -104,9 +109,9 @@ fn a_script_may_do_no_more_than_its_user_and_its_flags_allow() {
             &mut client,
             &format!("#!lua flags=no-writes\nreturn redis.call({call})"),
         );
-        assert!(reply.contains(refusal), "{call}: {reply}");
+        assert!(reply.contains(error), "{call}: {reply}");
     }
-    assert!(say(&mut client, "ACL LOG").contains("context lua object other"));
+    assert!(query(&mut client, "ACL LOG").contains("context lua object other"));
     assert_eq!(
         eval(
             &mut client,
@@ -118,13 +123,13 @@ fn a_script_may_do_no_more_than_its_user_and_its_flags_allow() {
 
 #[test]
 fn hostile_scripts_get_an_error_while_another_client_is_served() {
-    let trial = Trial::new(&[
+    let fixture = Fixture::new(&[
         "--script-time-limit",
         "300",
         "--script-memory-limit",
         "32mb",
     ]);
-    let (mut client, mut other) = (trial.connect(), trial.connect());
+    let (mut client, mut other) = (fixture.connect(), fixture.connect());
     let nested = format!("return {}1{}", "(".repeat(50_000), ")".repeat(50_000));
     let hostile = thread::spawn(move || {
         for body in [
@@ -146,21 +151,21 @@ fn hostile_scripts_get_an_error_while_another_client_is_served() {
         }
     });
     for count in (1..).take_while(|_| !hostile.is_finished()) {
-        assert_eq!(ask(&mut other, "INCR n"), Reply::Integer(count));
+        assert_eq!(query_reply(&mut other, "INCR n"), Reply::Integer(count));
         assert_eq!(eval(&mut other, "return 1"), "1");
     }
     hostile.join().unwrap();
 }
 
 #[test]
-fn an_endless_script_holds_nothing_and_is_killed_after_a_write() {
-    let trial = Trial::new(&[
+fn an_endless_script_blocks_no_writes_and_can_be_killed_after_writing() {
+    let fixture = Fixture::new(&[
         "--script-time-limit",
         "0",
         "--busy-reply-threshold",
         "600000",
     ]);
-    let (mut client, mut other) = (trial.connect(), trial.connect());
+    let (mut client, mut other) = (fixture.connect(), fixture.connect());
     client
         .send(&encode(&[
             "EVAL",
@@ -168,38 +173,38 @@ fn an_endless_script_holds_nothing_and_is_killed_after_a_write() {
             "0",
         ]))
         .unwrap();
-    await_that("the script runs", || {
-        say(&mut other, "FUNCTION KILL").starts_with("BUSY")
+    wait_for("the script runs", || {
+        query(&mut other, "FUNCTION KILL").starts_with("BUSY")
     });
-    converse(
+    assert_replies(
         &mut other,
         &[("INCR k", "1"), ("CONFIG SET lua-time-limit 1", "OK")],
     );
-    await_that("the node is busy", || {
-        say(&mut other, "PING").starts_with("BUSY")
+    wait_for("the node is busy", || {
+        query(&mut other, "PING").starts_with("BUSY")
     });
-    assert_eq!(say(&mut other, "SCRIPT KILL"), "OK");
-    assert!(hear(&mut client).contains("killed by user"));
-    assert_eq!(say(&mut other, "GET k"), "1");
+    assert_eq!(query(&mut other, "SCRIPT KILL"), "OK");
+    assert!(receive_text(&mut client).contains("killed by user"));
+    assert_eq!(query(&mut other, "GET k"), "1");
 }
 
 #[test]
-fn functions_outlive_a_crash_and_a_dump() {
-    let trial = Trial::new(&[]);
+fn functions_survive_a_crash_and_a_dump_and_restore() {
+    let fixture = Fixture::new(&[]);
     let code = "#!lua name=counters\nredis.register_function('add', function(keys) return redis.call('incr', keys[1]) end)";
-    let mut client = trial.connect();
+    let mut client = fixture.connect();
     assert_eq!(
-        shown(client.call(&["FUNCTION", "LOAD", code]).unwrap()),
+        render(client.call(&["FUNCTION", "LOAD", code]).unwrap()),
         "counters"
     );
-    assert_eq!(say(&mut client, "FCALL add 1 k"), "1");
-    trial.server.kill().unwrap();
-    let server = start(trial.directory.path(), &[]);
+    assert_eq!(query(&mut client, "FCALL add 1 k"), "1");
+    fixture.server.kill().unwrap();
+    let server = start(fixture.directory.path(), &[]);
     let mut client = server.connect().unwrap();
-    let Reply::Bulk(dump) = ask(&mut client, "FUNCTION DUMP") else {
+    let Reply::Bulk(dump) = query_reply(&mut client, "FUNCTION DUMP") else {
         panic!("no dump");
     };
-    converse(
+    assert_replies(
         &mut client,
         &[
             ("FUNCTION DELETE counters", "OK"),
@@ -210,5 +215,5 @@ fn functions_outlive_a_crash_and_a_dump() {
         client.call(&[&b"FUNCTION"[..], b"RESTORE", &dump]).unwrap(),
         Reply::ok()
     );
-    assert_eq!(say(&mut client, "FCALL ADD 1 k"), "2");
+    assert_eq!(query(&mut client, "FCALL ADD 1 k"), "2");
 }

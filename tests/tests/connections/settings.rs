@@ -1,4 +1,4 @@
-//! CONFIG and the file of settings.
+//! CONFIG and the configuration file.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -6,13 +6,13 @@ use std::path::Path;
 
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use super::trial::{self, Trial, await_that, say, start};
+use super::fixture::{self, Fixture, query, start, wait_for};
 
 #[test]
-fn settings_change_together_or_not_at_all() {
-    let trial = Trial::new(&[]);
-    let mut client = trial.connect();
-    for (line, told) in [
+fn config_set_is_atomic() {
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect();
+    for (line, expected) in [
         (
             "CONFIG SET timeout 5 foo 1",
             "ERR Unknown option or number of arguments for CONFIG SET - 'foo'",
@@ -59,13 +59,16 @@ fn settings_change_together_or_not_at_all() {
         ("CONFIG GET save", "[save 900 1]"),
         ("CONFIG SET maxclients 1", "OK"),
     ] {
-        assert_eq!(say(&mut client, line), told, "{line}");
+        assert_eq!(query(&mut client, line), expected, "{line}");
     }
-    assert_eq!(trial.raw().rest(), "-ERR max number of clients reached\r\n");
+    assert_eq!(
+        fixture.raw().read_to_end(),
+        "-ERR max number of clients reached\r\n"
+    );
 }
 
 #[test]
-fn a_file_of_settings_is_read_and_written() {
+fn a_config_file_is_read_and_rewritten() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("trilith.toml");
     let text = "# Mine.\ntimeout = 500\nslowlog-max-len = 7\nrequirepass = \"pw\"\n";
@@ -76,17 +79,17 @@ fn a_file_of_settings_is_read_and_written() {
         &["--config", &file, "--slowlog-max-len", "9"],
     );
     let mut client = server.connect().unwrap();
-    assert_eq!(say(&mut client, "AUTH pw"), "OK");
-    assert_eq!(say(&mut client, "CONFIG GET timeout"), "[timeout 500]");
+    assert_eq!(query(&mut client, "AUTH pw"), "OK");
+    assert_eq!(query(&mut client, "CONFIG GET timeout"), "[timeout 500]");
     assert_eq!(
-        say(&mut client, "CONFIG GET slowlog-max-len"),
+        query(&mut client, "CONFIG GET slowlog-max-len"),
         "[slowlog-max-len 9]"
     );
     assert_eq!(
-        say(&mut client, "CONFIG SET timeout 400 tcp-keepalive 60"),
+        query(&mut client, "CONFIG SET timeout 400 tcp-keepalive 60"),
         "OK"
     );
-    assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
     server.kill().unwrap();
     let written = std::fs::read_to_string(&path).unwrap();
     assert_eq!(
@@ -95,8 +98,8 @@ fn a_file_of_settings_is_read_and_written() {
     );
     let server = start(directory.path(), &["--config", &file]);
     let mut client = server.connect().unwrap();
-    assert_eq!(say(&mut client, "AUTH pw"), "OK");
-    assert_eq!(say(&mut client, "CONFIG GET timeout"), "[timeout 400]");
+    assert_eq!(query(&mut client, "AUTH pw"), "OK");
+    assert_eq!(query(&mut client, "CONFIG GET timeout"), "[timeout 400]");
 }
 
 #[test]
@@ -111,16 +114,13 @@ fn replace_and_stall_timeout_come_from_the_file_and_are_immutable() {
         let server = start(directory.path(), &["--config", path.to_str().unwrap()]);
         let mut client = server.connect().unwrap();
         for (name, value, other) in [("replace", "yes", "no"), ("stall-timeout", "60", "9")] {
-            let rejected = say(&mut client, &format!("CONFIG SET {name} {other}"));
-            assert!(
-                rejected.ends_with("can't set immutable config"),
-                "{rejected}"
-            );
-            let shown = say(&mut client, &format!("CONFIG GET {name}"));
-            assert_eq!(shown, format!("[{name} {value}]"));
+            let error = query(&mut client, &format!("CONFIG SET {name} {other}"));
+            assert!(error.ends_with("can't set immutable config"), "{error}");
+            let reply = query(&mut client, &format!("CONFIG GET {name}"));
+            assert_eq!(reply, format!("[{name} {value}]"));
         }
-        assert_eq!(say(&mut client, "CONFIG SET timeout 400"), "OK");
-        assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+        assert_eq!(query(&mut client, "CONFIG SET timeout 400"), "OK");
+        assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
         let written = fs::read_to_string(&path).unwrap();
         assert!(
             written.starts_with(text) && written.contains("400"),
@@ -129,16 +129,16 @@ fn replace_and_stall_timeout_come_from_the_file_and_are_immutable() {
     }
 }
 
-/// As a service runs: by a user that may write to its own directory only.
+/// Starts the server like a service: as a user that may write only to its own directory.
 fn start_as_nobody(directory: &Path, settings: &Path) -> Server {
     const NOBODY: u32 = 65_534;
     let mut options = ServerOptions::default()
         .arguments(["--memory", "64mb", "--config"])
         .arguments([settings.display().to_string()]);
-    // Root may write everywhere.
+    // Root ignores file permissions, so drop privileges.
     if fs::metadata("/proc/self").unwrap().uid() == 0 {
         chown(directory, Some(NOBODY), Some(NOBODY)).unwrap();
-        options = options.within([
+        options = options.launcher([
             "setpriv",
             "--reuid=65534",
             "--regid=65534",
@@ -149,7 +149,7 @@ fn start_as_nobody(directory: &Path, settings: &Path) -> Server {
 }
 
 #[test]
-fn what_is_changed_stays_where_the_file_of_settings_is_read_only() {
+fn changes_persist_when_the_config_file_is_read_only() {
     let etc = tempfile::tempdir().unwrap();
     let directory = tempfile::tempdir().unwrap();
     let settings = etc.path().join("trilith.toml");
@@ -157,39 +157,39 @@ fn what_is_changed_stays_where_the_file_of_settings_is_read_only() {
     fs::write(&settings, text).unwrap();
     fs::set_permissions(etc.path(), fs::Permissions::from_mode(0o555)).unwrap();
 
-    for (now, change) in [("500", "400"), ("400", "300")] {
+    for (current, updated) in [("500", "400"), ("400", "300")] {
         let server = start_as_nobody(directory.path(), &settings);
         let mut client = server.connect().unwrap();
-        let shown = |value| format!("[timeout {value}]");
-        assert_eq!(say(&mut client, "CONFIG GET timeout"), shown(now));
-        let set = format!("CONFIG SET timeout {change}");
-        assert_eq!(say(&mut client, &set), "OK");
-        assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+        let expected = |value| format!("[timeout {value}]");
+        assert_eq!(query(&mut client, "CONFIG GET timeout"), expected(current));
+        let set = format!("CONFIG SET timeout {updated}");
+        assert_eq!(query(&mut client, &set), "OK");
+        assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
         server.kill().unwrap();
 
         let server = start_as_nobody(directory.path(), &settings);
         let mut client = server.connect().unwrap();
-        assert_eq!(say(&mut client, "CONFIG GET timeout"), shown(change));
-        let kept = say(&mut client, "CONFIG GET slowlog-max-len");
-        assert_eq!(kept, "[slowlog-max-len 7]");
+        assert_eq!(query(&mut client, "CONFIG GET timeout"), expected(updated));
+        let unchanged = query(&mut client, "CONFIG GET slowlog-max-len");
+        assert_eq!(unchanged, "[slowlog-max-len 7]");
         server.kill().unwrap();
     }
     assert_eq!(fs::read_to_string(&settings).unwrap(), text);
-    // Or it could not be removed.
+    // Otherwise the directory could not be removed.
     fs::set_permissions(etc.path(), fs::Permissions::from_mode(0o755)).unwrap();
 }
 
 #[test]
-fn a_redis_conf_is_read_and_written_as_one() {
+fn a_redis_conf_is_rewritten_in_its_own_format() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("redis.conf");
     std::fs::write(&path, "# Mine.\r\ntimeout 5m\r\nio-threads 1\r\n").unwrap();
     let file = path.display().to_string();
     let server = start(directory.path(), &["--config", &file]);
     let mut client = server.connect().unwrap();
-    assert_eq!(say(&mut client, "CONFIG GET timeout"), "[timeout 300]");
-    assert_eq!(say(&mut client, "CONFIG SET timeout 400"), "OK");
-    assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+    assert_eq!(query(&mut client, "CONFIG GET timeout"), "[timeout 300]");
+    assert_eq!(query(&mut client, "CONFIG SET timeout 400"), "OK");
+    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
     let written = std::fs::read_to_string(&path).unwrap();
     assert_eq!(written, "# Mine.\r\ntimeout 400\r\nio-threads 1\r\n");
     let log = server.output();
@@ -208,12 +208,15 @@ fn a_revoked_password_is_not_written_to_the_file() {
     fs::write(&path, "requirepass old\n").unwrap();
     let server = start(directory.path(), &["--config", &path.display().to_string()]);
     let mut client = server.connect().unwrap();
-    assert_eq!(say(&mut client, "AUTH old"), "OK");
-    assert_eq!(say(&mut client, "CONFIG SET requirepass mid"), "OK");
-    assert_eq!(say(&mut client, "ACL SETUSER default resetpass >new"), "OK");
-    assert!(say(&mut client, "CONFIG REWRITE").contains("was revoked"));
-    assert_eq!(say(&mut client, "CONFIG SET requirepass new"), "OK");
-    assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+    assert_eq!(query(&mut client, "AUTH old"), "OK");
+    assert_eq!(query(&mut client, "CONFIG SET requirepass mid"), "OK");
+    assert_eq!(
+        query(&mut client, "ACL SETUSER default resetpass >new"),
+        "OK"
+    );
+    assert!(query(&mut client, "CONFIG REWRITE").contains("was revoked"));
+    assert_eq!(query(&mut client, "CONFIG SET requirepass new"), "OK");
+    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
     assert_eq!(fs::read_to_string(&path).unwrap(), "requirepass \"new\"\n");
 }
 
@@ -234,40 +237,40 @@ fn the_memory_budget_changes_while_the_node_runs() {
         let batch: Vec<_> = (from..from + 100).map(set).collect();
         client.pipeline(&batch).unwrap();
     }
-    let figure = |client: &mut Client, name: &str| -> u64 {
-        let info = say(client, "INFO memory");
+    let metric = |client: &mut Client, name: &str| -> u64 {
+        let info = query(client, "INFO memory");
         let mut lines = info.lines().filter_map(|line| line.split_once(':'));
         let (_, value) = lines.find(|(field, _)| *field == name).unwrap();
         value.parse().unwrap()
     };
     const MIB: u64 = 1 << 20;
-    assert!(figure(&mut client, "used_memory") > 28 * MIB);
-    assert_eq!(say(&mut client, "CONFIG SET maxmemory 32mb"), "OK");
+    assert!(metric(&mut client, "used_memory") > 28 * MIB);
+    assert_eq!(query(&mut client, "CONFIG SET maxmemory 32mb"), "OK");
     assert_eq!(
-        say(&mut client, "CONFIG GET maxmemory"),
+        query(&mut client, "CONFIG GET maxmemory"),
         "[maxmemory 33554432]"
     );
-    assert_eq!(figure(&mut client, "maxmemory"), 32 * MIB);
-    await_that("less memory", || {
-        figure(&mut client, "used_memory") <= 27 * MIB
+    assert_eq!(metric(&mut client, "maxmemory"), 32 * MIB);
+    wait_for("less memory", || {
+        metric(&mut client, "used_memory") <= 27 * MIB
     });
     for n in (0..VALUES).step_by(97) {
         let read = client.call(&["GET", &n.to_string()]).unwrap();
         assert!(read == Reply::Bulk(value.clone()), "{n}");
     }
-    assert!(figure(&mut client, "used_memory") <= 27 * MIB);
+    assert!(metric(&mut client, "used_memory") <= 27 * MIB);
 
-    assert_eq!(say(&mut client, "CONFIG SET maxmemory 0"), "OK");
-    assert_eq!(figure(&mut client, "maxmemory"), 64 * MIB);
-    assert_eq!(say(&mut client, "CONFIG SET maxmemory 128mb"), "OK");
-    assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+    assert_eq!(query(&mut client, "CONFIG SET maxmemory 0"), "OK");
+    assert_eq!(metric(&mut client, "maxmemory"), 64 * MIB);
+    assert_eq!(query(&mut client, "CONFIG SET maxmemory 128mb"), "OK");
+    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
     let written = || fs::read_to_string(&path).unwrap();
     assert_eq!(written(), "memory = \"134217728\"\n");
-    assert_eq!(say(&mut client, "CONFIG SET maxmemory 64mb"), "OK");
-    assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+    assert_eq!(query(&mut client, "CONFIG SET maxmemory 64mb"), "OK");
+    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
     assert_eq!(written(), "memory = \"67108864\"\n");
-    assert_eq!(say(&mut client, "CONFIG SET maxmemory 128mb"), "OK");
-    assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+    assert_eq!(query(&mut client, "CONFIG SET maxmemory 128mb"), "OK");
+    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
     drop(server);
     assert_eq!(
         fs::read_to_string(&path).unwrap(),
@@ -275,44 +278,44 @@ fn the_memory_budget_changes_while_the_node_runs() {
     );
     let server = options.start(&directory.path().join("store")).unwrap();
     let mut client = server.connect().unwrap();
-    assert_eq!(figure(&mut client, "maxmemory"), 128 * MIB);
+    assert_eq!(metric(&mut client, "maxmemory"), 128 * MIB);
 }
 
 #[test]
-fn several_points_say_when_snapshots_are_written() {
+fn multiple_save_points_trigger_snapshots() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("redis.conf");
     fs::write(&path, "save 3600 1\nsave 300 100\n# Mine.\nsave 60 10000\n").unwrap();
     let file = path.display().to_string();
     let server = start(directory.path(), &["--config", &file]);
     let mut client = server.connect().unwrap();
-    let shown = say(&mut client, "CONFIG GET save");
-    assert_eq!(shown, "[save 3600 1 300 100 60 10000]");
+    let reply = query(&mut client, "CONFIG GET save");
+    assert_eq!(reply, "[save 3600 1 300 100 60 10000]");
     let mut set =
-        |points: &str| trial::shown(client.call(&["CONFIG", "SET", "save", points]).unwrap());
-    let refusal = set("60 1 300");
+        |points: &str| fixture::render(client.call(&["CONFIG", "SET", "save", points]).unwrap());
+    let error = set("60 1 300");
     assert!(
-        refusal.contains("'save') - Invalid save parameters"),
-        "{refusal}"
+        error.contains("'save') - Invalid save parameters"),
+        "{error}"
     );
     assert_eq!(set(""), "OK");
-    assert_eq!(say(&mut client, "CONFIG GET save"), "[save ]");
+    assert_eq!(query(&mut client, "CONFIG GET save"), "[save ]");
 
-    // A point that is reached at once.
-    assert_eq!(say(&mut client, "SET k v"), "OK");
+    // Set a save point that is reached almost immediately.
+    assert_eq!(query(&mut client, "SET k v"), "OK");
     let points = ["CONFIG", "SET", "save", "3600 1 1 2"];
-    assert_eq!(trial::shown(client.call(&points).unwrap()), "OK");
-    let saves = |client: &mut Client| say(client, "INFO persistence").contains("rdb_saves:1");
-    assert!(!saves(&mut client));
-    assert_eq!(say(&mut client, "SET k w"), "OK");
-    await_that("a snapshot", || saves(&mut client));
-    assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+    assert_eq!(fixture::render(client.call(&points).unwrap()), "OK");
+    let has_saved = |client: &mut Client| query(client, "INFO persistence").contains("rdb_saves:1");
+    assert!(!has_saved(&mut client));
+    assert_eq!(query(&mut client, "SET k w"), "OK");
+    wait_for("a snapshot", || has_saved(&mut client));
+    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
     let written = fs::read_to_string(&path).unwrap();
     assert_eq!(written, "# Mine.\nsave 3600 1 1 2\n");
 }
 
 #[test]
-fn a_log_for_programs_has_an_object_a_line() {
+fn the_json_log_has_one_object_per_line() {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path(), &["--log-format", "json"]);
     let log = server.output();

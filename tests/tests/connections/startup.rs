@@ -1,20 +1,20 @@
-//! Security settings at the start of a node: one that cannot be applied never leaves the node open.
+//! Security settings at startup: a setting that cannot be applied never leaves the node unprotected.
 
 use std::fs;
 use std::path::Path;
 
 use trilith_tests::ServerOptions;
 
-use crate::connections::trial::{converse, say, start};
+use crate::connections::fixture::{assert_replies, query, start};
 
 const NOAUTH: &str = "NOAUTH Authentication required.";
 
-/// What a node prints when it does not start with these arguments.
-fn refusal(directory: &Path, arguments: &[&str]) -> String {
+/// Returns the error of a node that must fail to start with these arguments.
+fn startup_error(directory: &Path, arguments: &[&str]) -> String {
     let options = ServerOptions::default().arguments(["--memory", "64mb"]);
     let options = options.arguments(arguments.iter().copied());
     match options.start(&directory.join("store")) {
-        Ok(_) => panic!("it started with {arguments:?}"),
+        Ok(_) => panic!("the node started with {arguments:?}"),
         Err(error) => error.to_string(),
     }
 }
@@ -25,10 +25,10 @@ fn an_invalid_acl_file_prevents_the_start_and_is_named_with_its_line() {
     let path = directory.path().join("users.acl");
     let aclfile = ["--aclfile", path.to_str().unwrap()];
     fs::write(&path, "user default on >pw ~* +@all\nuser app +@raed\n").unwrap();
-    let said = refusal(directory.path(), &aclfile);
+    let error = startup_error(directory.path(), &aclfile);
     assert!(
-        said.contains("users.acl:2: ") && said.contains("+@raed"),
-        "{said}"
+        error.contains("users.acl:2: ") && error.contains("+@raed"),
+        "{error}"
     );
 
     fs::write(&path, "user default on >pw ~* +@all\nuser app +hexpire\n").unwrap();
@@ -39,14 +39,14 @@ fn an_invalid_acl_file_prevents_the_start_and_is_named_with_its_line() {
         ("AUTH pw", "OK"),
         ("ACL USERS", "[app default]"),
     ];
-    converse(&mut client, &lines);
-    // Without a line for it, the default user keeps its password.
+    assert_replies(&mut client, &lines);
+    // If the file has no line for the default user, that user keeps its password.
     fs::write(&path, "user other\n").unwrap();
-    converse(
+    assert_replies(
         &mut client,
         &[("ACL LOAD", "OK"), ("ACL USERS", "[default other]")],
     );
-    assert_eq!(say(&mut server.connect().unwrap(), "PING"), NOAUTH);
+    assert_eq!(query(&mut server.connect().unwrap(), "PING"), NOAUTH);
 }
 
 #[test]
@@ -54,18 +54,18 @@ fn a_missing_acl_file_needs_stored_users_or_a_password() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("users.acl");
     let aclfile = ["--aclfile", path.to_str().unwrap()];
-    let assert_refused = || {
-        let said = refusal(directory.path(), &aclfile);
-        assert!(said.contains("users.acl does not exist"), "{said}");
+    let assert_start_fails = || {
+        let error = startup_error(directory.path(), &aclfile);
+        assert!(error.contains("users.acl does not exist"), "{error}");
     };
-    assert_refused();
+    assert_start_fails();
     assert!(!directory.path().join("store").exists());
     drop(start(directory.path(), &[]));
-    assert_refused();
+    assert_start_fails();
     // The first start stores the password, and an empty one does not remove it.
-    for more in [&["--requirepass", "pw"][..], &[], &["--requirepass", ""]] {
-        let server = start(directory.path(), &[&aclfile[..], more].concat());
-        converse(
+    for extra_args in [&["--requirepass", "pw"][..], &[], &["--requirepass", ""]] {
+        let server = start(directory.path(), &[&aclfile[..], extra_args].concat());
+        assert_replies(
             &mut server.connect().unwrap(),
             &[("PING", NOAUTH), ("AUTH pw", "OK")],
         );
@@ -73,22 +73,22 @@ fn a_missing_acl_file_needs_stored_users_or_a_password() {
 }
 
 #[test]
-fn an_empty_password_does_not_override_that_in_the_file_of_settings() {
+fn an_empty_password_does_not_override_the_config_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("redis.conf");
     fs::write(&path, "requirepass pw\n").unwrap();
     let arguments = ["--config", path.to_str().unwrap(), "--requirepass", ""];
-    let said = refusal(directory.path(), &arguments);
-    assert!(said.contains("would override the password"), "{said}");
+    let error = startup_error(directory.path(), &arguments);
+    assert!(error.contains("would override the password"), "{error}");
 }
 
 #[test]
-fn the_placeholder_for_a_password_does_not_pass_for_one() {
+fn the_redaction_placeholder_is_rejected_as_a_password() {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path(), &[]);
-    let said = say(
+    let reply = query(
         &mut server.connect().unwrap(),
         "CONFIG SET requirepass (hidden)",
     );
-    assert!(said.contains("placeholder shown by CONFIG GET"), "{said}");
+    assert!(reply.contains("placeholder shown by CONFIG GET"), "{reply}");
 }

@@ -1,14 +1,14 @@
-//! CLIENT TRACKING: a client that keeps what it has read hears when it changes.
+//! CLIENT TRACKING: a caching client is notified when a key that it has read changes.
 
 use std::net::TcpStream;
 use std::time::Duration;
 
 use trilith_tests::{Client, ClusterOptions, RedisServer, ServerOptions, redis};
 
-use super::trial::{Raw, Trial, await_that, info_number, pipe, say};
+use super::fixture::{Fixture, RawClient, info_number, pipe, query, wait_for};
 
-/// What RESP3 has for "these keys have changed".
-fn changed(keys: &[&str]) -> String {
+/// The RESP3 invalidation message for these keys.
+fn invalidation(keys: &[&str]) -> String {
     let keys = keys
         .iter()
         .map(|key| format!("${}\r\n{key}\r\n", key.len()));
@@ -17,59 +17,59 @@ fn changed(keys: &[&str]) -> String {
     format!(">2\r\n$10\r\ninvalidate\r\n*{count}\r\n{}", keys.concat())
 }
 
-const ALL_CHANGED: &str = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
+const INVALIDATE_ALL: &str = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
 
-/// Nothing else has come: the reply to PING is next.
+/// Asserts that no message is pending: the next data received is the reply to PING.
 #[track_caller]
-fn expect_silence(client: &mut Raw) {
+fn expect_no_message(client: &mut RawClient) {
     client.send("PING\r\n");
     client.expect("+PONG\r\n");
 }
 
 #[test]
-fn a_change_of_what_was_read_is_told_once() {
-    let trial = Trial::new(&[]);
-    let (mut reader, mut writer) = (trial.raw_resp3(), trial.connect());
+fn a_tracked_key_is_invalidated_once() {
+    let fixture = Fixture::new(&[]);
+    let (mut reader, mut writer) = (fixture.raw_resp3(), fixture.connect());
     reader.send("CLIENT TRACKING ON\r\nGET a\r\nMGET b c\r\nSET d v\r\n");
     reader.expect("+OK\r\n_\r\n*2\r\n_\r\n_\r\n+OK\r\n");
-    say(&mut writer, "SET d w");
+    query(&mut writer, "SET d w");
     for (line, key) in [
         ("SET a 1", "a"),
         ("EXPIRE b 0", ""),
         ("INCR b", "b"),
         ("APPEND c x", "c"),
     ] {
-        say(&mut writer, line);
+        query(&mut writer, line);
         if !key.is_empty() {
-            reader.expect(&changed(&[key]));
+            reader.expect(&invalidation(&[key]));
         }
-        // Not again, as it was not read since.
-        say(&mut writer, line);
+        // No second invalidation, because the key has not been read since.
+        query(&mut writer, line);
     }
-    expect_silence(&mut reader);
-    // In a transaction, and one's own changes, too.
+    expect_no_message(&mut reader);
+    // Reads in a transaction are tracked too, and the client's own writes invalidate keys.
     reader.send("MULTI\r\nGET a\r\nEXEC\r\nDEL a\r\n");
     reader.expect("+OK\r\n+QUEUED\r\n*1\r\n$1\r\n1\r\n:1\r\n");
-    reader.expect(&changed(&["a"]));
+    reader.expect(&invalidation(&["a"]));
     reader.send("SET a 1 PX 30\r\nGET a\r\n");
     reader.expect("+OK\r\n$1\r\n1\r\n");
-    reader.expect(&changed(&["a"]));
+    reader.expect(&invalidation(&["a"]));
     reader.send("GET b\r\nCLIENT TRACKING OFF\r\n");
     reader.expect("$1\r\n2\r\n+OK\r\n");
-    say(&mut writer, "SET b 1");
-    expect_silence(&mut reader);
-    assert!(say(&mut writer, "INFO stats").contains("tracking_total_keys:0\r\n"));
+    query(&mut writer, "SET b 1");
+    expect_no_message(&mut reader);
+    assert!(query(&mut writer, "INFO stats").contains("tracking_total_keys:0\r\n"));
 }
 
 #[test]
 fn every_flush_sends_every_tracking_client_one_null() {
     for mode in ["cluster", "standalone"] {
-        let trial = Trial::new(&["--mode", mode]);
-        let (mut reader, mut all, mut writer) =
-            (trial.raw_resp3(), trial.raw_resp3(), trial.connect());
-        say(&mut writer, "MSET a 1 b 2");
-        all.send("CLIENT TRACKING ON BCAST\r\n");
-        all.expect("+OK\r\n");
+        let fixture = Fixture::new(&["--mode", mode]);
+        let (mut reader, mut broadcast, mut writer) =
+            (fixture.raw_resp3(), fixture.raw_resp3(), fixture.connect());
+        query(&mut writer, "MSET a 1 b 2");
+        broadcast.send("CLIENT TRACKING ON BCAST\r\n");
+        broadcast.expect("+OK\r\n");
         reader.send("CLIENT TRACKING ON\r\nGET a\r\n");
         reader.expect("+OK\r\n$1\r\n1\r\n");
         for flush in [
@@ -79,9 +79,9 @@ fn every_flush_sends_every_tracking_client_one_null() {
             &["EVAL redis.call([[flushdb]]) 0"],
         ] {
             pipe(&mut writer, flush, flush.len());
-            for client in [&mut reader, &mut all] {
-                client.expect(ALL_CHANGED);
-                expect_silence(client);
+            for client in [&mut reader, &mut broadcast] {
+                client.expect(INVALIDATE_ALL);
+                expect_no_message(client);
             }
         }
         assert_eq!(info_number(&mut writer, "tracking_total_keys"), 0);
@@ -89,7 +89,7 @@ fn every_flush_sends_every_tracking_client_one_null() {
 }
 
 /// Scripts read keys that they have not declared. `writer` may be connected to another node.
-fn check_reads_of_scripts(mut reader: Raw, writer: &mut Client) {
+fn check_script_reads(mut reader: RawClient, writer: &mut Client) {
     let get = |key: &str| format!("EVAL \"redis.call('get','{key}') return 1\" 1 declared\r\n");
     reader.send(format!(
         "CLIENT TRACKING ON\r\n{}MULTI\r\n{}EXEC\r\n",
@@ -97,8 +97,8 @@ fn check_reads_of_scripts(mut reader: Raw, writer: &mut Client) {
         get("b")
     ));
     reader.expect("+OK\r\n:1\r\n+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
-    say(writer, "MSET declared 1 a 1 b 1");
-    reader.expect(&(changed(&["a"]) + &changed(&["b"])));
+    query(writer, "MSET declared 1 a 1 b 1");
+    reader.expect(&(invalidation(&["a"]) + &invalidation(&["b"])));
 
     reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON OPTIN\r\n");
     reader.send(format!(
@@ -108,25 +108,25 @@ fn check_reads_of_scripts(mut reader: Raw, writer: &mut Client) {
         get("e")
     ));
     reader.expect("+OK\r\n+OK\r\n:1\r\n+OK\r\n:1\r\n:1\r\n");
-    say(writer, "MSET c 1 e 1 d 1");
-    reader.expect(&changed(&["d"]));
+    query(writer, "MSET c 1 e 1 d 1");
+    reader.expect(&invalidation(&["d"]));
 
     // The write precedes the registration of the key.
     reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON\r\n");
     reader.send("EVAL \"redis.call('get','f') redis.call('set','f',1) return 1\" 0\r\n");
-    reader.expect(&format!("+OK\r\n+OK\r\n:1\r\n{}", changed(&["f"])));
+    reader.expect(&format!("+OK\r\n+OK\r\n:1\r\n{}", invalidation(&["f"])));
 
     reader.send(
         "EVAL \"for i=1,40 do redis.call('get',string.rep('k',30000)..i) end return 1\" 0\r\n",
     );
-    reader.expect(&format!(":1\r\n{ALL_CHANGED}"));
-    expect_silence(&mut reader);
+    reader.expect(&format!(":1\r\n{INVALIDATE_ALL}"));
+    expect_no_message(&mut reader);
 }
 
 #[test]
 fn the_keys_that_a_script_reads_are_tracked() {
-    let trial = Trial::new(&["--mode", "standalone"]);
-    check_reads_of_scripts(trial.raw_resp3(), &mut trial.connect());
+    let fixture = Fixture::new(&["--mode", "standalone"]);
+    check_script_reads(fixture.raw_resp3(), &mut fixture.connect());
 }
 
 #[test]
@@ -137,20 +137,20 @@ fn the_keys_that_a_script_reads_are_tracked_on_every_node() {
         .server(server)
         .start(directory.path())
         .unwrap();
-    cluster.await_settled(Duration::from_secs(60)).unwrap();
+    cluster.await_converged(Duration::from_secs(60)).unwrap();
     for node in 0..3 {
-        let mut reader = Raw::connect(cluster.address(node));
-        reader.speak_resp3();
-        check_reads_of_scripts(reader, &mut cluster.connect((node + 1) % 3).unwrap());
+        let mut reader = RawClient::connect(cluster.address(node));
+        reader.switch_to_resp3();
+        check_script_reads(reader, &mut cluster.connect((node + 1) % 3).unwrap());
         // The next reader's node must not apply these writes late, which would invalidate more keys.
-        say(&mut cluster.connect((node + 1) % 3).unwrap(), "DBSIZE");
+        query(&mut cluster.connect((node + 1) % 3).unwrap(), "DBSIZE");
     }
 }
 
 #[test]
-fn which_keys_are_told_of_can_be_chosen() {
-    let trial = Trial::new(&[]);
-    let (mut reader, mut writer) = (trial.raw_resp3(), trial.connect());
+fn bcast_optin_and_optout_select_the_tracked_keys() {
+    let fixture = Fixture::new(&[]);
+    let (mut reader, mut writer) = (fixture.raw_resp3(), fixture.connect());
     reader.send("CLIENT TRACKING ON BCAST PREFIX user: PREFIX group:\r\n");
     reader.expect("+OK\r\n");
     for line in [
@@ -160,65 +160,65 @@ fn which_keys_are_told_of_can_be_chosen() {
         "DEL group:2",
         "SET group:2 1",
     ] {
-        say(&mut writer, line);
+        query(&mut writer, line);
     }
     for key in ["user:1", "user:1", "group:2"] {
-        reader.expect(&changed(&[key]));
+        reader.expect(&invalidation(&[key]));
     }
     reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON OPTIN\r\nGET a\r\n");
     reader.expect("+OK\r\n+OK\r\n_\r\n");
     reader.send("CLIENT CACHING YES\r\nGET b\r\nGET c\r\n");
     reader.expect("+OK\r\n_\r\n_\r\n");
-    say(&mut writer, "MSET a 1 b 1 c 1");
-    reader.expect(&changed(&["b"]));
+    query(&mut writer, "MSET a 1 b 1 c 1");
+    reader.expect(&invalidation(&["b"]));
     reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON OPTOUT\r\nCLIENT CACHING NO\r\n");
     reader.expect("+OK\r\n+OK\r\n+OK\r\n");
     reader.send("MULTI\r\nGET a\r\nGET b\r\nEXEC\r\nGET c\r\n");
     reader.expect("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n1\r\n");
-    say(&mut writer, "MSET a 2 b 2 c 2");
-    reader.expect(&changed(&["c"]));
-    expect_silence(&mut reader);
+    query(&mut writer, "MSET a 2 b 2 c 2");
+    reader.expect(&invalidation(&["c"]));
+    expect_no_message(&mut reader);
 }
 
 #[test]
-fn another_connection_may_hear_of_it_in_the_old_protocol() {
-    let trial = Trial::new(&[]);
-    let (mut listener, mut reader) = (trial.connect(), trial.raw());
-    let mut writer = trial.connect();
-    let id = say(&mut listener, "CLIENT ID");
-    say(&mut listener, "SUBSCRIBE __redis__:invalidate");
+fn invalidations_can_be_redirected_in_resp2() {
+    let fixture = Fixture::new(&[]);
+    let (mut listener, mut reader) = (fixture.connect(), fixture.raw());
+    let mut writer = fixture.connect();
+    let id = query(&mut listener, "CLIENT ID");
+    query(&mut listener, "SUBSCRIBE __redis__:invalidate");
     reader.send(format!(
         "CLIENT TRACKING ON REDIRECT {id}\r\nGET a\r\nGET b\r\n"
     ));
     reader.expect("+OK\r\n$-1\r\n$-1\r\n");
-    let listed = say(&mut writer, "CLIENT LIST");
+    let client_list = query(&mut writer, "CLIENT LIST");
     assert!(
-        listed.contains(&format!(" redir={id} ")) && listed.contains(" flags=t "),
-        "{listed}"
+        client_list.contains(&format!(" redir={id} ")) && client_list.contains(" flags=t "),
+        "{client_list}"
     );
-    say(&mut writer, "SET a 1");
-    let told = super::trial::shown(listener.receive().unwrap());
-    assert_eq!(told, "[message __redis__:invalidate [a]]");
-    expect_silence(&mut reader);
-    // Once that one is gone, the reading client hears that, if its protocol allows it.
+    query(&mut writer, "SET a 1");
+    let message = super::fixture::render(listener.receive().unwrap());
+    assert_eq!(message, "[message __redis__:invalidate [a]]");
+    expect_no_message(&mut reader);
+    // Once the redirect target has disconnected, the tracking client is notified, provided that it uses RESP3.
     drop(listener);
-    await_that("the end of a connection", || {
-        !say(&mut writer, "CLIENT LIST").contains("sub=1")
+    wait_for("the end of a connection", || {
+        !query(&mut writer, "CLIENT LIST").contains("sub=1")
     });
-    reader.speak_resp3();
-    say(&mut writer, "SET b 1");
+    reader.switch_to_resp3();
+    query(&mut writer, "SET b 1");
     reader.expect(&format!(">2\r\n$21\r\ntracking-redir-broken\r\n:{id}\r\n"));
 }
 
 #[test]
-fn what_is_said_of_tracking_is_what_redis_says() {
+fn replies_to_tracking_commands_match_redis() {
     if redis::version().is_none() {
         return;
     }
-    let trial = Trial::new(&[]);
+    let fixture = Fixture::new(&[]);
     let directory = tempfile::tempdir().unwrap();
     let redis = RedisServer::start(directory.path(), &["--appendonly", "no"]).unwrap();
-    let (mut ours, mut theirs) = (trial.connect(), redis.connect().unwrap());
+    let (mut client, mut oracle) = (fixture.connect(), redis.connect().unwrap());
     for line in [
         "CLIENT TRACKINGINFO",
         "CLIENT GETREDIR",
@@ -249,27 +249,30 @@ fn what_is_said_of_tracking_is_what_redis_says() {
         "CLIENT TRACKING ON BCAST",
         "CLIENT TRACKINGINFO",
     ] {
-        assert_eq!(say(&mut ours, line), say(&mut theirs, line), "{line}");
+        assert_eq!(query(&mut client, line), query(&mut oracle, line), "{line}");
     }
 }
 
-/// With three copies each node hears of every change; with one it says of what it has not that it may have changed.
+/// With three replicas, every node applies every write. With one, a node conservatively invalidates keys that it does not
+/// store.
 #[test]
-fn changes_at_other_nodes_are_told() {
-    for copies in [3, 1] {
+fn writes_on_other_nodes_send_invalidations() {
+    for replicas in [3, 1] {
         let directory = tempfile::tempdir().unwrap();
         let server = ServerOptions::default().arguments(["--memory", "64mb"]);
-        let options = ClusterOptions::default().server(server).moves_at_once(32);
-        let majority = copies / 2 + 1;
-        let options = options.quorum(copies, majority, majority);
+        let options = ClusterOptions::default()
+            .server(server)
+            .concurrent_moves(32);
+        let majority = replicas / 2 + 1;
+        let options = options.quorum(replicas, majority, majority);
         let cluster = options.start(directory.path()).unwrap();
-        cluster.await_settled(Duration::from_secs(60)).unwrap();
+        cluster.await_converged(Duration::from_secs(60)).unwrap();
         let stream = TcpStream::connect(cluster.address(0)).unwrap();
         stream
             .set_read_timeout(Some(Duration::from_secs(10)))
             .unwrap();
-        let mut reader = Raw(stream);
-        reader.speak_resp3();
+        let mut reader = RawClient(stream);
+        reader.switch_to_resp3();
         reader.send("CLIENT TRACKING ON\r\n");
         reader.expect("+OK\r\n");
         let mut writer = cluster.connect(1).unwrap();
@@ -277,10 +280,10 @@ fn changes_at_other_nodes_are_told() {
             let key = format!("k{number}");
             reader.send(format!("GET {key}\r\n"));
             reader.expect("_\r\n");
-            say(&mut writer, &format!("SET {key} v"));
-            reader.expect(&changed(&[&key]));
+            query(&mut writer, &format!("SET {key} v"));
+            reader.expect(&invalidation(&[&key]));
         }
-        expect_silence(&mut reader);
+        expect_no_message(&mut reader);
     }
 }
 
@@ -288,19 +291,21 @@ fn changes_at_other_nodes_are_told() {
 fn a_follower_without_a_leader_invalidates_what_it_tracks() {
     let directory = tempfile::tempdir().unwrap();
     let server = ServerOptions::default().arguments(["--memory", "64mb"]);
-    let options = ClusterOptions::default().server(server).moves_at_once(64);
+    let options = ClusterOptions::default()
+        .server(server)
+        .concurrent_moves(64);
     let mut cluster = options.start(directory.path()).unwrap();
-    cluster.await_settled(Duration::from_secs(60)).unwrap();
+    cluster.await_converged(Duration::from_secs(60)).unwrap();
     let stream = TcpStream::connect(cluster.address(0)).unwrap();
     stream
         .set_read_timeout(Some(Duration::from_secs(60)))
         .unwrap();
-    let mut reader = Raw(stream);
-    reader.speak_resp3();
+    let mut reader = RawClient(stream);
+    reader.switch_to_resp3();
     reader.send("CLIENT TRACKING ON\r\nGET k\r\n");
     reader.expect("+OK\r\n_\r\n");
-    // For all that this node knows, the other two go on changing the key.
+    // This node cannot rule out that the other two are still changing the key.
     cluster.kill(1).unwrap();
     cluster.kill(2).unwrap();
-    reader.expect(&changed(&["k"]));
+    reader.expect(&invalidation(&["k"]));
 }

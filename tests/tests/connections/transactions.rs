@@ -2,7 +2,9 @@
 
 use trilith_tests::{Client, Reply};
 
-use crate::connections::trial::{Trial, await_that, converse, hear, pipe, say, shown};
+use crate::connections::fixture::{
+    Fixture, assert_replies, pipe, query, receive_text, render, wait_for,
+};
 
 /// The reply to EXEC after these inline commands.
 fn exec(client: &mut Client, commands: &[&str]) -> String {
@@ -10,17 +12,17 @@ fn exec(client: &mut Client, commands: &[&str]) -> String {
     pipe(client, &lines, lines.len()).pop().unwrap()
 }
 
-fn load(how: &str, version: u8) -> String {
+fn load_command(option: &str, version: u8) -> String {
     let code = format!("redis.register_function('f', function() return {version} end)");
-    format!(r##"FUNCTION LOAD {how} "#!lua name=lib\n{code}""##)
+    format!(r##"FUNCTION LOAD {option} "#!lua name=lib\n{code}""##)
 }
 
 #[test]
 fn a_message_follows_the_commit_of_its_transaction() {
-    let trial = Trial::new(&["--notify-keyspace-events", "K$"]);
-    let (mut client, mut subscriber) = (trial.connect(), trial.connect());
-    say(&mut subscriber, "SUBSCRIBE __keyspace@0__:k");
-    say(&mut subscriber, "SSUBSCRIBE shard");
+    let fixture = Fixture::new(&["--notify-keyspace-events", "K$"]);
+    let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
+    query(&mut subscriber, "SUBSCRIBE __keyspace@0__:k");
+    query(&mut subscriber, "SSUBSCRIBE shard");
     let commands = [
         "SET k v",
         "PUBLISH __keyspace@0__:k first",
@@ -31,17 +33,17 @@ fn a_message_follows_the_commit_of_its_transaction() {
     // The event is sent once the write is visible.
     for message in ["set", "first", "second"] {
         let expected = format!("[message __keyspace@0__:k {message}]");
-        assert_eq!(hear(&mut subscriber), expected);
+        assert_eq!(receive_text(&mut subscriber), expected);
     }
-    assert_eq!(hear(&mut subscriber), "[smessage shard third]");
+    assert_eq!(receive_text(&mut subscriber), "[smessage shard third]");
 }
 
 #[test]
 fn a_transaction_that_does_not_commit_has_no_effect() {
-    let trial = Trial::new(&["--script-time-limit", "20"]);
-    let (mut client, mut subscriber) = (trial.connect(), trial.connect());
-    say(&mut subscriber, "SUBSCRIBE c");
-    let (load, kill) = (load("", 1), "CLIENT KILL TYPE pubsub");
+    let fixture = Fixture::new(&["--script-time-limit", "20"]);
+    let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
+    query(&mut subscriber, "SUBSCRIBE c");
+    let (load, kill) = (load_command("", 1), "CLIENT KILL TYPE pubsub");
     let effects = [
         "SET k v",
         "PUBLISH c plain",
@@ -54,19 +56,19 @@ fn a_transaction_that_does_not_commit_has_no_effect() {
         &load,
         kill,
     ];
-    // Only the store notices that a watched key has expired.
-    say(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0");
-    await_that("a watch on a live key", || {
+    // With active expiry off, only the store detects that a watched key has expired.
+    query(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0");
+    wait_for("a watch on a live key", || {
         let lines = ["UNWATCH", "SET w v PX 200", "WATCH w", "EXISTS w"];
         pipe(&mut client, &lines, 4)[3] == "1"
     });
-    await_that("the expiry", || say(&mut client, "EXISTS w") == "0");
+    wait_for("the expiry", || query(&mut client, "EXISTS w") == "0");
     assert_eq!(exec(&mut client, &effects), "(nil)");
-    let stopped = [&effects[..], &[r#"EVAL "while true do end" 0"#]].concat();
-    assert!(exec(&mut client, &stopped).contains("script-time-limit"));
+    let with_endless_script = [&effects[..], &[r#"EVAL "while true do end" 0"#]].concat();
+    assert!(exec(&mut client, &with_endless_script).contains("script-time-limit"));
 
-    assert!(say(&mut client, "CLIENT INFO").contains(" db=0 "));
-    converse(
+    assert!(query(&mut client, "CLIENT INFO").contains(" db=0 "));
+    assert_replies(
         &mut client,
         &[
             ("EXISTS k", "0"),
@@ -78,13 +80,13 @@ fn a_transaction_that_does_not_commit_has_no_effect() {
             ("PUBLISH c end", "1"),
         ],
     );
-    assert_eq!(hear(&mut subscriber), "[message c end]");
+    assert_eq!(receive_text(&mut subscriber), "[message c end]");
 }
 
 #[test]
-fn watch_sees_concurrent_writes_that_leave_the_key_as_it_was() {
-    let trial = Trial::new(&["--threads", "3"]);
-    say(&mut trial.connect(), "SET {k}count 0");
+fn watch_detects_concurrent_writes_that_restore_the_original_state() {
+    let fixture = Fixture::new(&["--threads", "3"]);
+    query(&mut fixture.connect(), "SET {k}count 0");
     let increment = |mut client: Client| {
         let mut commits = 0;
         while commits < 100 {
@@ -94,36 +96,41 @@ fn watch_sees_concurrent_writes_that_leave_the_key_as_it_was() {
         }
     };
     std::thread::scope(|scope| {
-        for client in [(); 6].map(|()| trial.connect()) {
+        for client in [(); 6].map(|()| fixture.connect()) {
             scope.spawn(move || increment(client));
         }
     });
-    assert_eq!(say(&mut trial.connect(), "GET {k}count"), "600");
+    assert_eq!(query(&mut fixture.connect(), "GET {k}count"), "600");
 }
 
 #[test]
 fn commands_use_what_their_own_transaction_defines() {
-    let trial = Trial::new(&[]);
-    let mut client = trial.connect();
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect();
     let by_digest = "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0";
     let reply = exec(&mut client, &[r#"SCRIPT LOAD "return 1""#, by_digest]);
     assert!(reply.ends_with(" 1]"), "{reply}");
-    let commands = [&load("", 1), "FCALL f 0", &load("REPLACE", 2), "FCALL f 0"];
+    let commands = [
+        &load_command("", 1),
+        "FCALL f 0",
+        &load_command("REPLACE", 2),
+        "FCALL f 0",
+    ];
     assert_eq!(exec(&mut client, &commands), "[lib 1 lib 2]");
-    assert_eq!(say(&mut client, "FCALL f 0"), "2");
+    assert_eq!(query(&mut client, "FCALL f 0"), "2");
 
-    let mut reader = trial.raw_resp3();
+    let mut reader = fixture.raw_resp3();
     reader.send("MULTI\r\nCLIENT TRACKING ON\r\nGET k\r\nEXEC\r\n");
     reader.expect("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n_\r\n");
-    say(&mut client, "SET k v");
+    query(&mut client, "SET k v");
     reader.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n");
 }
 
 #[test]
-fn a_client_that_does_not_read_withholds_no_committed_message() {
-    let trial = Trial::new(&[]);
-    let (mut client, mut subscriber) = (trial.connect(), trial.connect());
-    say(&mut subscriber, "SUBSCRIBE c");
+fn a_client_that_does_not_read_delays_no_committed_message() {
+    let fixture = Fixture::new(&[]);
+    let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
+    query(&mut subscriber, "SUBSCRIBE c");
     // This reply is read in pages, so it does not end the batch: the script commits before any of it is sent.
     let element = "x".repeat(16 << 10);
     let push = [vec!["RPUSH", "list"], vec![&element; 2_048]].concat();
@@ -133,14 +140,14 @@ fn a_client_that_does_not_read_withholds_no_committed_message() {
         r#"EVAL "return redis.call('publish', 'c', 'm')" 0"#,
     ];
     pipe(&mut client, &lines, 0);
-    assert_eq!(hear(&mut subscriber), "[message c m]");
+    assert_eq!(receive_text(&mut subscriber), "[message c m]");
 }
 
 #[test]
-fn a_script_is_told_that_its_message_is_too_long() {
-    let trial = Trial::new(&[]);
+fn publishing_an_oversized_message_from_a_script_fails() {
+    let fixture = Fixture::new(&[]);
     let script = "return redis.call('publish', 'c', ('x'):rep(2^24))";
-    let reply = trial.connect().call(&["EVAL", script, "0"]).unwrap();
+    let reply = fixture.connect().call(&["EVAL", script, "0"]).unwrap();
     assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
-    assert!(shown(reply).contains("too long"));
+    assert!(render(reply).contains("too long"));
 }

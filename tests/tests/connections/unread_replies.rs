@@ -2,11 +2,11 @@
 
 use trilith_tests::{Client, Reply};
 
-use super::trial::{Trial, ask, await_that, info_number, say};
+use super::fixture::{Fixture, info_number, query, query_reply, wait_for};
 
 const MB: usize = 1 << 20;
 
-/// Well above what the buffers of a loopback socket take.
+/// Much larger than the buffers of a loopback socket.
 const REPLY_MB: usize = 16;
 
 fn fill(client: &mut Client, command: &[&str], megabytes: usize) {
@@ -18,11 +18,11 @@ fn fill(client: &mut Client, command: &[&str], megabytes: usize) {
 
 #[test]
 fn every_kind_of_reply_counts_until_its_client_is_evicted() {
-    let trial = Trial::new(&["--mode", "standalone"]);
-    let admin = &mut trial.connect();
+    let fixture = Fixture::new(&["--mode", "standalone"]);
+    let admin = &mut fixture.connect();
     fill(admin, &["XADD", "s", "*", "f"], REPLY_MB);
     let read = "XREADGROUP GROUP g c STREAMS s >";
-    // Each of these replies is smaller than what is checked for, so those that wait behind the first have to count.
+    // Each of these replies is below the asserted size, so the replies queued behind the first must be counted too.
     let reads = "XREADGROUP GROUP g c COUNT 1 STREAMS s >\r\n".repeat(REPLY_MB);
     for requests in [
         read.to_owned(),
@@ -35,24 +35,24 @@ fn every_kind_of_reply_counts_until_its_client_is_evicted() {
         ),
         reads,
     ] {
-        say(admin, "CONFIG SET maxmemory-clients 0");
-        say(admin, "CONFIG RESETSTAT");
-        say(admin, "XGROUP DESTROY s g");
-        say(admin, "XGROUP CREATE s g 0");
-        let mut slow = trial.raw();
+        query(admin, "CONFIG SET maxmemory-clients 0");
+        query(admin, "CONFIG RESETSTAT");
+        query(admin, "XGROUP DESTROY s g");
+        query(admin, "XGROUP CREATE s g 0");
+        let mut slow = fixture.raw();
         slow.send(format!("{requests}\r\n"));
-        await_that(&requests, || {
+        wait_for(&requests, || {
             info_number(admin, "mem_clients_normal") > 6 * MB as u64
         });
-        await_that("CLIENT LIST", || {
-            let list = say(admin, "CLIENT LIST");
+        wait_for("CLIENT LIST", || {
+            let list = query(admin, "CLIENT LIST");
             let mut sizes = list
                 .split(' ')
                 .filter_map(|field| field.strip_prefix("omem="));
             sizes.any(|bytes| bytes.parse::<usize>().unwrap() > 4 * MB)
         });
-        say(admin, "CONFIG SET maxmemory-clients 4mb");
-        await_that("the eviction", || {
+        query(admin, "CONFIG SET maxmemory-clients 4mb");
+        wait_for("the eviction", || {
             info_number(admin, "connected_clients") == 1
         });
         assert_eq!(info_number(admin, "evicted_clients"), 1, "{requests}");
@@ -62,20 +62,22 @@ fn every_kind_of_reply_counts_until_its_client_is_evicted() {
 
 #[test]
 fn the_unread_pages_of_a_streamed_reply_do_not_count() {
-    let trial = Trial::new(&[]);
-    let (admin, reader) = (&mut trial.connect(), &mut trial.connect());
+    let fixture = Fixture::new(&[]);
+    let (admin, reader) = (&mut fixture.connect(), &mut fixture.connect());
     fill(admin, &["RPUSH", "list"], 2 * REPLY_MB);
-    say(admin, "CONFIG SET maxmemory-clients 16mb");
-    say(reader, "CLIENT SETNAME reader");
+    query(admin, "CONFIG SET maxmemory-clients 16mb");
+    query(reader, "CLIENT SETNAME reader");
     reader.send(b"LRANGE list 0 -1\r\n").unwrap();
-    await_that("a full socket", || {
-        let list = say(admin, "CLIENT LIST");
+    wait_for("a full socket", || {
+        let list = query(admin, "CLIENT LIST");
         list.lines()
             .any(|line| line.contains("name=reader") && !line.contains(" omem=0 "))
     });
-    assert!(matches!(reader.receive().unwrap(), Reply::Array(all) if all.len() == 2 * REPLY_MB));
+    assert!(
+        matches!(reader.receive().unwrap(), Reply::Array(items) if items.len() == 2 * REPLY_MB)
+    );
     assert_eq!(
-        ask(reader, "LLEN list"),
+        query_reply(reader, "LLEN list"),
         Reply::Integer(2 * REPLY_MB as i64)
     );
     assert_eq!(info_number(admin, "evicted_clients"), 0);

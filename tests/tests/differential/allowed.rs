@@ -1,83 +1,90 @@
-//! The ways in which a reply may differ from Redis's.
+//! The permitted differences from Redis's replies.
 
 use std::collections::BTreeSet;
 
 use crate::differential::replies::Frame;
 use crate::differential::streams;
 
-/// Whether two replies may differ as they do. `theirs` is Redis's, and `before` its reply to the command before.
-pub fn may_differ(words: &[Vec<u8>], before: &Frame, theirs: &Frame, ours: &Frame) -> bool {
-    let name = words[0].as_slice();
-    if theirs.is_error() || ours.is_error() {
+/// Whether the difference between two replies is permitted. `expected` is Redis's reply, and `previous` its reply to the
+/// previous command.
+pub fn may_differ(args: &[Vec<u8>], previous: &Frame, expected: &Frame, actual: &Frame) -> bool {
+    let name = args[0].as_slice();
+    if expected.is_error() || actual.is_error() {
         let is_allowed = match name {
-            // Wrong arguments are rejected before the command is routed or logged. Redis looks at the key first.
+            // Invalid arguments are rejected before the command is routed or logged. Redis checks the key first.
             b"GETEX" | b"RESTORE" => {
-                ours.is_error() && !is_about_key(ours) && (is_about_key(theirs) || is_null(theirs))
+                actual.is_error()
+                    && !is_key_error(actual)
+                    && (is_key_error(expected) || is_null(expected))
             }
-            b"LCS" => words.len() > 3 && ours.is_error() && is_about_key(theirs),
+            b"LCS" => args.len() > 3 && actual.is_error() && is_key_error(expected),
             _ => false,
         };
-        return is_allowed || streams::may_differ(words, theirs, ours);
+        return is_allowed || streams::may_differ(args, expected, actual);
     }
     match name {
-        // A time to live began when the command came, which each server saw on its own clock.
-        b"TTL" | b"PTTL" | b"EXPIRETIME" | b"PEXPIRETIME" => is_near_time(theirs, ours),
+        // Each server starts a TTL by its own clock, when it receives the command.
+        b"TTL" | b"PTTL" | b"EXPIRETIME" | b"PEXPIRETIME" => is_near_time(expected, actual),
         b"HTTL" | b"HPTTL" | b"HEXPIRETIME" | b"HPEXPIRETIME" => {
-            theirs.text == ours.text
-                && (theirs.items.iter().zip(&ours.items))
-                    .all(|(theirs, ours)| theirs == ours || is_near_time(theirs, ours))
+            expected.text == actual.text
+                && (expected.items.iter().zip(&actual.items))
+                    .all(|(expected, actual)| expected == actual || is_near_time(expected, actual))
         }
-        // The order of these follows from each server's hash function.
+        // The order of the elements depends on each server's hash function.
         b"KEYS" | b"HKEYS" | b"HVALS" | b"SMEMBERS" | b"SINTER" | b"SUNION" | b"SDIFF" => {
-            is_permutation(theirs, ours, 1, Frame::eq)
+            is_permutation(expected, actual, 1, Frame::eq)
         }
-        b"HGETALL" => is_permutation(theirs, ours, 2, Frame::eq),
-        b"SCAN" | b"SSCAN" => is_same_page(theirs, ours, 1, Frame::eq),
-        b"HSCAN" if words.iter().any(|word| word == b"NOVALUES") => {
-            is_same_page(theirs, ours, 1, Frame::eq)
+        b"HGETALL" => is_permutation(expected, actual, 2, Frame::eq),
+        b"SCAN" | b"SSCAN" => is_same_page(expected, actual, 1, Frame::eq),
+        b"HSCAN" if args.iter().any(|arg| arg == b"NOVALUES") => {
+            is_same_page(expected, actual, 1, Frame::eq)
         }
-        b"HSCAN" => is_same_page(theirs, ours, 2, Frame::eq),
+        b"HSCAN" => is_same_page(expected, actual, 2, Frame::eq),
         // Redis's ZSCAN writes scores with 17 digits if the set is large, unlike its other commands.
-        b"ZSCAN" => is_same_page(theirs, ours, 2, |theirs, ours| is_near(theirs, ours, 0.0)),
+        b"ZSCAN" => is_same_page(expected, actual, 2, |expected, actual| {
+            is_near(expected, actual, 0.0)
+        }),
         // Each server draws its own random numbers.
-        b"RANDOMKEY" => theirs.kind == ours.kind,
+        b"RANDOMKEY" => expected.kind == actual.kind,
         b"SPOP" | b"SRANDMEMBER" | b"HRANDFIELD" | b"ZRANDMEMBER" => {
-            is_alike(theirs, ours, |_, _| true) && is_picked_from(before, words, ours)
+            is_equivalent(expected, actual, |_, _| true) && is_picked_from(previous, args, actual)
         }
         // The footer names an older version of the format, so that Redis 7.0 accepts the payload.
-        b"DUMP" if is_plain_string(theirs) && is_plain_string(ours) => {
-            without_footer(theirs) == without_footer(ours)
+        b"DUMP" if is_plain_string(expected) && is_plain_string(actual) => {
+            without_footer(expected) == without_footer(actual)
         }
-        // Collections and compressed strings have several encodings. RESTORE is given those of both servers.
-        b"DUMP" => theirs.kind == ours.kind,
+        // Collections and compressed strings have several encodings. RESTORE is tested with the payloads of both servers.
+        b"DUMP" => expected.kind == actual.kind,
         // The last bits of Redis's trigonometry depend on its C library.
-        b"ZRANGE" if words[1] == b"distances" => {
-            is_alike(theirs, ours, |theirs, ours| is_near(theirs, ours, 1e-12))
+        b"ZRANGE" if args[1] == b"distances" => {
+            is_equivalent(expected, actual, |expected, actual| {
+                is_near(expected, actual, 1e-12)
+            })
         }
-        [b'Z', ..] | [b'B', b'Z', ..] => is_alike(theirs, ours, |theirs, ours| {
-            unsigned(theirs) == unsigned(ours)
+        [b'Z', ..] | [b'B', b'Z', ..] => is_equivalent(expected, actual, |expected, actual| {
+            normalise_zero(expected) == normalise_zero(actual)
         }),
-        _ => streams::may_differ(words, theirs, ours),
+        _ => streams::may_differ(args, expected, actual),
     }
 }
 
 /// Whether a command's keyspace events may differ: Redis has none if BITFIELD grows a string and then fails.
-pub fn events_may_differ(words: &[Vec<u8>]) -> bool {
-    words[0] == b"BITFIELD" && words.iter().any(|word| word == b"FAIL")
+pub fn events_may_differ(args: &[Vec<u8>]) -> bool {
+    args[0] == b"BITFIELD" && args.iter().any(|arg| arg == b"FAIL")
 }
 
-/// Whether a command in a transaction sees the keys as they were before the transaction, unlike in Redis. These scan the
-/// store, which does not have the buffered writes yet.
-pub fn ignores_transaction(words: &[Vec<u8>]) -> bool {
-    matches!(&words[0][..], b"SCAN" | b"RANDOMKEY")
+/// Whether a command in a transaction sees the keys as they were before the transaction, unlike in Redis. Such commands
+/// scan the store, which does not contain the buffered writes yet.
+pub fn ignores_transaction(args: &[Vec<u8>]) -> bool {
+    matches!(&args[0][..], b"SCAN" | b"RANDOMKEY")
 }
 
-fn is_near_time(theirs: &Frame, ours: &Frame) -> bool {
-    let both = theirs.number().zip(ours.number());
-    both.is_some_and(|(theirs, ours)| theirs > 0 && (theirs - ours).abs() < 30_000)
+fn is_near_time(expected: &Frame, actual: &Frame) -> bool {
+    let both = expected.number().zip(actual.number());
+    both.is_some_and(|(expected, actual)| expected > 0 && (expected - actual).abs() < 30_000)
 }
 
-fn is_about_key(error: &Frame) -> bool {
+fn is_key_error(error: &Frame) -> bool {
     ["WRONGTYPE", "BUSYKEY", "ERR The specified keys"]
         .iter()
         .any(|start| error.text.starts_with(start.as_bytes()))
@@ -94,8 +101,9 @@ fn without_footer(payload: &Frame) -> &[u8] {
 
 type Comparison = fn(&Frame, &Frame) -> bool;
 
-/// Whether Redis keeps the sign of a score of -0 depends on the encoding and the command. This server stores 0.
-fn unsigned(frame: &Frame) -> &[u8] {
+/// Returns the frame's text with -0 replaced by 0. This server stores 0; in Redis the sign depends on the encoding and the
+/// command.
+fn normalise_zero(frame: &Frame) -> &[u8] {
     if frame.text == b"-0" {
         b"0"
     } else {
@@ -103,42 +111,46 @@ fn unsigned(frame: &Frame) -> &[u8] {
     }
 }
 
-fn is_near(theirs: &Frame, ours: &Frame, tolerance: f64) -> bool {
-    let both = theirs.parse::<f64>().zip(ours.parse::<f64>());
-    theirs == ours
-        || both.is_some_and(|(theirs, ours)| (theirs - ours).abs() <= theirs.abs() * tolerance)
+fn is_near(expected: &Frame, actual: &Frame, tolerance: f64) -> bool {
+    let both = expected.parse::<f64>().zip(actual.parse::<f64>());
+    expected == actual
+        || both.is_some_and(|(expected, actual)| {
+            (expected - actual).abs() <= expected.abs() * tolerance
+        })
 }
 
 fn is_scalar(frame: &Frame) -> bool {
     matches!(frame.kind, b'$' | b',')
 }
 
-/// Whether two replies are equal but for their strings and doubles, which `compare` judges.
-fn is_alike(theirs: &Frame, ours: &Frame, compare: Comparison) -> bool {
-    let mut items = theirs.items.iter().zip(&ours.items);
-    theirs.kind == ours.kind
-        && (theirs.text == ours.text || is_scalar(ours) && compare(theirs, ours))
-        && items.all(|(theirs, ours)| is_alike(theirs, ours, compare))
+/// Whether two replies have the same structure, and their strings and doubles are equal or accepted by `compare`.
+fn is_equivalent(expected: &Frame, actual: &Frame, compare: Comparison) -> bool {
+    let mut items = expected.items.iter().zip(&actual.items);
+    expected.kind == actual.kind
+        && (expected.text == actual.text || is_scalar(actual) && compare(expected, actual))
+        && items.all(|(expected, actual)| is_equivalent(expected, actual, compare))
 }
 
 /// Whether two lists have the same groups of `width` elements, in any order.
-fn is_permutation(theirs: &Frame, ours: &Frame, width: usize, compare: Comparison) -> bool {
-    let [their_items, our_items] = [theirs, ours].map(|list| {
+fn is_permutation(expected: &Frame, actual: &Frame, width: usize, compare: Comparison) -> bool {
+    let [expected_items, actual_items] = [expected, actual].map(|list| {
         let mut groups: Vec<_> = list.items.chunks(width).collect();
         groups.sort_unstable();
         groups.into_iter().flatten()
     });
-    (theirs.kind, &theirs.text) == (ours.kind, &ours.text)
-        && their_items
-            .zip(our_items)
-            .all(|(theirs, ours)| is_alike(theirs, ours, compare))
+    (expected.kind, &expected.text) == (actual.kind, &actual.text)
+        && expected_items
+            .zip(actual_items)
+            .all(|(expected, actual)| is_equivalent(expected, actual, compare))
 }
 
-fn is_same_page(theirs: &Frame, ours: &Frame, width: usize, compare: Comparison) -> bool {
-    let ([their_cursor, theirs], [our_cursor, ours]) = (&theirs.items[..], &ours.items[..]) else {
+fn is_same_page(expected: &Frame, actual: &Frame, width: usize, compare: Comparison) -> bool {
+    let ([expected_cursor, expected], [actual_cursor, actual]) =
+        (&expected.items[..], &actual.items[..])
+    else {
         return false;
     };
-    their_cursor == our_cursor && is_permutation(theirs, ours, width, compare)
+    expected_cursor == actual_cursor && is_permutation(expected, actual, width, compare)
 }
 
 fn scalars(frame: &Frame) -> Vec<&Frame> {
@@ -148,17 +160,18 @@ fn scalars(frame: &Frame) -> Vec<&Frame> {
     }
 }
 
-/// Whether random picks are in the listing of their collection, and distinct unless the count is negative.
-fn is_picked_from(listing: &Frame, words: &[Vec<u8>], picks: &Frame) -> bool {
-    let listed_width = if words[0].starts_with(b"S") { 1 } else { 2 };
-    let width = if words.len() == 4 { 2 } else { 1 };
+/// Whether randomly selected elements are in the listing of their collection, and distinct unless the count is negative.
+fn is_picked_from(listing: &Frame, args: &[Vec<u8>], picks: &Frame) -> bool {
+    let listed_width = if args[0].starts_with(b"S") { 1 } else { 2 };
+    let width = if args.len() == 4 { 2 } else { 1 };
     let (listing, picks) = (scalars(listing), scalars(picks));
     let distinct: BTreeSet<_> = picks.chunks(width).collect();
-    let may_repeat = words.get(2).is_some_and(|count| count.starts_with(b"-"));
+    let may_repeat = args.get(2).is_some_and(|count| count.starts_with(b"-"));
     let is_listed = |pick: &&[&Frame]| {
         let mut elements = listing.chunks(listed_width);
         elements.any(|element| {
-            element[0] == pick[0] && unsigned(element[width - 1]) == unsigned(pick[width - 1])
+            element[0] == pick[0]
+                && normalise_zero(element[width - 1]) == normalise_zero(pick[width - 1])
         })
     };
     (may_repeat || distinct.len() * width == picks.len()) && distinct.iter().all(is_listed)

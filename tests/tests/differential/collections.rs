@@ -1,11 +1,11 @@
 //! Templates for hashes, sets, lists and SORT.
 //!
-//! A random pick follows a listing of its collection, against which it is checked. A blocking pop follows a push, or
-//! is in a transaction, so it never waits.
+//! A command that selects random elements follows a listing of its collection, against which it is checked. A blocking pop
+//! follows a push, or is in a transaction, so it never blocks.
 
 #[rustfmt::skip]
 pub const RULES: &[(&str, &str)] = &[
-    // One call sees everything: cursors are not Redis's.
+    // One call must return all elements, because cursors differ from Redis's.
     ("scan", "(0|0|0|0|x) COUNT (100000|100000|100000|0) [MATCH (*|m*|?|*1)] ([]|[]|[]|[TYPE set|MATCH|NOVALUES])"),
     ("fields", "FIELDS (1 $member|2 $member $member|4 $member $member $member $member|(1|#-1..3|x) $member)"),
     // No field expires during a run, and GT and LT are given absolute times only, which both servers agree on.
@@ -80,7 +80,7 @@ pub const LISTS: &[(usize, &str)] = &[
     (2, "DEL $list"),
 ];
 
-/// No order is promised for a set that is not sorted, nor for equal weights with ALPHA.
+/// Templates for SORT. The order is unspecified for a plain set with `BY nosort`, and for equal weights with ALPHA.
 #[rustfmt::skip]
 pub const SORT: &[(usize, &str)] = &[
     (4, "(RPUSH numbers~[{slot}]~0|SADD numbers1) <#0..12|#0..12|#-9..99~[.5|e1]> ;"),

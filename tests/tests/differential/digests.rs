@@ -1,7 +1,7 @@
 //! DIGEST of a string that is larger than the node's memory.
 
 use trilith_tests::ServerOptions;
-use trilith_tests::process::most_resident_bytes;
+use trilith_tests::process::peak_resident_bytes;
 use trilith_tests::redis::Oracle;
 
 const MIB: usize = 1 << 20;
@@ -13,19 +13,19 @@ fn a_long_string_is_digested_in_bounded_memory() -> std::io::Result<()> {
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    let theirs = Oracle::Redis.start(directory.path(), &["--appendonly", "no"])?;
+    let redis = Oracle::Redis.start(directory.path(), &["--appendonly", "no"])?;
     let options = ServerOptions::default()
         .appendfsync("no")
         .arguments(["--memory", "16mb", "--threads", "1"])
-        .variable("MIMALLOC_PURGE_DELAY", "0");
-    let ours = options.start(&directory.path().join("store"))?;
-    let mut clients = [theirs.connect()?, ours.connect()?];
+        .env("MIMALLOC_PURGE_DELAY", "0");
+    let server = options.start(&directory.path().join("store"))?;
+    let mut clients = [redis.connect()?, server.connect()?];
     for client in &mut clients {
         for part in 0..STRING_MIB {
             client.call(&[&b"APPEND"[..], b"k", &vec![part as u8; MIB]])?;
         }
     }
-    let before = most_resident_bytes(ours.pid())?;
+    let before = peak_resident_bytes(server.pid())?;
     let commands = [
         "DIGEST k",
         "MULTI",
@@ -39,7 +39,7 @@ fn a_long_string_is_digested_in_bounded_memory() -> std::io::Result<()> {
         clients[0].pipeline(&commands)?,
         clients[1].pipeline(&commands)?
     );
-    let growth = most_resident_bytes(ours.pid())?.saturating_sub(before) as usize / MIB;
+    let growth = peak_resident_bytes(server.pid())?.saturating_sub(before) as usize / MIB;
     assert!(growth < STRING_MIB / 2, "{growth} MiB");
     Ok(())
 }

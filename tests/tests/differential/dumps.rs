@@ -3,7 +3,7 @@
 use trilith_tests::redis::Oracle;
 use trilith_tests::{Client, Reply, ServerOptions};
 
-/// Values of all kinds.
+/// String values that cover the different encodings.
 const VALUES: [&str; 18] = [
     "",
     "0",
@@ -26,52 +26,52 @@ const VALUES: [&str; 18] = [
 ];
 
 #[test]
-fn a_key_that_is_there_is_told_before_a_wrong_payload() {
+fn restore_reports_an_existing_key_before_an_invalid_payload() {
     let directory = tempfile::tempdir().unwrap();
     let options = ServerOptions::default().appendfsync("no");
-    let ours = options.start(&directory.path().join("store")).unwrap();
-    let mut ours = ours.connect().unwrap();
-    ours.call(&["SET", "there", "1"]).unwrap();
-    let mut refused = |words: &[&str]| match ours.call(words).unwrap() {
+    let server = options.start(&directory.path().join("store")).unwrap();
+    let mut client = server.connect().unwrap();
+    client.call(&["SET", "there", "1"]).unwrap();
+    let mut error_of = |args: &[&str]| match client.call(args).unwrap() {
         Reply::Error(text) => text,
         other => panic!("{other:?}"),
     };
     let busy = "BUSYKEY Target key name already exists.";
-    let wrong = "ERR DUMP payload version or checksum are wrong";
-    assert_eq!(refused(&["RESTORE", "there", "0", "rubbish"]), busy);
-    assert_eq!(refused(&["RESTORE", "other", "0", "rubbish"]), wrong);
+    let invalid = "ERR DUMP payload version or checksum are wrong";
+    assert_eq!(error_of(&["RESTORE", "there", "0", "rubbish"]), busy);
+    assert_eq!(error_of(&["RESTORE", "other", "0", "rubbish"]), invalid);
     assert_eq!(
-        refused(&["RESTORE", "there", "0", "rubbish", "REPLACE"]),
-        wrong
+        error_of(&["RESTORE", "there", "0", "rubbish", "REPLACE"]),
+        invalid
     );
 }
 
-fn pass_on(from: &mut Client, to: &mut Client, value: &str) {
+fn dump_and_restore(from: &mut Client, to: &mut Client, value: &str) {
     from.call(&["SET", "key", value]).unwrap();
-    let Reply::Bulk(dumped) = from.call(&["DUMP", "key"]).unwrap() else {
+    let Reply::Bulk(payload) = from.call(&["DUMP", "key"]).unwrap() else {
         panic!("no dump of {value:?}");
     };
-    let restore: [&[u8]; 5] = [b"RESTORE", b"key", b"0", &dumped, b"REPLACE"];
+    let restore: [&[u8]; 5] = [b"RESTORE", b"key", b"0", &payload, b"REPLACE"];
     assert_eq!(to.call(&restore).unwrap(), Reply::ok(), "{value:?}");
     assert_eq!(to.call(&["GET", "key"]).unwrap(), Reply::bulk(value));
 }
 
 #[test]
-fn a_value_that_one_server_dumps_the_other_restores() {
+fn each_server_restores_the_dumps_of_the_other() {
     if !Oracle::Redis.is_installed() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let theirs = Oracle::Redis
+    let redis = Oracle::Redis
         .start(directory.path(), &["--appendonly", "no"])
         .unwrap();
     let options = ServerOptions::default().appendfsync("no");
-    let ours = options.start(&directory.path().join("store")).unwrap();
-    let mut theirs = theirs.connect().unwrap();
-    let mut ours = ours.connect().unwrap();
+    let server = options.start(&directory.path().join("store")).unwrap();
+    let mut oracle = redis.connect().unwrap();
+    let mut client = server.connect().unwrap();
     let long = ["ab".repeat(10_000), "0123456789".repeat(7)];
     for value in VALUES.into_iter().chain(long.iter().map(String::as_str)) {
-        pass_on(&mut theirs, &mut ours, value);
-        pass_on(&mut ours, &mut theirs, value);
+        dump_and_restore(&mut oracle, &mut client, value);
+        dump_and_restore(&mut client, &mut oracle, value);
     }
 }

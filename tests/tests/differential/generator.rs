@@ -1,7 +1,7 @@
-//! Random commands about a few keys: mostly right, some wrong.
+//! Generates random commands on a few keys: mostly valid, some invalid.
 //!
-//! They are made from [templates](crate::differential::template). The same commands must leave the same state on both servers, so a
-//! template that relies on its exact words has a `;`, which protects it from being corrupted.
+//! Commands are expanded from [templates](crate::differential::template). They must leave the same state on both servers,
+//! so a template that relies on its exact arguments contains a `;`, which exempts it from corruption.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use trilith::random::Random;
 use crate::differential::template::Template;
 use crate::differential::{collections, keys, large, scripts, sorted_sets, streams, strings};
 
-pub type Words = Vec<Vec<u8>>;
+pub type Args = Vec<Vec<u8>>;
 
 /// Templates with their weights.
 pub type Family = &'static [(usize, &'static str)];
@@ -53,26 +53,26 @@ static RULES: LazyLock<BTreeMap<&str, Template>> = LazyLock::new(|| {
     rules
 });
 
-/// Beyond the limits of Redis's compact encodings, of a node, and of a packed collection.
-const LONG_WORD_BYTES: [usize; 6] = [64, 65, 130, 300, 1_100, 4_200];
-const PAYLOADS_KEPT: usize = 64;
+/// Argument lengths around the limits of Redis's compact encodings, of a chunk, and of a packed collection.
+const LONG_ARG_BYTES: [usize; 6] = [64, 65, 130, 300, 1_100, 4_200];
+const MAX_PAYLOADS: usize = 64;
 
-/// Makes commands from a seed.
+/// Generates commands deterministically from a seed.
 pub struct Generator {
     families: Rc<[Vec<(usize, Template)>]>,
-    random: Random,
+    rng: Random,
     serial: u64,
-    /// The family that half of the commands are from, so that its collections grow.
+    /// The index of the family that supplies half of the commands, so that its collections grow.
     focus: usize,
     payloads: VecDeque<Vec<u8>>,
 }
 
-/// The commands of one template while they are made.
+/// The state of a template's expansion into commands.
 #[derive(Default)]
 struct Expansion {
-    ended: Vec<Words>,
-    words: Words,
-    bound: BTreeMap<&'static str, Words>,
+    completed: Vec<Args>,
+    args: Args,
+    bindings: BTreeMap<&'static str, Args>,
 }
 
 impl Generator {
@@ -83,7 +83,7 @@ impl Generator {
                 .iter()
                 .map(|family| family.iter().map(parse).collect())
                 .collect(),
-            random: Random::new(seed),
+            rng: Random::new(seed),
             serial: 0,
             focus: 0,
             payloads: [b"rubbish".to_vec()].into(),
@@ -94,28 +94,28 @@ impl Generator {
         self.focus = (self.focus + 1) % self.families.len();
     }
 
-    /// Keeps a reply to DUMP for later commands.
-    pub fn keep_payload(&mut self, payload: &[u8]) {
+    /// Records a DUMP reply for use in later commands.
+    pub fn record_payload(&mut self, payload: &[u8]) {
         self.payloads.push_front(payload.to_vec());
-        self.payloads.truncate(PAYLOADS_KEPT);
+        self.payloads.truncate(MAX_PAYLOADS);
     }
 
-    /// The next few commands. They leave no transaction open.
-    pub fn commands(&mut self) -> Vec<Words> {
-        if self.random.below(40) > 0 {
-            return self.of_any_template();
+    /// Generates the next few commands. They leave no transaction open.
+    pub fn commands(&mut self) -> Vec<Args> {
+        if self.rng.below(40) > 0 {
+            return self.expand_random();
         }
-        let mut commands = self.of_template(&RULES["begin"]);
-        for _ in 0..self.random.below(6) {
-            commands.extend(self.of_any_template());
+        let mut commands = self.expand_commands(&RULES["begin"]);
+        for _ in 0..self.rng.below(6) {
+            commands.extend(self.expand_random());
         }
-        commands.extend(self.of_template(&RULES["end"]));
+        commands.extend(self.expand_commands(&RULES["end"]));
         commands
     }
 
-    fn of_any_template(&mut self) -> Vec<Words> {
+    fn expand_random(&mut self) -> Vec<Args> {
         let families = Rc::clone(&self.families);
-        let family = match self.random.coin_flip() {
+        let family = match self.rng.coin_flip() {
             true => &families[self.focus],
             false => self.pick(&families),
         };
@@ -123,75 +123,75 @@ impl Generator {
             .iter()
             .flat_map(|(weight, template)| std::iter::repeat_n(template, *weight));
         let chosen = self
-            .random
+            .rng
             .index(family.iter().map(|(weight, _)| weight).sum());
-        self.of_template(weighted.nth(chosen).unwrap())
+        self.expand_commands(weighted.nth(chosen).unwrap())
     }
 
-    fn of_template(&mut self, template: &Template) -> Vec<Words> {
+    fn expand_commands(&mut self, template: &Template) -> Vec<Args> {
         self.serial += 1;
         let mut out = Expansion::default();
         self.expand(template, &mut out);
-        if out.ended.is_empty() && self.random.below(25) == 0 {
-            self.corrupt(&mut out.words);
+        if out.completed.is_empty() && self.rng.below(25) == 0 {
+            self.corrupt(&mut out.args);
         }
-        if !out.words.is_empty() {
-            out.ended.push(out.words);
+        if !out.args.is_empty() {
+            out.completed.push(out.args);
         }
-        out.ended
+        out.completed
     }
 
-    /// A word too many or too few, or a wrong one.
-    fn corrupt(&mut self, words: &mut Words) {
-        match self.random.below(3) {
-            0 => words.push(
+    /// Appends, removes or replaces one argument.
+    fn corrupt(&mut self, args: &mut Args) {
+        match self.rng.below(3) {
+            0 => args.push(
                 (*self.pick(&["x", "NX", "GET", "1", "BIT", "COUNT", "LIMIT", "WITHSCORES"]))
                     .into(),
             ),
-            1 if words.len() > 1 => drop(words.pop()),
-            _ if words.len() > 2 => {
-                let at = 2 + self.random.index(words.len() - 2);
-                words[at] = (*self.pick(&["", "x", "-5", "GET", "LEN", "1.5"])).into();
+            1 if args.len() > 1 => drop(args.pop()),
+            _ if args.len() > 2 => {
+                let at = 2 + self.rng.index(args.len() - 2);
+                args[at] = (*self.pick(&["", "x", "-5", "GET", "LEN", "1.5"])).into();
             }
             _ => {}
         }
     }
 
     fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
-        &items[self.random.index(items.len())]
+        &items[self.rng.index(items.len())]
     }
 
     fn expand(&mut self, template: &Template, out: &mut Expansion) {
-        let start = out.words.len();
+        let start = out.args.len();
         match template {
-            Template::Word(word) => out.words.push(word.clone()),
+            Template::Literal(arg) => out.args.push(arg.clone()),
             Template::Sequence(parts) => parts.iter().for_each(|part| self.expand(part, out)),
             Template::Choice(alternatives) => {
                 let chosen = self.pick(alternatives);
                 self.expand(chosen, out);
             }
             Template::Repeated(part) => {
-                (0..=self.random.below(4)).for_each(|_| self.expand(part, out))
+                (0..=self.rng.below(4)).for_each(|_| self.expand(part, out))
             }
             Template::Joined(parts) => {
                 parts.iter().for_each(|part| self.expand(part, out));
-                let word = out.words.split_off(start).concat();
-                out.words.push(word);
+                let arg = out.args.split_off(start).concat();
+                out.args.push(arg);
             }
             Template::Rule(name) => self.expand(RULES.get(name).expect(name), out),
-            Template::Bound(name) if out.bound.contains_key(name) => {
-                out.words.extend_from_slice(&out.bound[name])
+            Template::Bound(name) if out.bindings.contains_key(name) => {
+                out.args.extend_from_slice(&out.bindings[name])
             }
             Template::Bound(name) => {
                 self.expand(&Template::Rule(name), out);
-                out.bound.insert(name, out.words[start..].to_vec());
+                out.bindings.insert(name, out.args[start..].to_vec());
             }
             Template::Integer(min, max) => {
-                let number = min + self.random.below(max.abs_diff(*min) + 1) as i64;
-                out.words.push(number.to_string().into());
+                let number = min + self.rng.below(max.abs_diff(*min) + 1) as i64;
+                out.args.push(number.to_string().into());
             }
-            Template::Builtin(name) => out.words.push(self.builtin(name)),
-            Template::End => out.ended.push(std::mem::take(&mut out.words)),
+            Template::Builtin(name) => out.args.push(self.builtin(name)),
+            Template::End => out.completed.push(std::mem::take(&mut out.args)),
         }
     }
 
@@ -200,11 +200,11 @@ impl Generator {
             "serial" => self.serial.to_string().into(),
             "recent" => self
                 .serial
-                .saturating_sub(self.random.below(40))
+                .saturating_sub(self.rng.below(40))
                 .to_string()
                 .into(),
-            "long" => vec![b'l'; *self.pick(&LONG_WORD_BYTES)],
-            "payload" => self.payloads[self.random.index(self.payloads.len())].clone(),
+            "long" => vec![b'l'; *self.pick(&LONG_ARG_BYTES)],
+            "payload" => self.payloads[self.rng.index(self.payloads.len())].clone(),
             _ => panic!("there is no #{name}"),
         }
     }

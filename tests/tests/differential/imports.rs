@@ -1,4 +1,4 @@
-//! Imports the forms in which Redis and Valkey log their newer commands.
+//! Imports AOFs in which Redis and Valkey have logged their newer commands.
 
 use std::io;
 use std::process::Command;
@@ -7,27 +7,31 @@ use trilith_tests::client::encode;
 use trilith_tests::redis::Oracle;
 use trilith_tests::{Reply, Server, server};
 
-/// The keys are single letters.
-const COMMON: &str = "MSETEX 3 a 1 b 2 c 3 NX EX 9000; SET a v IFEQ 1 KEEPTTL GET; SET b 5 IFEQ 2 EX 800; SET c 6 IFEQ 3;
+/// Commands that both Redis and Valkey support. The keys are single letters.
+const COMMON_COMMANDS: &str = "MSETEX 3 a 1 b 2 c 3 NX EX 9000; SET a v IFEQ 1 KEEPTTL GET; SET b 5 IFEQ 2 EX 800; SET c 6 IFEQ 3;
     MSETEX 2 b 7 d 8 KEEPTTL; MSETEX 2 e 1 f 2; MSETEX 1 e 3 PXAT 1 XX";
 
-/// Imports the AOF after these commands, and after a log of keys that were changed before their TTL ran out.
+/// Runs the commands on the oracle, imports its AOF, and compares the keys. The AOF starts with keys that were changed
+/// before their TTL ran out.
 fn assert_imported(oracle: Oracle, commands: &str) -> io::Result<()> {
     if !oracle.is_installed() {
         return Ok(());
     }
     let (from, into) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let earlier = ["MSETEX 2 p 1 q 2 PXAT 1000", "PERSIST p", "SET q 3 IFEQ 2"];
-    let earlier = earlier.map(|line| encode(&Vec::from_iter(line.split(' '))));
-    std::fs::write(from.path().join("appendonly.aof"), earlier.concat())?;
+    let preamble = ["MSETEX 2 p 1 q 2 PXAT 1000", "PERSIST p", "SET q 3 IFEQ 2"];
+    let preamble = preamble.map(|line| encode(&Vec::from_iter(line.split(' '))));
+    std::fs::write(from.path().join("appendonly.aof"), preamble.concat())?;
     let source = oracle.start(
         from.path(),
         &["--appendonly", "yes", "--appendfsync", "always"],
     )?;
-    let mut theirs = source.connect()?;
-    assert_eq!(theirs.call(&["EXISTS", "p", "q"])?, Reply::Integer(2));
-    for line in COMMON.split(';').chain(commands.split(';')) {
-        let reply = theirs.call(&Vec::from_iter(line.split_whitespace()))?;
+    let mut source_client = source.connect()?;
+    assert_eq!(
+        source_client.call(&["EXISTS", "p", "q"])?,
+        Reply::Integer(2)
+    );
+    for line in COMMON_COMMANDS.split(';').chain(commands.split(';')) {
+        let reply = source_client.call(&Vec::from_iter(line.split_whitespace()))?;
         assert!(
             !matches!(reply, Reply::Error(_) | Reply::Nil | Reply::Integer(0)),
             "{line}: {reply:?}"
@@ -42,14 +46,18 @@ fn assert_imported(oracle: Oracle, commands: &str) -> io::Result<()> {
         .output()?;
     assert!(output.status.success(), "{output:?}");
     let target = Server::start(&store)?;
-    let mut ours = target.connect()?;
+    let mut target_client = target.connect()?;
     for key in ('a'..='z').map(String::from) {
         let reads = [
             vec!["GET", &key],
             vec!["PEXPIRETIME", &key],
             vec!["ZRANGE", &key, "0", "-1", "WITHSCORES"],
         ];
-        assert_eq!(ours.pipeline(&reads)?, theirs.pipeline(&reads)?, "{key}");
+        assert_eq!(
+            target_client.pipeline(&reads)?,
+            source_client.pipeline(&reads)?,
+            "{key}"
+        );
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 #[rustfmt::skip]
 pub const RULES: &[(&str, &str)] = &[
-    // Half of the keys are in one slot. Their names say which type they mostly have.
+    // Half of the keys share one slot. A key's name gives its usual type.
     ("suffix", "0|1|{slot}0|{slot}1"),
     ("type", "string|hash|set|list|zset|stream"),
     ("key", "$type~$suffix"),
@@ -23,7 +23,7 @@ pub const RULES: &[(&str, &str)] = &[
     ("seconds", "100000|200000000|90000000"),
     ("deadline", "4102444800|4102444801|4200000000|5000000000"),
     ("deadline_ms", "4102444800000|4102444800001|5000000000000"),
-    // A watched key is given something that it surely has not.
+    // Modifies a watched key with a unique value, so that the write is never a no-op.
     ("change", "SET @key|(RPUSH|SADD) @key|(HSET|ZADD) @key 1"),
     ("begin", "[WATCH @key $key ; [$change unique~#serial ;]] MULTI ;"),
     ("end", "(EXEC|EXEC|EXEC|EXEC|DISCARD) ;"),
@@ -53,7 +53,7 @@ pub const TEMPLATES: &[(usize, &str)] = &[
     (2, "RESTORE $key (0|100000000) #payload [REPLACE]"),
     (5, "RESTORE copy (0 #payload|$deadline_ms #payload ABSTTL) REPLACE ; TYPE copy ; PEXPIRETIME copy ; GET copy ;
          HGETALL copy ; SMEMBERS copy ; LRANGE copy 0 -1 ; ZRANGE copy 0 -1 WITHSCORES ; XRANGE copy - +"),
-    // Redis never goes back to a compact encoding, so only that of a new collection follows from its elements.
+    // Redis never converts back to a compact encoding, so only a new collection's encoding is determined by its elements.
     (2, "DEL new ; ((SADD|RPUSH) new <$member>|(HSET|ZADD) new <#0..999999 $member>) ; OBJECT ENCODING new"),
     (1, "SET @string x~<<<<x>>>> ; OBJECT ENCODING @string"),
     (2, "OBJECT ENCODING none|ECHO $value|NOSUCHCOMMAND [$key $value]|PING"),

@@ -1,4 +1,4 @@
-//! Values that are large under tiny limits: chunked strings, results that are built in steps, and detached ranges.
+//! Templates for values that exceed tiny size limits: chunked strings, incrementally built results, and detached ranges.
 
 #[rustfmt::skip]
 pub const RULES: &[(&str, &str)] = &[

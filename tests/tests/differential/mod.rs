@@ -1,11 +1,12 @@
-//! Random commands, the same for Redis 8.8 and for the real server, whose replies have to be equal byte by byte.
+//! Differential tests: Redis 8.8 and the real server run the same random commands, and their replies must be
+//! byte-identical.
 //!
-//! What may differ is listed in [`allowed::may_differ`]. `TRILITH_SEED` chooses other commands, and `TRILITH_COMMANDS`
-//! their number in each test.
+//! [`allowed::may_differ`] lists the permitted differences. `TRILITH_SEED` selects other commands, and `TRILITH_COMMANDS`
+//! sets their number in each test.
 
 mod allowed;
 mod collections;
-mod descriptions;
+mod command_info;
 mod digests;
 mod dumps;
 mod generator;
@@ -40,12 +41,12 @@ const LARGE: Run = Run {
 };
 
 #[test]
-fn replies_are_those_of_redis_in_resp2() {
+fn replies_match_redis_in_resp2() {
     PACKED.assert_no_difference();
 }
 
 #[test]
-fn replies_are_those_of_redis_in_resp3() {
+fn replies_match_redis_in_resp3() {
     Run {
         seed: 2,
         protocol: "3",
@@ -55,12 +56,12 @@ fn replies_are_those_of_redis_in_resp3() {
 }
 
 #[test]
-fn large_collections_answer_as_redis_in_resp2() {
+fn large_collections_match_redis_in_resp2() {
     LARGE.assert_no_difference();
 }
 
 #[test]
-fn large_collections_answer_as_redis_in_resp3() {
+fn large_collections_match_redis_in_resp3() {
     Run {
         seed: 4,
         protocol: "3",
@@ -70,7 +71,7 @@ fn large_collections_answer_as_redis_in_resp3() {
 }
 
 #[test]
-fn commands_of_valkey_reply_as_there() {
+fn valkey_commands_match_valkey() {
     Run {
         oracle: Oracle::Valkey,
         families: &[strings::VALKEY],
@@ -82,7 +83,7 @@ fn commands_of_valkey_reply_as_there() {
 }
 
 #[test]
-fn keyspace_events_are_those_of_redis() {
+fn keyspace_events_match_redis() {
     Run {
         seed: 5,
         commands: 100_000,

@@ -1,4 +1,4 @@
-//! Replies of either protocol, and connections that read them.
+//! RESP2 and RESP3 replies, and a connection that reads them.
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Write};
@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use trilith_tests::client::encode;
 
-/// One reply. Two are equal only if their bytes are.
+/// A parsed reply. Two frames are equal only if their encodings are.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Frame {
-    /// Its first byte; 0 for the missing string of RESP2, which must not equal the string "-1".
+    /// The type byte, or 0 for RESP2's null bulk string, which must not equal the string "-1".
     pub kind: u8,
     /// The bytes of a string; otherwise the rest of the first line.
     pub text: Vec<u8>,
-    /// The elements of a list, or the keys and values of a map in turn.
+    /// The elements of an array, or the alternating keys and values of a map.
     pub items: Vec<Frame>,
 }
 
 impl Frame {
-    fn read(from: &mut impl BufRead) -> io::Result<Self> {
+    fn read(reader: &mut impl BufRead) -> io::Result<Self> {
         let (mut kind, mut text, mut items) = (0, Vec::new(), Vec::new());
-        from.read_exact(std::slice::from_mut(&mut kind))?;
-        from.read_until(b'\n', &mut text)?;
+        reader.read_exact(std::slice::from_mut(&mut kind))?;
+        reader.read_until(b'\n', &mut text)?;
         let len: Option<usize> = str::from_utf8(text.trim_ascii_end())
             .ok()
             .and_then(|len| len.parse().ok());
@@ -31,11 +31,11 @@ impl Frame {
             (b'$', None) => kind = 0,
             (b'$' | b'=', Some(len)) => {
                 text.resize(len + 2, 0);
-                from.read_exact(&mut text)?;
+                reader.read_exact(&mut text)?;
             }
             (b'*' | b'~' | b'>' | b'%', Some(len)) => {
                 for _ in 0..if kind == b'%' { 2 * len } else { len } {
-                    items.push(Self::read(from)?);
+                    items.push(Self::read(reader)?);
                 }
             }
             _ => {}
@@ -90,18 +90,18 @@ impl Connection {
         Self { writer, reader }
     }
 
-    /// Runs a command that has to succeed.
-    pub fn call(&mut self, words: &[&str]) {
-        self.writer.write_all(&encode(words)).unwrap();
+    /// Runs a command, and asserts that it succeeds.
+    pub fn call(&mut self, args: &[&str]) {
+        self.writer.write_all(&encode(args)).unwrap();
         let reply = self.read();
-        assert!(!reply.is_error(), "{words:?}: {reply}");
+        assert!(!reply.is_error(), "{args:?}: {reply}");
     }
 
     pub fn read(&mut self) -> Frame {
         Frame::read(&mut self.reader).unwrap()
     }
 
-    /// Sends `count` commands while it reads their replies. Returns fewer if the connection breaks.
+    /// Sends `count` commands and concurrently reads their replies. Returns fewer replies if the connection breaks.
     pub fn pipeline(&mut self, commands: &[u8], count: usize) -> Vec<Frame> {
         std::thread::scope(|scope| {
             scope.spawn(|| self.writer.write_all(commands));

@@ -1,7 +1,7 @@
 //! Sends the same commands to both servers and collects the differences.
 //!
-//! A run consists of rounds that begin with empty servers. After a difference the states may differ too, so the rest of
-//! that round is ignored. The run goes on, and reports one example of each kind of difference.
+//! A run consists of rounds that begin with empty servers. After a difference the states may have diverged, so the rest of
+//! that round is ignored. The run continues, and reports one example of each kind of difference.
 
 use std::collections::BTreeMap;
 
@@ -10,36 +10,36 @@ use trilith_tests::client::encode;
 use trilith_tests::redis::Oracle;
 
 use crate::differential::allowed::{events_may_differ, ignores_transaction, may_differ};
-use crate::differential::generator::{Family, Generator, Words};
+use crate::differential::generator::{Args, Family, Generator};
 use crate::differential::replies::{Connection, Frame};
 
-/// Commands in a round. They are sent at once.
-const ROUND: usize = 2_000;
-/// Earlier commands on the same key that are shown with a difference.
-const SHOWN: usize = 6;
+/// The commands of a round are sent as one pipeline.
+const COMMANDS_PER_ROUND: usize = 2_000;
+/// The maximum number of recent commands on the same key that are printed with a difference.
+const MAX_HISTORY: usize = 6;
 /// Separates the keyspace events of one template's commands from those of the next.
-const MARK: [&str; 3] = ["PUBLISH", "__keyspace@mark", ""];
+const MARKER: [&str; 3] = ["PUBLISH", "__keyspace@mark", ""];
 
-/// What a run sends, and how the servers are set up.
+/// The commands and server configuration of a differential test.
 pub struct Run {
     pub oracle: Oracle,
     pub families: &'static [Family],
     pub seed: u64,
     pub commands: u64,
     pub protocol: &'static str,
-    /// Whether every collection is a large one, with tiny nodes.
+    /// Whether every collection uses the large encoding, with tiny chunks.
     pub is_large: bool,
     pub compares_events: bool,
 }
 
 /// A command, with Redis's reply and this server's.
 struct Exchange<'a> {
-    words: &'a Words,
-    theirs: &'a Frame,
-    ours: &'a Frame,
+    args: &'a Args,
+    expected: &'a Frame,
+    actual: &'a Frame,
 }
 
-/// For each kind of difference, how often it was seen and the shortest example.
+/// The count and the shortest example of each kind of difference.
 #[derive(Default)]
 struct Differences(BTreeMap<String, (usize, String)>);
 
@@ -49,46 +49,46 @@ impl Run {
             return;
         }
         let directory = tempfile::tempdir().unwrap();
-        let theirs = self
+        let oracle = self
             .oracle
             .start(directory.path(), &["--appendonly", "no", "--hz", "500"])
             .unwrap();
         let options = ServerOptions::default().appendfsync("no");
-        let ours = options.start(&directory.path().join("store")).unwrap();
-        let connect = || [theirs.address(), ours.address()].map(Connection::open);
+        let server = options.start(&directory.path().join("store")).unwrap();
+        let connect = || [oracle.address(), server.address()].map(Connection::open);
         let (mut clients, mut subscribers) = (connect(), connect());
         self.set_up(&mut clients, &mut subscribers);
 
-        let seed = variable("TRILITH_SEED").unwrap_or(self.seed);
+        let seed = env_number("TRILITH_SEED").unwrap_or(self.seed);
         let (mut generator, mut differences) =
             (Generator::new(seed, self.families), Differences::default());
-        let (mut sent, mut refused) = (0, 0);
-        while (sent as u64) < variable("TRILITH_COMMANDS").unwrap_or(self.commands) {
-            let commands = self.round(&mut generator);
+        let (mut sent, mut rejected) = (0, 0);
+        while (sent as u64) < env_number("TRILITH_COMMANDS").unwrap_or(self.commands) {
+            let commands = self.generate_round(&mut generator);
             let bytes = commands
                 .iter()
-                .map(|words| encode(words))
+                .map(|args| encode(args))
                 .collect::<Vec<_>>()
                 .concat();
             let replies = clients
                 .each_mut()
                 .map(|client| client.pipeline(&bytes, commands.len()));
-            if let Some(words) = commands.get(replies[0].len().min(replies[1].len())) {
+            if let Some(args) = commands.get(replies[0].len().min(replies[1].len())) {
                 panic!(
                     "no reply to {}\n{}\n{}",
-                    shown(words),
-                    ours.output(),
-                    theirs.output()
+                    format_command(args),
+                    server.output(),
+                    oracle.output()
                 );
             }
             let exchanges = exchanges(&commands, &replies);
-            let agreed = differences.compare_replies(&exchanges);
+            let in_sync = differences.compare_replies(&exchanges);
             if self.compares_events {
-                differences.compare_events(&exchanges, agreed, &mut subscribers);
+                differences.compare_events(&exchanges, in_sync, &mut subscribers);
             }
-            keep_payloads(&exchanges[..agreed], &mut generator);
+            record_payloads(&exchanges[..in_sync], &mut generator);
             sent += commands.len();
-            refused += replies[0].iter().filter(|reply| reply.is_error()).count();
+            rejected += replies[0].iter().filter(|reply| reply.is_error()).count();
         }
         for (kind, (count, example)) in &differences.0 {
             println!("{count} times: {kind}\n{example}");
@@ -98,8 +98,8 @@ impl Run {
             "the servers differ with TRILITH_SEED={seed}"
         );
         assert!(
-            refused < sent / 3,
-            "the templates test little: {refused} of {sent} commands are refused"
+            rejected < sent / 3,
+            "the templates produce too many errors: {rejected} of {sent} commands are rejected"
         );
     }
 
@@ -116,143 +116,154 @@ impl Run {
         }
     }
 
-    fn round(&self, generator: &mut Generator) -> Vec<Words> {
+    fn generate_round(&self, generator: &mut Generator) -> Vec<Args> {
         generator.focus_on_next_family();
         let mut commands = vec![vec!["FLUSHALL".into()]];
-        while commands.len() < ROUND {
+        while commands.len() < COMMANDS_PER_ROUND {
             commands.extend(generator.commands());
             if self.compares_events {
-                commands.push(MARK.map(Vec::from).into());
+                commands.push(MARKER.map(Vec::from).into());
             }
         }
         commands
     }
 }
 
-fn variable(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     Some(std::env::var(name).ok()?.parse().expect(name))
 }
 
-/// Pairs commands with their replies. The commands of a transaction get theirs out of the reply to EXEC.
-fn exchanges<'a>(commands: &'a [Words], [theirs, ours]: &'a [Vec<Frame>; 2]) -> Vec<Exchange<'a>> {
+/// Pairs commands with their replies. The replies of a transaction's commands are taken from the reply to EXEC.
+fn exchanges<'a>(
+    commands: &'a [Args],
+    [expected, actual]: &'a [Vec<Frame>; 2],
+) -> Vec<Exchange<'a>> {
     let (mut exchanges, mut queued) = (Vec::new(), Vec::new());
-    for (words, (theirs, ours)) in commands.iter().zip(theirs.iter().zip(ours)) {
-        let is_same_header = (theirs.kind, &theirs.text) == (ours.kind, &ours.text);
-        if is_same_header && theirs.text == b"QUEUED" {
-            queued.push(words);
-        } else if is_same_header && words[0] == b"EXEC" {
-            let results = queued.drain(..).zip(theirs.items.iter().zip(&ours.items));
-            let results = results.filter(|(words, _)| !ignores_transaction(words));
-            exchanges.extend(results.map(|(words, (theirs, ours))| Exchange {
-                words,
-                theirs,
-                ours,
+    for (args, (expected, actual)) in commands.iter().zip(expected.iter().zip(actual)) {
+        let is_same_header = (expected.kind, &expected.text) == (actual.kind, &actual.text);
+        if is_same_header && expected.text == b"QUEUED" {
+            queued.push(args);
+        } else if is_same_header && args[0] == b"EXEC" {
+            let results = queued
+                .drain(..)
+                .zip(expected.items.iter().zip(&actual.items));
+            let results = results.filter(|(args, _)| !ignores_transaction(args));
+            exchanges.extend(results.map(|(args, (expected, actual))| Exchange {
+                args,
+                expected,
+                actual,
             }));
         } else {
-            if words[0] == b"MULTI" && !theirs.is_error() {
+            if args[0] == b"MULTI" && !expected.is_error() {
                 queued.clear();
             }
             exchanges.push(Exchange {
-                words,
-                theirs,
-                ours,
+                args,
+                expected,
+                actual,
             });
         }
     }
     exchanges
 }
 
-fn keep_payloads(exchanges: &[Exchange<'_>], generator: &mut Generator) {
+fn record_payloads(exchanges: &[Exchange<'_>], generator: &mut Generator) {
     for Exchange {
-        words,
-        theirs,
-        ours,
+        args,
+        expected,
+        actual,
     } in exchanges
     {
-        if words[0] == b"DUMP" && theirs.kind == b'$' {
-            generator.keep_payload(&theirs.text);
-            generator.keep_payload(&ours.text);
+        if args[0] == b"DUMP" && expected.kind == b'$' {
+            generator.record_payload(&expected.text);
+            generator.record_payload(&actual.text);
         }
     }
 }
 
 impl Differences {
-    /// Returns the number of exchanges before the states may differ.
+    /// Records differences, and returns the number of exchanges before the states may have diverged.
     fn compare_replies(&mut self, exchanges: &[Exchange<'_>]) -> usize {
         for (
             at,
             &Exchange {
-                words,
-                theirs,
-                ours,
+                args,
+                expected,
+                actual,
             },
         ) in exchanges.iter().enumerate()
         {
-            if theirs == ours
-                || may_differ(words, exchanges[at.saturating_sub(1)].theirs, theirs, ours)
+            if expected == actual
+                || may_differ(
+                    args,
+                    exchanges[at.saturating_sub(1)].expected,
+                    expected,
+                    actual,
+                )
             {
                 continue;
             }
-            let key = words.get(1);
+            let key = args.get(1);
             let related = exchanges[..=at]
                 .iter()
-                .filter(|earlier| key.is_none_or(|key| earlier.words.contains(key)));
-            let related: Vec<_> = related.rev().take(SHOWN).collect();
+                .filter(|earlier| key.is_none_or(|key| earlier.args.contains(key)));
+            let related: Vec<_> = related.rev().take(MAX_HISTORY).collect();
             let kind = format!(
                 "{} ({}, {})",
-                shown(&words[..1]),
-                category(theirs),
-                category(ours)
+                format_command(&args[..1]),
+                category(expected),
+                category(actual)
             );
-            self.note(
+            self.record(
                 kind,
                 related.into_iter().rev(),
-                [theirs, ours].map(Frame::to_string),
+                [expected, actual].map(Frame::to_string),
             );
-            if !(theirs.is_error() && ours.is_error()) {
+            if !(expected.is_error() && actual.is_error()) {
                 return at;
             }
         }
         exchanges.len()
     }
 
-    /// Reads the events of a round, and compares those of the first `agreed` exchanges.
+    /// Reads the events of a round, and compares the events of the first `in_sync` exchanges.
     fn compare_events(
         &mut self,
         exchanges: &[Exchange<'_>],
-        agreed: usize,
+        in_sync: usize,
         subscribers: &mut [Connection; 2],
     ) {
         let mut seen = 0;
-        for group in exchanges.split_inclusive(|exchange| exchange.words[0] == MARK[0].as_bytes()) {
-            let events = subscribers.each_mut().map(events_before_mark);
+        for group in exchanges.split_inclusive(|exchange| exchange.args[0] == MARKER[0].as_bytes())
+        {
+            let events = subscribers.each_mut().map(events_before_marker);
             seen += group.len();
             let is_exact = !group
                 .iter()
-                .any(|exchange| events_may_differ(exchange.words));
-            if seen <= agreed && is_exact && events[0] != events[1] {
-                let kind = format!("events of {}", shown(&group[0].words[..1]));
-                self.note(kind, group[..group.len() - 1].iter(), events);
+                .any(|exchange| events_may_differ(exchange.args));
+            if seen <= in_sync && is_exact && events[0] != events[1] {
+                let kind = format!("events of {}", format_command(&group[0].args[..1]));
+                self.record(kind, group[..group.len() - 1].iter(), events);
             }
         }
     }
 
-    fn note<'a>(
+    fn record<'a>(
         &mut self,
         kind: String,
         history: impl Iterator<Item = &'a Exchange<'a>>,
-        [theirs, ours]: [String; 2],
+        [expected, actual]: [String; 2],
     ) {
-        let lines = history.map(|step| {
+        let lines = history.map(|exchange| {
             format!(
                 "    {:.300} => {:.60}",
-                shown(step.words),
-                step.theirs.to_string()
+                format_command(exchange.args),
+                exchange.expected.to_string()
             )
         });
         let history = lines.collect::<Vec<_>>().join("\n");
         let example =
-            format!("{history}\n  redis-server: {theirs:.1000}\n  this server:  {ours:.1000}");
+            format!("{history}\n  redis-server: {expected:.1000}\n  this server:  {actual:.1000}");
         let (count, shortest) = self.0.entry(kind).or_default();
         *count += 1;
         if shortest.is_empty() || example.len() < shortest.len() {
@@ -261,11 +272,11 @@ impl Differences {
     }
 }
 
-/// The next events, by key: those of different ranges come in no promised order.
-fn events_before_mark(subscriber: &mut Connection) -> String {
+/// Reads the events up to the next marker, sorted by key, because their order across ranges is unspecified.
+fn events_before_marker(subscriber: &mut Connection) -> String {
     let messages = std::iter::repeat_with(|| subscriber.read().items);
     let mut events: Vec<_> = messages
-        .take_while(|message| message[2].text != MARK[1].as_bytes())
+        .take_while(|message| message[2].text != MARKER[1].as_bytes())
         .collect();
     events.sort_by(|a, b| a[2].cmp(&b[2]));
     let events = events
@@ -274,7 +285,7 @@ fn events_before_mark(subscriber: &mut Connection) -> String {
     events.collect::<Vec<_>>().join(", ")
 }
 
-/// The kind of a reply, and of an error its first words.
+/// The type of a reply, or the start of its message if it is an error.
 fn category(reply: &Frame) -> String {
     match reply.is_error() {
         true => format!("{:.32}", reply.to_string()),
@@ -282,10 +293,10 @@ fn category(reply: &Frame) -> String {
     }
 }
 
-fn shown(words: &[Vec<u8>]) -> String {
-    let words = words.iter().map(|word| match word.is_empty() {
+fn format_command(args: &[Vec<u8>]) -> String {
+    let args = args.iter().map(|arg| match arg.is_empty() {
         true => "\"\"".to_owned(),
-        false => format!("{:.150}", word.escape_ascii().to_string()),
+        false => format!("{:.150}", arg.escape_ascii().to_string()),
     });
-    words.collect::<Vec<_>>().join(" ")
+    args.collect::<Vec<_>>().join(" ")
 }

@@ -8,7 +8,7 @@ pub const RULES: &[(&str, &str)] = &[
                   |1 $list (RPUSH <$member>|LPOP [$count]|LRANGE $index $index|RPOPLPUSH $list|BLPOP 0|BRPOPLPUSH $list 0)
                   |1 scores (ZADD #1..9~[.1] $member|ZSCORE $member|ZPOPMIN [2]|BZPOPMAX 0|ZRANGE 0 3 WITHSCORES)"),
     ("call", "`redis.`~(call|pcall)~`(ARGV[1], KEYS[1], unpack(ARGV, 2))`"),
-    // Not with `pcall`: Redis's error tables have a field for its own use.
+    // Uses `call` only: the error tables that Redis's `pcall` returns have an internal field.
     ("call_as_json", "`cjson.encode(redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2)))`"),
     ("lua_number", "#-40..300|#-99..99~.~#0..999|[-]~2^~#0..52~[-1|+1]|#1..9~e~#-20..17|1/3"),
     ("lua_scalar", r#"$lua_number|$lua_number|(true|false|nil|cjson.null)|'~[a|12|`/"\\\n\1\127\200`]~'
@@ -19,8 +19,8 @@ pub const RULES: &[(&str, &str)] = &[
     ("json", r#"$json_scalar|$json_scalar|\[~[$json [, $json] [`, ` $json]]~\]|{~[`"a":` $json [`,"b" : ` $json]]~}"#),
     ("json_junk", r#"$json|{|}|\[|\]|,|:|`"`|`"\x"`|`"\ud83d"`|`"\u12"`|-|+|.|e|0|0x|1f|inf|NaN|tru|` `"#),
     ("byte", "#0..3|#0..255|#128..162|#192..223"),
-    // No unknown letters: Redis's `struct.size` skips them, and this server's refuses them as `pack` does.
-    // No `c0` after a float: Redis converts it to a size, which C leaves undefined if it is out of range.
+    // No unknown format letters: Redis's `struct.size` skips them, whereas this server's rejects them, as `pack` does.
+    // No `c0` after a float: Redis converts it to a size, which is undefined in C if it is out of range.
     ("struct_format", r"'~[\<|\>|!|!2]~[[[c0]]]~<b|B|h|H|l|L|T|i|I|(i|I)~#1..8|f|d|x|c~[#1..2]|(b|B|h|i|c|s)~[x]~c0|s|(?|!3|i33|` `)>~'"),
 ];
 

@@ -8,7 +8,7 @@ pub const RULES: &[(&str, &str)] = &[
     ("score", "$good_score|$good_score|$good_score|($good_score|$good_score|$good_score|$odd_score)"),
     ("min_score", r"-inf|[\(]~#-20..2|[\(]~$score"),
     ("max_score", r"+inf|[\(]~#-2..20|[\(]~$score"),
-    // Ranges of members are defined only where all scores are equal.
+    // Lexicographic ranges are defined only if all scores are equal.
     ("lex", "lex~$suffix"),
     ("lex_bound", r"\[~$member|\(~$member|(\[|\()~$member|(-|+|(a|-a|\[))"),
     ("lex_up", "(-|$lex_bound) (+|$lex_bound)"),
@@ -20,7 +20,7 @@ pub const RULES: &[(&str, &str)] = &[
     ("input", "$zset|$zset|$zset|$set"),
     ("inputs", "1 $input|2 $input $input|2 $input $input|3 $input $input $input|#-1..3 $input"),
     ("weighted", "($inputs|2 $input $input WEIGHTS $score $score) [AGGREGATE (SUM|MIN|max|COUNT)]"),
-    // Positions are all different: no order is promised for equal distances.
+    // All positions differ, because the order of equal distances is unspecified.
     ("places", "places~$suffix"),
     ("place", "p~#0..5|p~#0..80"),
     ("decimals", "#100000..999999"),

@@ -1,4 +1,4 @@
-//! Random commands on streams. Nothing here lets the clock or the size of Redis's nodes decide what a stream holds.
+//! Templates for streams. A stream's contents never depend on the clock or on the size of Redis's stream nodes.
 
 use trilith_tests::redis::Oracle;
 use trilith_tests::{Client, Reply, ServerOptions};
@@ -42,7 +42,7 @@ pub const RULES: &[(&str, &str)] = &[
     ("after_id", "(0|0|$id|$id|\\$|\\$|+)"),
     ("ids", "IDS (1 $id|2 $id $id|4 $id @id $id @id|#0..3 <$id>)"),
     ("references", "(KEEPREF|DELREF|ACKED)"),
-    // With ACKED and another MAXLEN, Redis stops at the end of one of its nodes.
+    // With ACKED and a MAXLEN other than 0, Redis stops at the end of one of its stream nodes.
     ("removal", "($trimming [KEEPREF|DELREF]|$references (MAXLEN 0|MINID $id))"),
     ("trimming", "(MAXLEN [=] #0..40|MINID [=] $id|MAXLEN 5 LIMIT #0..1|LIMIT #0..1|MAXLEN -1|MAXLEN 1 MINID 1)"),
     ("group", "(g|g|h)"),
@@ -52,15 +52,16 @@ pub const RULES: &[(&str, &str)] = &[
 
 /// Fields of XINFO whose values depend on the clock or on Redis's radix tree.
 const VARYING_FIELDS: &str = "idle inactive seen-time active-time radix-tree-keys radix-tree-nodes";
-/// Fields of XINFO that came after Redis 8.4.
+/// Fields of XINFO that were added after Redis 8.4.
 const NEWER_FIELDS: &str =
     "idmp-duration idmp-maxsize pids-tracked iids-tracked iids-added iids-duplicates nacked-count";
 
-/// Whether two replies differ only in times, in the order that follows from them, and in the fields above.
-pub fn may_differ(words: &[Vec<u8>], theirs: &Frame, ours: &Frame) -> bool {
-    match &words[0].to_ascii_uppercase()[..] {
-        b"XINFO" | b"XPENDING" => masked(theirs) == masked(ours),
-        b"XREADGROUP" => sort_claimed(masked(theirs)) == sort_claimed(masked(ours)),
+/// Whether two replies differ only in times, in the order that depends on times, and in `VARYING_FIELDS` and
+/// `NEWER_FIELDS`.
+pub fn may_differ(args: &[Vec<u8>], expected: &Frame, actual: &Frame) -> bool {
+    match &args[0].to_ascii_uppercase()[..] {
+        b"XINFO" | b"XPENDING" => masked(expected) == masked(actual),
+        b"XREADGROUP" => sort_claimed(masked(expected)) == sort_claimed(masked(actual)),
         _ => false,
     }
 }
@@ -74,26 +75,26 @@ fn sort_claimed(mut frame: Frame) -> Frame {
     frame
 }
 
-fn is_among(field: &Frame, names: &str) -> bool {
+fn is_one_of(field: &Frame, names: &str) -> bool {
     names.split(' ').any(|name| name.as_bytes() == field.text)
 }
 
 fn masked(frame: &Frame) -> Frame {
     let mut items: Vec<Frame> = frame.items.iter().map(masked).collect();
-    while let Some(at) = items.iter().position(|item| is_among(item, NEWER_FIELDS)) {
+    while let Some(at) = items.iter().position(|item| is_one_of(item, NEWER_FIELDS)) {
         items.drain(at..at + 2);
     }
     for at in 1..items.len() {
         // A pending entry ends in two numbers: a time and a count.
         let is_delivery_time = at + 2 == items.len() && items[at + 1].kind == b':';
-        let varies = is_delivery_time || is_among(&items[at - 1], VARYING_FIELDS);
+        let varies = is_delivery_time || is_one_of(&items[at - 1], VARYING_FIELDS);
         // A time of -1 means never.
         if items[at].kind == b':' && varies && items[at].text != b"-1" {
             items[at].text.clear();
         }
     }
     Frame {
-        // The text of a list is its length.
+        // An array's text is its length, which removing fields may have changed.
         text: if items.is_empty() {
             frame.text.clone()
         } else {
@@ -110,16 +111,16 @@ fn with_servers(oracle: Oracle, test: impl FnOnce([Client; 2])) {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let theirs = oracle
+    let reference = oracle
         .start(directory.path(), &["--appendonly", "no"])
         .unwrap();
     let options = ServerOptions::default().appendfsync("no");
-    let ours = options.start(&directory.path().join("store")).unwrap();
-    test([theirs.connect().unwrap(), ours.connect().unwrap()]);
+    let server = options.start(&directory.path().join("store")).unwrap();
+    test([reference.connect().unwrap(), server.connect().unwrap()]);
 }
 
 #[test]
-fn entries_of_one_size_are_trimmed_in_the_blocks_of_redis() {
+fn approximate_trimming_of_equal_sized_entries_matches_redis() {
     with_servers(Oracle::Redis, |mut clients| {
         for len in [1, 30, 31, 64, 200, 1000, 2030, 2040, 5000] {
             let (value, mut lines) = ("v".repeat(len), vec!["DEL s".to_owned()]);
@@ -138,32 +139,32 @@ fn entries_of_one_size_are_trimmed_in_the_blocks_of_redis() {
             lines.extend(trims.map(|trim| format!("XTRIM s {trim}")));
             let commands: Vec<Vec<_>> =
                 lines.iter().map(|line| line.split(' ').collect()).collect();
-            let [theirs, ours] = clients
+            let [expected, actual] = clients
                 .each_mut()
                 .map(|client| client.pipeline(&commands).unwrap());
-            for (line, (theirs, ours)) in lines.iter().zip(theirs.iter().zip(&ours)) {
-                assert_eq!(ours, theirs, "{line:.40} with values of {len} bytes");
+            for (line, (expected, actual)) in lines.iter().zip(expected.iter().zip(&actual)) {
+                assert_eq!(actual, expected, "{line:.40} with values of {len} bytes");
             }
         }
     });
 }
 
 #[test]
-fn values_at_which_a_back_length_widens_are_restored() {
+fn values_at_listpack_backlen_boundaries_are_restored() {
     for oracle in [Oracle::Redis, Oracle::Valkey] {
-        with_servers(oracle, |[mut theirs, mut ours]| {
+        with_servers(oracle, |[mut source, mut target]| {
             for len in [16_377, 16_378, 16_379, 2_097_146] {
-                theirs
+                source
                     .call(&["XADD", "s", "*", "f", &"v".repeat(len)])
                     .unwrap();
             }
-            let Reply::Bulk(dump) = theirs.call(&["DUMP", "s"]).unwrap() else {
+            let Reply::Bulk(dump) = source.call(&["DUMP", "s"]).unwrap() else {
                 panic!("no dump from {oracle:?}");
             };
             let restore: [&[u8]; 4] = [b"RESTORE", b"s", b"0", &dump];
-            assert_eq!(ours.call(&restore).unwrap(), Reply::ok());
+            assert_eq!(target.call(&restore).unwrap(), Reply::ok());
             let range = ["XRANGE", "s", "-", "+"];
-            assert!(ours.call(&range).unwrap() == theirs.call(&range).unwrap());
+            assert!(target.call(&range).unwrap() == source.call(&range).unwrap());
         });
     }
 }

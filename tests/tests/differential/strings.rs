@@ -54,7 +54,7 @@ pub const TEMPLATES: &[(usize, &str)] = &[
     (1, "LCS $string $string [LEN|IDX MINMATCHLEN (0|2|-1)|IDX WITHMATCHLEN]"),
 ];
 
-/// What only Valkey has.
+/// Templates for Valkey-only commands.
 #[rustfmt::skip]
 pub const VALKEY: &[(usize, &str)] = &[
     (6, "SET $string ($known|#long~#long) [IFEQ $known] [GET] ;"),
@@ -63,7 +63,7 @@ pub const VALKEY: &[(usize, &str)] = &[
     (1, "EVAL `return {server == redis, server.call('TYPE', KEYS[1])}` 1 $key ;"),
 ];
 
-/// Redis writes the result of PFCOUNT with one key into the string, so that form is given a copy.
+/// Templates for HyperLogLog. Redis caches the result of a single-key PFCOUNT in the string, so that form runs on a copy.
 #[rustfmt::skip]
 pub const HYPERLOGLOG: &[(usize, &str)] = &[
     (40, "PFADD $sketch [<$member>]"),

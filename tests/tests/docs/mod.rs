@@ -1,4 +1,4 @@
-//! Runs the terminal sessions of the README and the manual as they are written, each page in its own network namespace.
+//! Runs the terminal sessions of the README and the manual verbatim, each page in its own network namespace.
 //!
 //! Their Rust examples are doc tests in `tests/programs`; `tests/web/readme.mjs` runs their JavaScript.
 
@@ -7,12 +7,12 @@ mod transcript;
 
 use std::fs;
 
-use trilith_tests::namespaces::{self, Place};
+use trilith_tests::namespaces::{self, NamespaceStatus};
 use trilith_tests::{redis, skip, source};
 
 use shell::Shell;
 
-/// Commands that need a build of minutes, and the step of `tests/all` that does the same.
+/// Documented commands that need a build of several minutes, each with the step of `tests/all` that covers it.
 const BUILDS: [(&str, &str); 6] = [
     ("cargo run --release", "release"),
     ("cargo install --locked --path native", "cargo-install"),
@@ -31,15 +31,15 @@ fn run_page(path: &str) {
         return;
     }
     match namespaces::enter().unwrap() {
-        Place::Inside => {}
-        Place::Done => return,
-        Place::Outside(why) => return skip(why),
+        NamespaceStatus::Inside => {}
+        NamespaceStatus::Done => return,
+        NamespaceStatus::Unavailable(reason) => return skip(reason),
     }
-    let (steps, mut shell) = (transcript::steps(&read(path)), Shell::start());
-    assert!(!steps.is_empty(), "{path} has no session");
-    for step in steps {
-        if let Err(difference) = shell.run(&step) {
-            panic!("{path}:{}: {difference}", step.line);
+    let (examples, mut shell) = (transcript::examples(&read(path)), Shell::start());
+    assert!(!examples.is_empty(), "{path} has no session");
+    for example in examples {
+        if let Err(difference) = shell.run(&example) {
+            panic!("{path}:{}: {difference}", example.line);
         }
     }
 }
@@ -67,13 +67,14 @@ pages! {
 #[test]
 fn every_page_with_a_session_is_run() {
     for file in source::files() {
-        let has_session = file.path.ends_with(".md") && !transcript::steps(&file.text).is_empty();
+        let has_session =
+            file.path.ends_with(".md") && !transcript::examples(&file.text).is_empty();
         assert_eq!(has_session, PAGES.contains(&&*file.path), "{}", file.path);
     }
 }
 
 #[test]
-fn other_commands_of_the_first_pages_are_builds_that_a_step_runs() {
+fn build_commands_in_the_introductory_pages_are_covered_by_test_steps() {
     let steps = read("tests/steps.sh");
     for path in ["README.md", "docs/getting-started.md"] {
         for (number, _, line) in transcript::code_lines(&read(path), "sh") {
@@ -89,7 +90,7 @@ fn other_commands_of_the_first_pages_are_builds_that_a_step_runs() {
 #[test]
 fn the_rust_example_of_the_readme_is_the_one_that_is_compiled() {
     let (readme, compiled) = (read("README.md"), read("tests/programs/readme.txt"));
-    let shown = transcript::code_lines(&readme, "rust");
-    let shown: Vec<&str> = shown.into_iter().map(|(_, _, line)| line).collect();
-    assert_eq!(shown, compiled.lines().collect::<Vec<_>>());
+    let documented = transcript::code_lines(&readme, "rust");
+    let documented: Vec<&str> = documented.into_iter().map(|(_, _, line)| line).collect();
+    assert_eq!(documented, compiled.lines().collect::<Vec<_>>());
 }

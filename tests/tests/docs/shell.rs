@@ -8,10 +8,10 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::server::binary;
 
-use super::transcript::Step;
+use super::transcript::Example;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -48,31 +48,31 @@ impl Shell {
         }
     }
 
-    /// Runs a step. The error describes how its output differs from the page.
-    pub fn run(&mut self, step: &Step) -> Result<(), String> {
-        let file = self.directory.path().join(format!("line-{}", step.line));
-        let (mut succeeded, mut printed) = (self.execute(step, &file), String::new());
-        let outcome = await_some("the output", TIMEOUT, || {
+    /// Runs an example. The error describes how its output differs from the page.
+    pub fn run(&mut self, example: &Example) -> Result<(), String> {
+        let file = self.directory.path().join(format!("line-{}", example.line));
+        let (mut succeeded, mut printed) = (self.execute(example, &file), String::new());
+        let outcome = poll_for("the output", TIMEOUT, || {
             printed = String::from_utf8_lossy(&fs::read(&file).unwrap()).into_owned();
             // A failure is acceptable only if the page shows its message.
-            let is_right = step.matches(&printed) && (succeeded || !step.output.is_empty());
-            if !is_right && step.is_repeated && !step.is_background() {
-                succeeded = self.execute(step, &file);
+            let matches = example.matches(&printed) && (succeeded || !example.output.is_empty());
+            if !matches && example.is_repeated && !example.is_background() {
+                succeeded = self.execute(example, &file);
             }
-            let may_change = step.is_repeated || step.is_background();
-            (is_right || !may_change).then_some(is_right)
+            let may_change = example.is_repeated || example.is_background();
+            (matches || !may_change).then_some(matches)
         });
-        if outcome.is_ok_and(|is_right| is_right) {
+        if outcome.is_ok_and(|matches| matches) {
             return Ok(());
         }
-        let (command, shown) = (&step.command, step.output.join("\n"));
+        let (command, expected) = (&example.command, example.output.join("\n"));
         Err(format!(
-            "$ {command}\n--- succeeded: {succeeded}; printed:\n{printed}\n--- the page shows:\n{shown}"
+            "$ {command}\n--- succeeded: {succeeded}; printed:\n{printed}\n--- the page shows:\n{expected}"
         ))
     }
 
-    fn execute(&mut self, step: &Step, output: &Path) -> bool {
-        let (command, output) = (&step.command, output.display());
+    fn execute(&mut self, example: &Example, output: &Path) -> bool {
+        let (command, output) = (&example.command, output.display());
         let script = format!("{{ {command}\n}} >'{output}' 2>&1 </dev/null; echo $?");
         writeln!(self.bash.stdin.as_mut().unwrap(), "{script}").unwrap();
         let mut status = String::new();
@@ -83,7 +83,7 @@ impl Shell {
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        // Whatever else it has started ends with the test's namespaces.
+        // Any other processes that the shell started are killed with the test's namespaces.
         let stdin = self.bash.stdin.as_mut().unwrap();
         let _ = writeln!(stdin, "kill -9 $(jobs -p) 2>/dev/null; exit");
         let _ = self.bash.wait();

@@ -1,14 +1,14 @@
 //! Reads the terminal sessions in a Markdown page.
 //!
-//! In a block fenced as `console`, a line that starts with `$ ` is a command, and the lines below it are its output. A
-//! line `...` stands for any number of lines. Two words may follow the fence:
+//! In a block fenced as `console`, a line that starts with `$ ` is a command, and the lines below it are its output. A line
+//! `...` matches any number of lines. Two attributes may follow the language:
 //!
-//! - `varying`: a word with a digit in it stands for any word, such as a node id or a time.
+//! - `varying`: a word that contains a digit, such as a node id or a time, matches any word.
 //! - `eventually`: the commands are repeated until they print the output.
 
 /// A command and the output that the page shows for it.
 #[derive(Debug)]
-pub struct Step {
+pub struct Example {
     pub line: usize,
     pub command: String,
     pub output: Vec<String>,
@@ -16,7 +16,7 @@ pub struct Step {
     pub is_repeated: bool,
 }
 
-/// The numbered lines of all blocks in this language, each with the text after its fence.
+/// Returns the line number, the fence's info string and the text of each line in the code blocks of this language.
 pub fn code_lines<'a>(page: &'a str, language: &str) -> Vec<(usize, &'a str, &'a str)> {
     let (mut lines, mut fence) = (Vec::new(), None);
     for (number, line) in (1..).zip(page.lines()) {
@@ -32,11 +32,11 @@ pub fn code_lines<'a>(page: &'a str, language: &str) -> Vec<(usize, &'a str, &'a
     lines
 }
 
-pub fn steps(page: &str) -> Vec<Step> {
-    let mut steps: Vec<Step> = Vec::new();
+pub fn examples(page: &str) -> Vec<Example> {
+    let mut examples: Vec<Example> = Vec::new();
     for (line, info, text) in code_lines(page, "console") {
         if let Some(command) = text.strip_prefix("$ ") {
-            steps.push(Step {
+            examples.push(Example {
                 line,
                 command: command.to_owned(),
                 output: Vec::new(),
@@ -45,17 +45,19 @@ pub fn steps(page: &str) -> Vec<Step> {
             });
             continue;
         }
-        let step = steps.last_mut().expect("a session starts with a command");
-        if step.command.ends_with('\\') {
-            step.command += &format!("\n{text}");
+        let example = examples
+            .last_mut()
+            .expect("a session starts with a command");
+        if example.command.ends_with('\\') {
+            example.command += &format!("\n{text}");
         } else if !text.trim().is_empty() {
-            step.output.push(text.to_owned());
+            example.output.push(text.to_owned());
         }
     }
-    steps
+    examples
 }
 
-impl Step {
+impl Example {
     pub fn is_background(&self) -> bool {
         self.command.ends_with(" &")
     }
@@ -66,31 +68,31 @@ impl Step {
         self.match_lines(&self.output, &lines.collect::<Vec<_>>())
     }
 
-    fn match_lines(&self, shown: &[String], printed: &[&str]) -> bool {
-        match (shown, printed) {
+    fn match_lines(&self, expected: &[String], printed: &[&str]) -> bool {
+        match (expected, printed) {
             ([any, rest @ ..], _) if any == "..." => {
                 (0..=printed.len()).any(|skipped| self.match_lines(rest, &printed[skipped..]))
             }
             ([first, rest @ ..], [line, others @ ..]) => {
                 self.match_line(first, line) && self.match_lines(rest, others)
             }
-            _ => shown.is_empty() && printed.is_empty(),
+            _ => expected.is_empty() && printed.is_empty(),
         }
     }
 
-    fn match_line(&self, shown: &str, printed: &str) -> bool {
-        let (shown, printed) = (shown.split_whitespace(), printed.split_whitespace());
+    fn match_line(&self, expected: &str, printed: &str) -> bool {
+        let (expected, printed) = (expected.split_whitespace(), printed.split_whitespace());
         let varies = |word: &str| self.is_varying && word.contains(|c: char| c.is_ascii_digit());
-        shown.clone().count() == printed.clone().count()
-            && shown.zip(printed).all(|(a, b)| a == b || varies(a))
+        expected.clone().count() == printed.clone().count()
+            && expected.zip(printed).all(|(a, b)| a == b || varies(a))
     }
 }
 
 #[test]
 fn output_is_compared_with_what_the_page_shows() {
     let page = "```console\n$ a \\\n b\npid 1\n...\nend\n```\n```sh\nx\n```\n```console varying\n$ c\npid 1\n```";
-    let [exact, varying] = &steps(page)[..] else {
-        panic!("not two steps")
+    let [exact, varying] = &examples(page)[..] else {
+        panic!("expected two examples")
     };
     assert_eq!(exact.command, "a \\\n b");
     assert!(exact.matches("pid  1\n\nend\n") && exact.matches("pid 1\nx\ny\nend"));

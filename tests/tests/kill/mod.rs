@@ -1,25 +1,24 @@
-//! The real server under load, killed again and again: nothing that was acknowledged is lost.
+//! Repeatedly kills the real server under load, and checks that no acknowledged write is lost.
 //!
-//! Half of the kills come from outside, at random moments. The other half come from inside, where a kill
-//! from outside seldom lands: in the middle of a flush, a compaction, a write to the log, a rotation and a
-//! commit (`TRILITH_KILL_AT`, see `native/src/files/kill_point.rs`). After each kill the store is opened
-//! again and every key compared.
+//! Half of the kills are external, at random times. The other half are at kill points that an external kill rarely hits:
+//! during a flush, a compaction, a WAL write, a rotation and a commit (`TRILITH_KILL_AT`, see
+//! `native/src/files/kill_point.rs`). After each kill the store is reopened and every key is verified.
 #![cfg(unix)]
 
-mod load;
+mod workload;
 
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use load::{Dice, Load, SOON};
 use trilith_tests::{Reply, Server, ServerOptions};
+use workload::{Rng, SHORT_TTL, Workload};
 
 const CLIENTS: usize = 4;
 
-/// Where the server kills itself, and at which times of getting there.
-const POINTS: [(&str, [u64; 3]); 6] = [
+/// The kill points, each with the hit counts at which the server kills itself.
+const KILL_POINTS: [(&str, [u64; 3]); 6] = [
     ("flush", [1, 2, 4]),
     ("compaction", [1, 4, 9]),
     ("log", [1, 100, 500]),
@@ -28,103 +27,102 @@ const POINTS: [(&str, [u64; 3]); 6] = [
     ("commit", [1, 3, 6]),
 ];
 
-/// How long a planned kill may take to come.
-const PLANNED_WITHIN: Duration = Duration::from_secs(60);
+const KILL_POINT_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Trial<'a> {
+struct CrashTest<'a> {
     data: &'a Path,
-    loads: Vec<Load>,
-    dice: Dice,
+    workloads: Vec<Workload>,
+    rng: Rng,
     kills: usize,
-    died: Instant,
+    last_kill: Instant,
 }
 
-/// How a server's life ends.
+/// The trigger for killing the server.
 #[derive(Clone, Copy, Debug)]
-enum End {
-    /// By `kill -9`, after so long.
+enum KillTrigger {
+    /// An external `kill -9` after this delay.
     After(Duration),
-    /// By its own hand, there.
+    /// The server kills itself at this kill point and hit count.
     At(&'static str, u64),
 }
 
-impl Trial<'_> {
-    /// One life of a server: it recovers, is compared, serves, and is killed. False if it did not live to
-    /// serve.
-    fn live(&mut self, appendfsync: &'static str, end: End) -> bool {
+impl CrashTest<'_> {
+    /// Starts the server, verifies its data, and applies load until it is killed. Returns false if it was killed before the
+    /// load began.
+    fn run_until_killed(&mut self, appendfsync: &'static str, trigger: KillTrigger) -> bool {
         let mut options = options(appendfsync);
-        if let End::At(point, times) = end {
-            options = options.variable("TRILITH_KILL_AT", format!("{point}:{times}"));
+        if let KillTrigger::At(point, hits) = trigger {
+            options = options.env("TRILITH_KILL_AT", format!("{point}:{hits}"));
         }
         let mut server = match options.start(self.data) {
             Ok(server) => server,
             Err(error) => {
-                // In recovery.
-                let told = error.to_string();
-                assert!(is_planned(end, &told), "{end:?}: {told}");
-                self.count();
+                // The server was killed during recovery.
+                let message = error.to_string();
+                assert!(hit_kill_point(trigger, &message), "{trigger:?}: {message}");
+                self.record_kill();
                 return false;
             }
         };
-        let compared = self.compare(&server);
-        match &compared {
-            Ok(()) => self.serve(&mut server, end),
+        let verified = self.verify(&server);
+        match &verified {
+            Ok(()) => self.serve(&mut server, trigger),
             Err(error) => assert!(
-                matches!(end, End::At(..)),
-                "{end:?}: {error}\n{}",
+                matches!(trigger, KillTrigger::At(..)),
+                "{trigger:?}: {error}\n{}",
                 server.output()
             ),
         }
-        match end {
-            End::After(_) => server.kill().unwrap(),
-            End::At(..) => {
-                let status = server.await_exit(PLANNED_WITHIN).unwrap();
-                assert_eq!(status.signal(), Some(9), "{end:?}: {}", server.output());
+        match trigger {
+            KillTrigger::After(_) => server.kill().unwrap(),
+            KillTrigger::At(..) => {
+                let status = server.await_exit(KILL_POINT_TIMEOUT).unwrap();
+                assert_eq!(status.signal(), Some(9), "{trigger:?}: {}", server.output());
                 assert!(
-                    is_planned(end, &server.output()),
-                    "{end:?}: {}",
+                    hit_kill_point(trigger, &server.output()),
+                    "{trigger:?}: {}",
                     server.output()
                 );
             }
         }
-        self.count();
-        compared.is_ok()
+        self.record_kill();
+        verified.is_ok()
     }
 
-    fn serve(&mut self, server: &mut Server, end: End) {
+    fn serve(&mut self, server: &mut Server, trigger: KillTrigger) {
         let address = server.address();
         thread::scope(|scope| {
-            for load in &mut self.loads {
-                scope.spawn(move || load.run(address));
+            for workload in &mut self.workloads {
+                scope.spawn(move || workload.run(address));
             }
-            match end {
-                // The handle stays: its drop would be a second kill, which is harmless.
-                End::After(time) => {
-                    thread::sleep(time);
+            match trigger {
+                // Keep the handle. Dropping it later sends a second kill, which is harmless.
+                KillTrigger::After(delay) => {
+                    thread::sleep(delay);
                     server.kill_now().unwrap();
                 }
-                End::At(..) => {
-                    server.await_exit(PLANNED_WITHIN).unwrap();
+                KillTrigger::At(..) => {
+                    server.await_exit(KILL_POINT_TIMEOUT).unwrap();
                 }
             }
         });
     }
 
-    fn count(&mut self) {
-        self.died = Instant::now();
+    fn record_kill(&mut self) {
+        self.last_kill = Instant::now();
         self.kills += 1;
     }
 
-    /// Every key of every client, and that there are no others.
-    fn compare(&mut self, server: &Server) -> std::io::Result<()> {
-        // What was to expire soon has to be gone.
-        let left = (SOON * 2).saturating_sub(self.died.elapsed());
-        thread::sleep(left);
+    /// Verifies every key of every client, and that there are no other keys.
+    fn verify(&mut self, server: &Server) -> std::io::Result<()> {
+        // Wait until the keys with a short TTL have expired.
+        let remaining = (SHORT_TTL * 2).saturating_sub(self.last_kill.elapsed());
+        thread::sleep(remaining);
         let mut client = server.connect()?;
-        for load in &mut self.loads {
-            load.compare(&mut client)?;
+        for workload in &mut self.workloads {
+            workload.verify(&mut client)?;
         }
-        let keys: usize = self.loads.iter().map(Load::keys).sum();
+        let keys: usize = self.workloads.iter().map(Workload::key_count).sum();
         let expected = Reply::Integer(keys as i64);
         let start = Instant::now();
         // Expired keys are counted until they are removed.
@@ -142,76 +140,84 @@ impl Trial<'_> {
     }
 }
 
-/// So little memory that flushes, compactions and rotations go on all the time.
+/// Server options with so little memory that flushes, compactions and rotations run constantly.
 fn options(appendfsync: &'static str) -> ServerOptions {
     ServerOptions::default()
         .appendfsync(appendfsync)
         .arguments(["--memory", "4mb"])
 }
 
-fn is_planned(end: End, output: &str) -> bool {
-    let End::At(point, _) = end else { return false };
+fn hit_kill_point(trigger: KillTrigger, output: &str) -> bool {
+    let KillTrigger::At(point, _) = trigger else {
+        return false;
+    };
     output
         .to_lowercase()
         .contains(&format!("killed at {point}"))
 }
 
-/// Goes through all points so often, a kill from outside after each.
-fn kill_again_and_again(times: usize) {
+/// Cycles `rounds` times through all kill points, with an external kill after each.
+fn kill_repeatedly(rounds: usize) {
     let seed = std::env::var("TRILITH_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("TRILITH_SEED={seed}");
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("store");
-    let mut trial = Trial {
+    let mut test = CrashTest {
         data: &data,
-        loads: (0..CLIENTS).map(|client| Load::new(client, seed)).collect(),
-        dice: Dice::new(seed),
+        workloads: (0..CLIENTS)
+            .map(|client| Workload::new(client, seed))
+            .collect(),
+        rng: Rng::new(seed),
         kills: 0,
-        died: Instant::now(),
+        last_kill: Instant::now(),
     };
-    let mut planned = 0;
+    let mut kill_point_hits = 0;
     let mut policies = ["always", "everysec"].into_iter().cycle();
-    for _ in 0..times {
+    for _ in 0..rounds {
         for nth in 0..3 {
-            for (point, counts) in POINTS {
+            for (point, counts) in KILL_POINTS {
                 let appendfsync = policies.next().unwrap();
                 let mut count = counts[nth];
-                // Recovery may get there first: a kill as good as others, but not one under load.
-                while !trial.live(appendfsync, End::At(point, count)) {
+                // Recovery may reach the kill point first. That kill is valid, but retry until one happens under load.
+                while !test.run_until_killed(appendfsync, KillTrigger::At(point, count)) {
                     count += 2;
                 }
-                planned += 1;
-                let time = Duration::from_millis(20 + trial.dice.below(480));
-                trial.live(appendfsync, End::After(time));
+                kill_point_hits += 1;
+                let delay = Duration::from_millis(20 + test.rng.below(480));
+                test.run_until_killed(appendfsync, KillTrigger::After(delay));
             }
-            // Else each point would meet one policy alone.
+            // Shift the cycle, or each kill point would be tested with only one fsync policy.
             policies.next();
         }
     }
     let server = options("everysec").start(&data).unwrap();
-    trial.compare(&server).unwrap();
+    test.verify(&server).unwrap();
     assert!(server.shutdown(Duration::from_secs(30)).unwrap().success());
     let server = options("everysec").start(&data).unwrap();
-    trial.compare(&server).unwrap();
+    test.verify(&server).unwrap();
 
-    let acknowledged: u64 = trial.loads.iter().map(|load| load.acknowledged).sum();
-    let kills = trial.kills;
+    let acknowledged: u64 = test
+        .workloads
+        .iter()
+        .map(|workload| workload.acknowledged)
+        .sum();
+    let kills = test.kills;
     println!(
-        "{kills} kills, {planned} at a point under load; {acknowledged} commands acknowledged"
+        "{kills} kills, {kill_point_hits} at a point under load; {acknowledged} commands acknowledged"
     );
-    // Each of them was seen to hit its point: three a point.
-    assert_eq!(planned, times * POINTS.len() * 3);
+    // Every kill point was hit under load three times per round.
+    assert_eq!(kill_point_hits, rounds * KILL_POINTS.len() * 3);
     assert!(kills >= 30, "{kills}");
     assert!(acknowledged > 10_000, "{acknowledged}");
 }
 
 #[test]
 fn nothing_acknowledged_is_lost_to_kill_9() {
-    kill_again_and_again(1);
+    kill_repeatedly(1);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn nothing_acknowledged_is_lost_to_many_kills() {
-    kill_again_and_again(20);
+    kill_repeatedly(20);
 }

@@ -1,8 +1,9 @@
-//! A cluster with passwords whose nodes come and go: no client is ever let in without one, and an operator who has lost it gets back in.
+//! Passwords across restarts and membership changes: no client is ever admitted without one, and an operator can reset a
+//! lost password.
 #![cfg(unix)]
 
-mod lost;
+mod fixture;
 mod members;
+mod reset;
 mod restarts;
-mod strangers;
-mod trial;
+mod unauthenticated;

@@ -1,19 +1,21 @@
-//! Directories of the nodes of a cluster.
+//! Data directories of a cluster's nodes, written by released versions.
 
 use std::io;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::ports::cluster_port;
 use trilith_tests::{Server, ServerOptions};
 
-use crate::released::answers::has_types;
-use crate::released::held::{assert_has, assert_has_user, await_answers, unpack, versions};
-use crate::released::upgrade::{await_newest_semantics, refuses_types, takes_types};
+use crate::released::fixtures::{
+    assert_has_data, assert_has_user, await_readable, unpack, versions,
+};
+use crate::released::replies::has_types;
+use crate::released::upgrade::{accepts_new_types, await_newest_semantics, rejects_new_types};
 
-/// Starts all nodes at once, at other addresses than they had: each is told where one of the others is.
+/// Starts all nodes concurrently at new addresses, each with the address of one peer.
 fn start(directory: &Path) -> io::Result<Vec<Server>> {
     let ports = [cluster_port()?, cluster_port()?, cluster_port()?];
     let start = |number: usize| {
@@ -38,8 +40,8 @@ fn a_cluster_has_every_key_at_every_node() -> io::Result<()> {
         let directory = unpack(&version, "cluster", root.path());
         for node in &start(&directory)? {
             let mut client = node.connect()?;
-            await_answers(&mut client, &version, "cluster")?;
-            assert_has(&mut client, &version, "cluster")?;
+            await_readable(&mut client, &version, "cluster")?;
+            assert_has_data(&mut client, &version, "cluster")?;
             await_newest_semantics(&mut client)?;
             if has_types(&version) {
                 assert_has_user(&mut client)?;
@@ -50,7 +52,7 @@ fn a_cluster_has_every_key_at_every_node() -> io::Result<()> {
 }
 
 #[test]
-fn new_types_wait_for_the_last_member_and_then_stay() -> io::Result<()> {
+fn new_types_are_enabled_once_all_members_are_upgraded_and_stay_enabled() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let oldest = &versions()[0];
     let directory = unpack(oldest, "cluster", root.path());
@@ -64,15 +66,15 @@ fn new_types_wait_for_the_last_member_and_then_stay() -> io::Result<()> {
     };
     let await_types = |node: &Server| {
         let mut client = node.connect()?;
-        await_some("the new types", Duration::from_secs(60), || {
-            takes_types(&mut client).then_some(())
+        poll_for("the new types", Duration::from_secs(60), || {
+            accepts_new_types(&mut client).then_some(())
         })
     };
     let (first, _second) = (start(0, 1)?, start(1, 0)?);
-    await_answers(&mut first.connect()?, oldest, "cluster")?;
-    // The leader of the meta range looks once a second whether the upgrade is complete.
+    await_readable(&mut first.connect()?, oldest, "cluster")?;
+    // The leader of the meta range checks once a second whether the upgrade is complete.
     thread::sleep(Duration::from_secs(2));
-    assert!(refuses_types(&mut first.connect()?));
+    assert!(rejects_new_types(&mut first.connect()?));
 
     let last = start(2, 0)?;
     await_types(&first)?;

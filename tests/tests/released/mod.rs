@@ -1,8 +1,9 @@
-//! What released versions have written, `tests/fixtures/VERSION/`: today's programs open it, and all of it is there.
+//! Backward compatibility: the current programs open the files that released versions wrote (`tests/fixtures/VERSION/`),
+//! with all data intact.
 
-mod answers;
 mod cluster;
-mod held;
+mod fixtures;
 mod node;
+mod replies;
 mod unflushed;
 mod upgrade;

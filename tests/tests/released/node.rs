@@ -1,4 +1,4 @@
-//! Directories of single nodes, and what is made of archives and backups.
+//! Data directories of single nodes, archives and backups, written by released versions.
 
 use std::io;
 use std::path::Path;
@@ -8,8 +8,8 @@ use std::time::Duration;
 use trilith_tests::server::binary;
 use trilith_tests::{Reply, Server, ServerOptions};
 
-use crate::released::answers::has_types;
-use crate::released::held::{assert_has_only, assert_has_user, unpack, versions};
+use crate::released::fixtures::{assert_has_exact_data, assert_has_user, unpack, versions};
+use crate::released::replies::has_types;
 
 /// Runs the program, which must succeed.
 fn trilith(arguments: &[&str]) -> io::Result<()> {
@@ -19,18 +19,18 @@ fn trilith(arguments: &[&str]) -> io::Result<()> {
     Ok(())
 }
 
-fn text(path: &Path) -> &str {
-    path.to_str().expect("paths of tests are text")
+fn path_str(path: &Path) -> &str {
+    path.to_str().expect("test paths are UTF-8")
 }
 
-/// Opens a directory twice: the second time it has been written to by today's program.
+/// Opens and verifies a directory twice, so that the second run reads files that the current version has written.
 fn assert_opens(data: &Path, version: &Path, name: &str) -> io::Result<()> {
     for _ in 0..2 {
         let server = Server::start(data)?;
-        assert_has_only(&mut server.connect()?, version, name)?;
+        assert_has_exact_data(&mut server.connect()?, version, name)?;
         assert!(server.terminate(Duration::from_secs(30))?.success());
     }
-    trilith(&["verify", text(data)])
+    trilith(&["verify", path_str(data)])
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_node_that_was_stopped_has_every_key_user_and_setting() -> io::Result<()> {
         assert_opens(&data, &version, "node")?;
 
         let settings = version.join("settings.toml");
-        let options = ServerOptions::default().arguments(["--config", text(&settings)]);
+        let options = ServerOptions::default().arguments(["--config", path_str(&settings)]);
         let server = options.start(&data)?;
         let mut client = server.connect()?;
         let length = client.call(&["CONFIG", "GET", "slowlog-max-len"])?;
@@ -82,16 +82,23 @@ fn a_standalone_node_replays_its_log() -> io::Result<()> {
 fn an_archive_and_a_backup_are_restored() -> io::Result<()> {
     for version in versions() {
         let root = tempfile::tempdir()?;
-        for (name, held) in [("node", "node"), ("backup", "cluster")] {
+        for (name, contents) in [("node", "node"), ("backup", "cluster")] {
             let from = unpack(&version, name, root.path());
-            // What unpacked them gave all files one old time: what they say themselves counts.
+            // Give all files the same old modification time, as some unpacking tools do. Restore must rely on their
+            // contents.
             let touch = ["-exec", "touch", "-t", "202001010000", "{}", "+"];
             let touched = Command::new("find").arg(&from).args(touch).status()?;
             assert!(touched.success());
             let into = root.path().join(format!("restored-{name}"));
-            trilith(&["check-archive", text(&from)])?;
-            trilith(&["restore", "--from", text(&from), "--into", text(&into)])?;
-            assert_opens(&into, &version, held)?;
+            trilith(&["check-archive", path_str(&from)])?;
+            trilith(&[
+                "restore",
+                "--from",
+                path_str(&from),
+                "--into",
+                path_str(&into),
+            ])?;
+            assert_opens(&into, &version, contents)?;
             if name == "backup" && has_types(&version) {
                 assert_has_user(&mut Server::start(&into)?.connect()?)?;
             }

@@ -1,4 +1,4 @@
-//! Logs of 6d02c39 with entries that newer versions would not write. They must replay to the same result.
+//! WALs of commit 6d02c39 with entries that newer versions would not write. They must replay to the same result.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,29 +6,29 @@ use std::time::Duration;
 
 use trilith_tests::{Reply, Server, ServerOptions, source};
 
-use crate::released::held::{assert_has_only, unpack};
+use crate::released::fixtures::{assert_has_exact_data, unpack};
 
 fn version() -> PathBuf {
     source::root().join("tests/fixtures/6d02c39")
 }
 
-/// Starts a node with 4 GiB of address space, so that a replay without a bound aborts.
+/// Starts a node with 4 GiB of address space, so that a replay with unbounded memory aborts.
 fn start(data: &Path, memory: &str) -> io::Result<Server> {
     ServerOptions::default()
-        .within(["prlimit", "--as=4294967296", "--core=0"])
+        .launcher(["prlimit", "--as=4294967296", "--core=0"])
         .arguments(["--memory", memory])
-        .start_limit(Duration::from_secs(120))
+        .start_timeout(Duration::from_secs(120))
         .start(data)
 }
 
 #[test]
-fn a_transaction_that_was_applied_in_part_replays_to_the_same_part() -> io::Result<()> {
-    // The result does not depend on the memory that the node has now.
+fn a_partially_applied_transaction_replays_to_the_same_state() -> io::Result<()> {
+    // The result does not depend on the node's current memory budget.
     for memory in ["64mb", "512mb"] {
         let root = tempfile::tempdir()?;
         let data = unpack(&version(), "half-multi", root.path());
         let server = start(&data, memory)?;
-        assert_has_only(&mut server.connect()?, &version(), "half-multi")?;
+        assert_has_exact_data(&mut server.connect()?, &version(), "half-multi")?;
     }
     Ok(())
 }

@@ -1,34 +1,34 @@
-//! Changes of the configuration (rule 8): of W and R, and from one voter to three.
+//! Configuration changes (rule 8): changes of W and R, and growth from one voter to three.
 
-use crate::check::{ALL, holds};
+use crate::check::{EXHAUSTIVE, assert_holds};
 use crate::log::{Log, Payload::Empty, Payload::Joint};
-use crate::model::{Bounds, CHANGED, Ring};
-use crate::quorum::{Config, Set};
-use crate::rows::led;
+use crate::model::{Bounds, CHANGE_COMMITTED, RingModel};
+use crate::quorum::{Config, ReplicaSet};
+use crate::settings::with_leader;
 use crate::state::{Message, Role, State};
 
-/// One voter that leads itself, and two learners that have nothing yet.
-pub fn grown_from_one(to: Config) -> State {
-    let alone = Config {
-        members: Set::only(0),
+/// An initial state with one voter, which is the leader, and two empty learners.
+pub fn single_voter(to: Config) -> State {
+    let initial = Config {
+        members: ReplicaSet::only(0),
         w: 1,
         r: 1,
     };
-    let mut state = State::new([alone, to]);
+    let mut state = State::new([initial, to]);
     let log = Log::of(&[(1, Empty)]);
     let leader = state.replica_mut(0);
     *leader = leader.in_term(1, Some(0)).with_log(log);
     leader.role = Role::Leader;
     leader.matched[0] = 1;
     leader.commit = 1;
-    state.seen.committed = log;
-    state.seen.leaders[1] = Set::only(0);
+    state.observed.committed = log;
+    state.observed.leaders[1] = ReplicaSet::only(0);
     state
 }
 
-const BALANCED: Config = Config::row(2, 2);
-const SAFEST: Config = Config::row(3, 1);
-const FAST: Config = Config::row(1, 3);
+const BALANCED: Config = Config::three_voters(2, 2);
+const SAFEST: Config = Config::three_voters(3, 1);
+const FAST: Config = Config::three_voters(1, 3);
 
 const BOUNDS: Bounds = Bounds {
     max_term: 2,
@@ -36,13 +36,13 @@ const BOUNDS: Bounds = Bounds {
     reads: 1,
     process_crashes: 0,
     machine_crashes: 0,
-    changes: true,
-    parts: false,
+    config_change: true,
+    partial_appends: false,
 };
 
-/// The first leader has appended that both configurations count from here on, and all have stored it.
-fn half_way(configs: [Config; 2]) -> State {
-    let mut state = led(configs);
+/// An initial state in which all replicas have stored the first leader's joint configuration entry.
+fn mid_change(configs: [Config; 2]) -> State {
+    let mut state = with_leader(configs);
     let log = Log::of(&[(1, Empty), (1, Joint)]);
     for replica in &mut state.replicas {
         *replica = replica.with_log(log);
@@ -56,65 +56,75 @@ fn half_way(configs: [Config; 2]) -> State {
     state
 }
 
-fn change(name: &str, start: State, bounds: Bounds, depth: usize) {
-    let ring = Ring {
+fn check_change(name: &str, start: State, bounds: Bounds, depth: usize) {
+    let model = RingModel {
         start,
         bounds,
         mutation: None,
     };
-    holds(name, ring, depth, &[CHANGED]);
+    assert_holds(name, model, depth, &[CHANGE_COMMITTED]);
 }
 
-/// Every change from one row that promises something to another.
-fn changes_of_w(start: fn([Config; 2]) -> State, bounds: Bounds, depth: usize) {
-    change("3 2 2 to 3 3 1", start([BALANCED, SAFEST]), bounds, depth);
-    change("3 3 1 to 3 2 2", start([SAFEST, BALANCED]), bounds, depth);
-    change("3 2 2 to 3 1 3", start([BALANCED, FAST]), bounds, depth);
-    change("3 1 3 to 3 2 2", start([FAST, BALANCED]), bounds, depth);
-    change("3 3 1 to 3 1 3", start([SAFEST, FAST]), bounds, depth);
-    change("3 1 3 to 3 3 1", start([FAST, SAFEST]), bounds, depth);
+/// Checks every change between two of the settings with strong reads (W + R > N).
+fn check_quorum_changes(start: fn([Config; 2]) -> State, bounds: Bounds, depth: usize) {
+    check_change("3 2 2 to 3 3 1", start([BALANCED, SAFEST]), bounds, depth);
+    check_change("3 3 1 to 3 2 2", start([SAFEST, BALANCED]), bounds, depth);
+    check_change("3 2 2 to 3 1 3", start([BALANCED, FAST]), bounds, depth);
+    check_change("3 1 3 to 3 2 2", start([FAST, BALANCED]), bounds, depth);
+    check_change("3 3 1 to 3 1 3", start([SAFEST, FAST]), bounds, depth);
+    check_change("3 1 3 to 3 3 1", start([FAST, SAFEST]), bounds, depth);
 }
 
-fn growth(bounds: Bounds, depth: usize) {
-    change("1 1 1 to 3 2 2", grown_from_one(BALANCED), bounds, depth);
-    change("1 1 1 to 3 3 1", grown_from_one(SAFEST), bounds, depth);
-    change("1 1 1 to 3 1 3", grown_from_one(FAST), bounds, depth);
+fn check_growth(bounds: Bounds, depth: usize) {
+    check_change("1 1 1 to 3 2 2", single_voter(BALANCED), bounds, depth);
+    check_change("1 1 1 to 3 3 1", single_voter(SAFEST), bounds, depth);
+    check_change("1 1 1 to 3 1 3", single_voter(FAST), bounds, depth);
 }
 
 #[test]
 fn w_and_r_change_and_no_write_is_lost() {
     let bounds = Bounds { reads: 0, ..BOUNDS };
-    changes_of_w(led, bounds, 15);
+    check_quorum_changes(with_leader, bounds, 15);
 }
 
 #[test]
 fn w_and_r_change_under_strong_reads() {
-    changes_of_w(half_way, BOUNDS, 10);
+    check_quorum_changes(mid_change, BOUNDS, 10);
 }
 
 #[test]
 fn one_voter_becomes_three() {
-    growth(Bounds { reads: 0, ..BOUNDS }, ALL);
-    growth(BOUNDS, 13);
+    check_growth(Bounds { reads: 0, ..BOUNDS }, EXHAUSTIVE);
+    check_growth(BOUNDS, 13);
 }
 
 #[test]
 #[ignore = "takes many minutes, even in release"]
 fn changes_hold_in_larger_bounds() {
-    changes_of_w(led, Bounds { reads: 0, ..BOUNDS }, ALL);
-    changes_of_w(half_way, BOUNDS, 15);
-    growth(BOUNDS, ALL);
-    let crashing = Bounds {
+    check_quorum_changes(with_leader, Bounds { reads: 0, ..BOUNDS }, EXHAUSTIVE);
+    check_quorum_changes(mid_change, BOUNDS, 15);
+    check_growth(BOUNDS, EXHAUSTIVE);
+    let with_process_crash = Bounds {
         process_crashes: 1,
         ..BOUNDS
     };
-    changes_of_w(half_way, crashing, 12);
-    growth(crashing, 15);
-    let forgetting = Bounds {
+    check_quorum_changes(mid_change, with_process_crash, 12);
+    check_growth(with_process_crash, 15);
+    let with_machine_crash = Bounds {
         machine_crashes: 1,
         reads: 0,
         ..BOUNDS
     };
-    change("3 2 2 to 3 3 1", led([BALANCED, SAFEST]), forgetting, 13);
-    change("3 3 1 to 3 2 2", led([SAFEST, BALANCED]), forgetting, 13);
+    check_change(
+        "3 2 2 to 3 3 1",
+        with_leader([BALANCED, SAFEST]),
+        with_machine_crash,
+        13,
+    );
+    check_change(
+        "3 3 1 to 3 2 2",
+        with_leader([SAFEST, BALANCED]),
+        with_machine_crash,
+        13,
+    );
 }

@@ -1,28 +1,28 @@
-//! Runs the checker, and says how far it went.
+//! Runs the model checker, and prints the extent of the search.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use stateright::{Checker, HasDiscoveries, Model};
 
-use crate::model::Ring;
+use crate::model::RingModel;
 
-/// What a run came to.
+/// The result of a model checker run.
 pub struct Report {
-    /// The properties that failed, and those that were reached.
+    /// The violated `always` properties; `reached` has the satisfied `sometimes` properties.
     pub failed: BTreeSet<&'static str>,
     pub reached: BTreeSet<&'static str>,
-    /// After how many steps each of them was found.
+    /// The length of the trace for each violated or reached property.
     pub steps: BTreeMap<&'static str, usize>,
-    pub text: String,
+    pub counterexamples: String,
 }
 
-/// Tries every course of events of at most `depth` steps.
-pub fn explore(name: &str, ring: Ring, depth: usize, until: HasDiscoveries) -> Report {
+/// Explores every execution of at most `depth` steps.
+pub fn explore(name: &str, model: RingModel, depth: usize, until: HasDiscoveries) -> Report {
     let start = Instant::now();
-    // One thread, so that the search is breadth first and the depth exact. A state at the target depth
-    // itself is not looked at, and the start counts as one.
-    let checker = ring
+    // One thread keeps the search breadth first and the depth exact. The checker does not evaluate states at the target
+    // depth, and counts the initial state as depth 1.
+    let checker = model
         .checker()
         .threads(1)
         .finish_when(until)
@@ -30,7 +30,7 @@ pub fn explore(name: &str, ring: Ring, depth: usize, until: HasDiscoveries) -> R
         .spawn_bfs()
         .join();
     let (mut failed, mut reached) = (BTreeSet::new(), BTreeSet::new());
-    let (mut steps, mut text) = (BTreeMap::new(), String::new());
+    let (mut steps, mut counterexamples) = (BTreeMap::new(), String::new());
     for (property, path) in checker.discoveries() {
         let actions = path.into_actions();
         steps.insert(property, actions.len());
@@ -39,15 +39,15 @@ pub fn explore(name: &str, ring: Ring, depth: usize, until: HasDiscoveries) -> R
             continue;
         }
         failed.insert(property);
-        text += &format!("\n{name}: not so: {property}\n");
+        counterexamples += &format!("\n{name}: violated: {property}\n");
         for (number, action) in actions.iter().enumerate() {
-            text += &format!("  {}. {action:?}\n", number + 1);
+            counterexamples += &format!("  {}. {action:?}\n", number + 1);
         }
     }
-    let went = checker.max_depth() - 1;
+    let reached_depth = checker.max_depth() - 1;
     let extent = match failed.is_empty() {
         false => format!("found after {steps:?}"),
-        true if went <= depth => format!("all there are, {went} steps deep"),
+        true if reached_depth <= depth => format!("exhaustive, {reached_depth} steps deep"),
         true => format!("all within {depth} steps"),
     };
     println!(
@@ -59,18 +59,18 @@ pub fn explore(name: &str, ring: Ring, depth: usize, until: HasDiscoveries) -> R
         failed,
         reached,
         steps,
-        text,
+        counterexamples,
     }
 }
 
-/// Deeper than any model here goes.
-pub const ALL: usize = 1000;
+/// A depth that no model here reaches, for an exhaustive search.
+pub const EXHAUSTIVE: usize = 1000;
 
-/// Every property holds, and what has to be reached is: a model in which nothing happens proves nothing.
-pub fn holds(name: &str, ring: Ring, depth: usize, to_reach: &[&str]) {
-    let report = explore(name, ring, depth, HasDiscoveries::AnyFailures);
-    assert!(report.failed.is_empty(), "{}", report.text);
-    for what in to_reach {
-        assert!(report.reached.contains(what), "{name}: not {what}");
+/// Asserts that every property holds and that the `to_reach` states are reached, so that the check is not vacuous.
+pub fn assert_holds(name: &str, model: RingModel, depth: usize, to_reach: &[&str]) {
+    let report = explore(name, model, depth, HasDiscoveries::AnyFailures);
+    assert!(report.failed.is_empty(), "{}", report.counterexamples);
+    for property in to_reach {
+        assert!(report.reached.contains(property), "{name}: not {property}");
     }
 }

@@ -1,24 +1,24 @@
-//! What the client did and saw, and whether one register could have answered so.
+//! The client's operation history, and a linearizability check against a single register.
 
-/// The operations: the writes of the values 1 and 2, then two reads.
+/// The number of operations: the writes of the values 1 and 2, then two reads.
 pub const OPERATIONS: usize = 4;
 const WRITES: usize = 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Outcome {
     #[default]
-    NotBegun,
-    /// No answer yet, and perhaps never one.
-    Open,
-    /// Acknowledged, or answered with this value.
+    NotStarted,
+    /// Started, but without a reply, which may never arrive.
+    Pending,
+    /// Completed, with the value written or read.
     Done(u8),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Operation {
     outcome: Outcome,
-    /// Those that were done before this one began, one a bit.
-    after: u8,
+    /// A bit set of the operations that completed before this one started.
+    predecessors: u8,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -26,130 +26,133 @@ pub struct History {
     operations: [Operation; OPERATIONS],
 }
 
-/// The operation that writes `value`.
-fn write(value: u8) -> usize {
+/// The index of the operation that writes `value`.
+fn write_index(value: u8) -> usize {
     usize::from(value) - 1
 }
 
-/// The operation that is the read `read`.
-fn read(read: u8) -> usize {
-    WRITES + usize::from(read)
+/// The index of the operation for a read's number.
+fn read_index(number: u8) -> usize {
+    WRITES + usize::from(number)
 }
 
 impl History {
     pub fn begin_write(&mut self, value: u8) {
-        self.begin(write(value));
+        self.begin(write_index(value));
     }
 
     pub fn begin_read(&mut self, number: u8) {
-        self.begin(read(number));
+        self.begin(read_index(number));
     }
 
     pub fn acknowledge(&mut self, value: u8) {
-        self.operations[write(value)].outcome = Outcome::Done(value);
+        self.operations[write_index(value)].outcome = Outcome::Done(value);
     }
 
-    pub fn answer(&mut self, number: u8, value: u8) {
-        self.operations[read(number)].outcome = Outcome::Done(value);
+    pub fn complete_read(&mut self, number: u8, value: u8) {
+        self.operations[read_index(number)].outcome = Outcome::Done(value);
     }
 
     pub fn has_begun_write(&self, value: u8) -> bool {
-        self.operations[write(value)].outcome != Outcome::NotBegun
+        self.operations[write_index(value)].outcome != Outcome::NotStarted
     }
 
-    pub fn awaits_write(&self, value: u8) -> bool {
-        self.operations[write(value)].outcome == Outcome::Open
+    pub fn is_write_pending(&self, value: u8) -> bool {
+        self.operations[write_index(value)].outcome == Outcome::Pending
     }
 
     pub fn acknowledged(&self) -> impl Iterator<Item = u8> {
-        [1, 2]
-            .into_iter()
-            .filter(|value| matches!(self.operations[write(*value)].outcome, Outcome::Done(_)))
+        [1, 2].into_iter().filter(|value| {
+            matches!(
+                self.operations[write_index(*value)].outcome,
+                Outcome::Done(_)
+            )
+        })
     }
 
-    pub fn answers(&self) -> impl Iterator<Item = u8> {
+    pub fn read_values(&self) -> impl Iterator<Item = u8> {
         self.operations[WRITES..]
             .iter()
             .filter_map(|read| match read.outcome {
                 Outcome::Done(value) => Some(value),
-                Outcome::NotBegun | Outcome::Open => None,
+                Outcome::NotStarted | Outcome::Pending => None,
             })
     }
 
     fn begin(&mut self, operation: usize) {
         let done = |at: &usize| matches!(self.operations[*at].outcome, Outcome::Done(_));
-        let after = (0..OPERATIONS)
+        let predecessors = (0..OPERATIONS)
             .filter(done)
             .fold(0, |set, at| set | 1 << at);
         self.operations[operation] = Operation {
-            outcome: Outcome::Open,
-            after,
+            outcome: Outcome::Pending,
+            predecessors,
         };
     }
 
-    /// Whether some order of the operations, each at a moment between its beginning and its end, explains
-    /// every answer. Open ones may have happened or not.
+    /// Whether a sequential order of the operations, consistent with their real-time order, explains every read. Pending
+    /// writes may or may not have taken effect.
     pub fn is_linearizable(&self) -> bool {
-        self.can_continue(0, 0)
+        self.can_linearize(0, 0)
     }
 
-    fn can_continue(&self, placed: u8, register: u8) -> bool {
-        let is_left = |at: &usize| placed & 1 << at == 0;
-        let mut left = (0..OPERATIONS).filter(is_left);
-        if left
+    fn can_linearize(&self, linearized: u8, register: u8) -> bool {
+        let is_remaining = |at: &usize| linearized & 1 << at == 0;
+        let mut remaining = (0..OPERATIONS).filter(is_remaining);
+        if remaining
             .clone()
             .all(|at| !matches!(self.operations[at].outcome, Outcome::Done(_)))
         {
             return true;
         }
-        left.any(|at| {
+        remaining.any(|at| {
             let operation = self.operations[at];
-            let next = placed | 1 << at;
-            operation.after & !placed == 0
+            let next = linearized | 1 << at;
+            operation.predecessors & !linearized == 0
                 && match operation.outcome {
-                    Outcome::NotBegun => false,
-                    _ if at < WRITES => self.can_continue(next, at as u8 + 1),
-                    Outcome::Open => false,
-                    Outcome::Done(value) => value == register && self.can_continue(next, register),
+                    Outcome::NotStarted => false,
+                    _ if at < WRITES => self.can_linearize(next, at as u8 + 1),
+                    Outcome::Pending => false,
+                    Outcome::Done(value) => value == register && self.can_linearize(next, register),
                 }
         })
     }
 }
 
 #[test]
-fn a_read_of_what_was_there_before_an_acknowledged_write_is_not_linearizable() {
+fn a_stale_read_after_an_acknowledged_write_is_not_linearizable() {
     let mut history = History::default();
     history.begin_write(1);
     history.acknowledge(1);
     history.begin_read(0);
-    history.answer(0, 0);
+    history.complete_read(0, 0);
     assert!(!history.is_linearizable());
 }
 
 #[test]
-fn an_open_write_may_be_seen_but_not_be_unseen_again() {
+fn a_pending_write_stays_visible_once_it_has_been_read() {
     let mut history = History::default();
     history.begin_write(1);
     history.begin_read(0);
-    history.answer(0, 1);
+    history.complete_read(0, 1);
     assert!(history.is_linearizable());
     history.begin_read(1);
-    let mut again = history;
-    history.answer(1, 0);
+    let mut monotonic = history;
+    history.complete_read(1, 0);
     assert!(!history.is_linearizable());
-    again.answer(1, 1);
-    assert!(again.is_linearizable());
+    monotonic.complete_read(1, 1);
+    assert!(monotonic.is_linearizable());
 }
 
 #[test]
-fn a_read_beside_a_write_may_see_either() {
+fn a_read_concurrent_with_a_write_may_return_either_value() {
     let mut history = History::default();
     history.begin_write(1);
     history.begin_read(0);
     history.acknowledge(1);
     for value in [0, 1] {
-        let mut answered = history;
-        answered.answer(0, value);
-        assert!(answered.is_linearizable());
+        let mut completed = history;
+        completed.complete_read(0, value);
+        assert!(completed.is_linearizable());
     }
 }

@@ -8,20 +8,20 @@ pub type Term = u8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Payload {
-    /// Begins a term (rule 3).
+    /// The no-op entry that begins a term (rule 3).
     Empty = 1,
     /// The client's first write, of the value 1.
     WriteOne = 2,
     /// The client's second write, of the value 2.
     WriteTwo = 3,
-    /// From here on both configurations count (rule 8).
+    /// Enters the joint configuration (rule 8).
     Joint = 4,
-    /// From here on only the new one does.
+    /// Leaves the joint configuration for the new one.
     Leave = 5,
 }
 
 impl Payload {
-    /// The value that this entry gives the register.
+    /// The value that this entry writes to the register.
     pub fn value(self) -> Option<u8> {
         match self {
             Self::WriteOne => Some(1),
@@ -54,13 +54,13 @@ pub struct Entry {
     pub payload: Payload,
 }
 
-/// Entries from index 1 on, one a byte: the term in the high half, the payload in the low one.
+/// The entries from index 1, one byte each: the term in the high four bits, the payload in the low four.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Log(u64);
 
 impl Log {
     pub const EMPTY: Self = Self(0);
-    pub const MAX: Index = 8;
+    pub const MAX_LEN: Index = 8;
 
     pub fn of(entries: &[(Term, Payload)]) -> Self {
         let mut log = Self::default();
@@ -100,7 +100,10 @@ impl Log {
 
     pub fn with(self, entry: Entry) -> Self {
         let at = self.last_index();
-        assert!(at < Self::MAX, "the bounds of a model keep its logs short");
+        assert!(
+            at < Self::MAX_LEN,
+            "the bounds of a model keep its logs short"
+        );
         let byte = u64::from(entry.term << 4 | entry.payload as u8);
         Self(self.0 | byte << (8 * at))
     }
@@ -109,7 +112,7 @@ impl Log {
     pub fn prefix(self, length: Index) -> Self {
         match length {
             0 => Self(0),
-            1..Self::MAX => Self(self.0 & ((1 << (8 * length)) - 1)),
+            1..Self::MAX_LEN => Self(self.0 & ((1 << (8 * length)) - 1)),
             _ => self,
         }
     }
@@ -118,23 +121,23 @@ impl Log {
         self.prefix(prefix.last_index()) == prefix
     }
 
-    /// How many entries the two have in common, from the first on.
-    pub fn common(self, other: Self) -> Index {
+    /// The length of the two logs' common prefix.
+    pub fn common_prefix_len(self, other: Self) -> Index {
         let same = ((self.0 ^ other.0).trailing_zeros() / 8) as Index;
         same.min(self.last_index()).min(other.last_index())
     }
 
-    /// Whether a candidate with this log may have the vote of a replica with `other`.
+    /// Whether a candidate whose log ends at `last` may get the vote of a replica with the log `other`.
     pub fn is_up_to_date_with(last: (Term, Index), other: Self) -> bool {
         last >= (other.last_term(), other.last_index())
     }
 
-    pub fn holds_value(self, value: u8) -> bool {
+    pub fn contains_value(self, value: u8) -> bool {
         self.entries().any(|e| e.payload.value() == Some(value))
     }
 
-    /// What the register holds once all of it is applied: 0 before the first write.
-    pub fn register(self) -> u8 {
+    /// The register's value after the whole log is applied: 0 before the first write.
+    pub fn register_value(self) -> u8 {
         self.entries()
             .rev()
             .find_map(|e| e.payload.value())

@@ -1,10 +1,9 @@
-//! The ring's replication rules 1 to 5, 8 and 9 as a model of one range on three replicas, and every course
-//! of events within bounds tried on it.
+//! A model of replication rules 1 to 5, 8 and 9 for one range with three replicas, checked exhaustively within bounds.
 //!
-//! The rules are in `step.rs`, `reads.rs`, `configuration.rs` and `amnesia.rs`, the quorums in `quorum.rs`,
-//! what must hold in `model.rs`. `rows.rs` and `changes.rs` say within which bounds it was found to hold;
-//! `mutants.rs` breaks the rules one by one.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+//! The rules are in `transition.rs`, `reads.rs`, `configuration.rs` and `amnesia.rs`, the quorums in `quorum.rs`, and the
+//! properties in `model.rs`. `settings.rs` and `changes.rs` check them within bounds; `mutants.rs` breaks one rule at a
+//! time.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod amnesia;
 mod changes;
@@ -18,7 +17,7 @@ mod mutation;
 mod network;
 mod quorum;
 mod reads;
-mod rows;
+mod settings;
 mod state;
-mod step;
 mod symmetry;
+mod transition;

@@ -1,5 +1,5 @@
-//! Each broken rule is caught, in the row and from the start that shows it soonest; with the rule whole,
-//! nothing is found there.
+//! Mutation tests: each broken rule must violate a property, in the setting and initial state that expose it soonest. The
+//! unmodified model must pass to the same depth.
 
 use std::collections::BTreeSet;
 
@@ -8,34 +8,34 @@ use stateright::HasDiscoveries;
 use crate::check::explore;
 use crate::log::{Log, Payload::Empty, Payload::WriteOne, Payload::WriteTwo};
 use crate::model::{
-    Bounds, LEADERS_COMPLETE, LINEARIZABLE, NOTHING_LOST, ON_W_DISKS, ONE_LEADER, Ring,
+    Bounds, LEADERS_COMPLETE, LINEARIZABLE, NO_LOST_WRITES, ON_W_DISKS, ONE_LEADER, RingModel,
     STATES_AGREE,
 };
 use crate::mutation::Mutation::{self, *};
-use crate::quorum::{Config, Set};
-use crate::rows::{led, row};
+use crate::quorum::{Config, ReplicaSet};
+use crate::settings::{fixed_config, with_leader};
 use crate::state::{Message, Role, State};
 
-/// Deep enough for all of them; the search ends when the mutant is caught.
-const DEPTH: usize = 16;
+/// Deep enough for every mutant. The search stops at the first counterexample.
+const MAX_DEPTH: usize = 16;
 
-fn is_caught(mutation: Mutation, start: State, bounds: Bounds, property: &'static str) {
+fn assert_caught(mutation: Mutation, start: State, bounds: Bounds, property: &'static str) {
     let name = format!("{mutation:?}");
-    let whole = Ring {
+    let original = RingModel {
         start,
         bounds,
         mutation: None,
     };
-    let broken = Ring {
+    let mutant = RingModel {
         mutation: Some(mutation),
-        ..whole.clone()
+        ..original.clone()
     };
     let caught = HasDiscoveries::AllOf(BTreeSet::from([property]));
-    let report = explore(&name, broken, DEPTH, caught);
+    let report = explore(&name, mutant, MAX_DEPTH, caught);
     assert!(report.failed.contains(property), "{name} was not caught");
     let depth = report.steps[property];
-    let report = explore("  whole", whole, depth, HasDiscoveries::AnyFailures);
-    assert!(report.failed.is_empty(), "{}", report.text);
+    let report = explore("  unmodified", original, depth, HasDiscoveries::AnyFailures);
+    assert!(report.failed.is_empty(), "{}", report.counterexamples);
 }
 
 /// Two leaders, one write, one read.
@@ -45,20 +45,25 @@ const SMALL: Bounds = Bounds {
     reads: 1,
     process_crashes: 0,
     machine_crashes: 0,
-    changes: false,
-    parts: false,
+    config_change: false,
+    partial_appends: false,
 };
 
 const WITHOUT_READS: Bounds = Bounds { reads: 0, ..SMALL };
 
 #[test]
-fn rule_1_a_vote_is_synced_before_it_leaves() {
+fn rule_1_a_vote_is_synced_before_it_is_sent() {
     let bounds = Bounds {
         max_term: 1,
         process_crashes: 1,
         ..Bounds::default()
     };
-    is_caught(VoteBeforeSync, State::new(row(2, 2)), bounds, ONE_LEADER);
+    assert_caught(
+        VoteBeforeSync,
+        State::new(fixed_config(2, 2)),
+        bounds,
+        ONE_LEADER,
+    );
 }
 
 #[test]
@@ -67,23 +72,38 @@ fn rule_1_an_entry_is_stored_before_it_counts() {
         process_crashes: 1,
         ..WITHOUT_READS
     };
-    is_caught(AckBeforeSettling, led(row(2, 2)), bounds, NOTHING_LOST);
+    assert_caught(
+        AckBeforeStoring,
+        with_leader(fixed_config(2, 2)),
+        bounds,
+        NO_LOST_WRITES,
+    );
 }
 
 #[test]
-fn rule_2_e_elect() {
-    is_caught(ElectByMajority, led(row(1, 3)), WITHOUT_READS, NOTHING_LOST);
+fn rule_2_an_election_needs_e_votes() {
+    assert_caught(
+        ElectByMajority,
+        with_leader(fixed_config(1, 3)),
+        WITHOUT_READS,
+        NO_LOST_WRITES,
+    );
 }
 
 #[test]
-fn rule_2_w_acknowledge() {
-    is_caught(AcknowledgeByC, led(row(3, 1)), WITHOUT_READS, ON_W_DISKS);
+fn rule_2_an_acknowledgement_needs_w_replicas() {
+    assert_caught(
+        AcknowledgeByC,
+        with_leader(fixed_config(3, 1)),
+        WITHOUT_READS,
+        ON_W_DISKS,
+    );
 }
 
-/// As in figure 8 of the Raft paper: one has an entry of term 1 that nobody else has, another one of term 2.
+/// As in figure 8 of the Raft paper: one replica alone has an entry of term 1, and another alone has an entry of term 2.
 #[test]
-fn rule_3_only_entries_of_the_own_term_are_counted() {
-    let mut start = State::new(row(2, 2));
+fn rule_3_only_entries_of_the_current_term_are_committed_by_counting() {
+    let mut start = State::new(fixed_config(2, 2));
     let replica = start.replicas[0];
     start.replicas = [
         replica.in_term(2, None).with_log(Log::of(&[(1, WriteOne)])),
@@ -92,107 +112,146 @@ fn rule_3_only_entries_of_the_own_term_are_counted() {
     ];
     let bounds = Bounds {
         max_term: 4,
-        parts: true,
+        partial_appends: true,
         ..Bounds::default()
     };
-    is_caught(CountOlderTerms, start, bounds, LEADERS_COMPLETE);
+    assert_caught(CountOlderTerms, start, bounds, LEADERS_COMPLETE);
 }
 
 #[test]
 fn rule_3_a_leader_commits_in_its_term_before_it_reads() {
-    is_caught(ReadBeforeOwnTerm, led(row(2, 2)), SMALL, LINEARIZABLE);
+    assert_caught(
+        ReadBeforeOwnTerm,
+        with_leader(fixed_config(2, 2)),
+        SMALL,
+        LINEARIZABLE,
+    );
 }
 
 #[test]
 fn rule_4_only_what_is_committed_is_applied() {
-    is_caught(ApplyBeforeCommit, led(row(2, 2)), SMALL, STATES_AGREE);
+    assert_caught(
+        ApplyBeforeCommit,
+        with_leader(fixed_config(2, 2)),
+        SMALL,
+        STATES_AGREE,
+    );
 }
 
 #[test]
 fn rule_4_reads_are_not_dirty() {
     let bounds = Bounds { reads: 2, ..SMALL };
-    is_caught(ApplyBeforeCommit, led(row(2, 2)), bounds, LINEARIZABLE);
+    assert_caught(
+        ApplyBeforeCommit,
+        with_leader(fixed_config(2, 2)),
+        bounds,
+        LINEARIZABLE,
+    );
 }
 
 #[test]
 fn rule_5_a_strong_read_is_confirmed() {
-    is_caught(ReadUnconfirmed, led(row(2, 2)), SMALL, LINEARIZABLE);
+    assert_caught(
+        ReadUnconfirmed,
+        with_leader(fixed_config(2, 2)),
+        SMALL,
+        LINEARIZABLE,
+    );
 }
 
 #[test]
-fn rule_5_a_confirmation_is_younger_than_the_read() {
-    is_caught(OldConfirmation, led(row(2, 2)), SMALL, LINEARIZABLE);
+fn rule_5_only_confirmations_after_the_read_count() {
+    assert_caught(
+        OldConfirmation,
+        with_leader(fixed_config(2, 2)),
+        SMALL,
+        LINEARIZABLE,
+    );
 }
 
-const CHANGING: Bounds = Bounds {
-    changes: true,
+const WITH_CONFIG_CHANGE: Bounds = Bounds {
+    config_change: true,
     ..WITHOUT_READS
 };
 
-/// W from 2 to 1: what elects in the one need not meet what commits in the other.
-fn changing() -> State {
-    led([Config::row(2, 2), Config::row(1, 3)])
+/// A change of W from 2 to 1: an election quorum of one configuration need not intersect a commit quorum of the other.
+fn lowering_w() -> State {
+    with_leader([Config::three_voters(2, 2), Config::three_voters(1, 3)])
 }
 
 #[test]
 fn rule_8_a_change_goes_through_a_joint_configuration() {
-    is_caught(SingleStep, changing(), CHANGING, NOTHING_LOST);
+    assert_caught(
+        SkipJointConfig,
+        lowering_w(),
+        WITH_CONFIG_CHANGE,
+        NO_LOST_WRITES,
+    );
 }
 
 #[test]
-fn rule_8_both_sides_count() {
-    is_caught(NewSideOnly, changing(), CHANGING, NOTHING_LOST);
+fn rule_8_a_joint_configuration_needs_both_quorums() {
+    assert_caught(
+        NewSideOnly,
+        lowering_w(),
+        WITH_CONFIG_CHANGE,
+        NO_LOST_WRITES,
+    );
 }
 
-/// A replica that has both entries of the change, and forgets in a crash that they were committed, is still bound by
-/// them.
+/// A replica that has both entries of the change must obey them even after a crash has reset its commit index.
 #[test]
 fn rule_8_a_configuration_is_in_effect_when_it_is_appended() {
     let bounds = Bounds {
         process_crashes: 1,
-        ..CHANGING
+        ..WITH_CONFIG_CHANGE
     };
-    is_caught(ActOnCommit, changing(), bounds, NOTHING_LOST);
+    assert_caught(ActOnCommit, lowering_w(), bounds, NO_LOST_WRITES);
 }
 
-const LOSING: Bounds = Bounds {
+const WITH_MACHINE_CRASH: Bounds = Bounds {
     machine_crashes: 1,
     ..WITHOUT_READS
 };
 
 #[test]
 fn rule_9_a_flagged_replica_does_not_vote() {
-    is_caught(FlaggedVotes, led(row(2, 2)), LOSING, NOTHING_LOST);
+    assert_caught(
+        FlaggedVotes,
+        with_leader(fixed_config(2, 2)),
+        WITH_MACHINE_CRASH,
+        NO_LOST_WRITES,
+    );
 }
 
-/// One replica has been flagged before, and its question was answered.
+/// Initially, one replica is flagged, and the response to its probe is in flight.
 #[test]
-fn rule_9_only_a_fresh_answer_clears_the_flag() {
-    let mut start = led(row(2, 2));
+fn rule_9_only_a_response_with_the_current_nonce_clears_the_flag() {
+    let mut start = with_leader(fixed_config(2, 2));
     start.replicas[2].nonce = 1;
     start.replicas[2].flagged = true;
-    start.send(Message::Answer {
+    start.send(Message::ProbeResponse {
         term: 1,
         to: 2,
         nonce: 1,
         last: 1,
     });
-    is_caught(AnyNonce, start, LOSING, NOTHING_LOST);
+    assert_caught(AnyNonce, start, WITH_MACHINE_CRASH, NO_LOST_WRITES);
 }
 
-/// The leader of term 2 has cut a write of term 1 from a replica's log, and a crash undoes the cut.
+/// The leader of term 2 truncates a write of term 1 from a replica's log, and a crash undoes the truncation.
 #[test]
 fn rule_9_only_the_leaders_own_log_clears_the_flag() {
-    let mut start = State::new(row(2, 2));
+    let mut start = State::new(fixed_config(2, 2));
     start.replicas = start.replicas.map(|r| r.in_term(2, Some(1)));
     let log = Log::of(&[(2, Empty)]);
     let leader = &mut start.replicas[1];
     *leader = leader.with_log(log);
     leader.role = Role::Leader;
     leader.matched[1] = 1;
-    let forgotten = Log::of(&[(1, Empty), (1, WriteTwo)]);
-    start.replicas[2] = start.replicas[2].with_log(forgotten);
-    start.seen.leaders = [0, 0b100, 0b010, 0, 0, 0, 0, 0].map(Set);
+    let stale_log = Log::of(&[(1, Empty), (1, WriteTwo)]);
+    start.replicas[2] = start.replicas[2].with_log(stale_log);
+    start.observed.leaders = [0, 0b100, 0b010, 0, 0, 0, 0, 0].map(ReplicaSet);
     start.send(Message::Append {
         term: 2,
         from: 1,
@@ -201,7 +260,7 @@ fn rule_9_only_the_leaders_own_log_clears_the_flag() {
     });
     let bounds = Bounds {
         max_term: 3,
-        ..LOSING
+        ..WITH_MACHINE_CRASH
     };
-    is_caught(ClearByLength, start, bounds, NOTHING_LOST);
+    assert_caught(ClearByLength, start, bounds, NO_LOST_WRITES);
 }

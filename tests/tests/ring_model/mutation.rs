@@ -1,14 +1,14 @@
-//! The rules, broken one at a time. A model that does not notice does not watch that rule.
+//! Deliberate violations of single rules. If the model misses one, it does not check that rule.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// Rule 1: a vote leaves before it is synced.
+    /// Rule 1: a vote is sent before it is synced.
     VoteBeforeSync,
-    /// Rule 1: a follower answers before the append has settled.
-    AckBeforeSettling,
-    /// Rule 2: a majority elects, where E is more.
+    /// Rule 1: a follower acknowledges an append before it is stored.
+    AckBeforeStoring,
+    /// Rule 2: a majority elects a leader although E is larger.
     ElectByMajority,
-    /// Rule 2: a write is acknowledged when C replicas hold it, where W is more.
+    /// Rule 2: a write is acknowledged once C replicas have it, although W is larger.
     AcknowledgeByC,
     /// Rule 3: entries of older terms are committed by counting.
     CountOlderTerms,
@@ -16,20 +16,20 @@ pub enum Mutation {
     ReadBeforeOwnTerm,
     /// Rule 4: entries are applied when they are stored.
     ApplyBeforeCommit,
-    /// Rule 5: a leader answers without asking whether it still is one.
+    /// Rule 5: a leader serves a read without confirming its leadership.
     ReadUnconfirmed,
     /// Rule 5: confirmations from before the read's arrival count.
     OldConfirmation,
-    /// Rule 8: the new configuration follows the old one without a joint one between.
-    SingleStep,
-    /// Rule 8: only the new side counts while both should.
+    /// Rule 8: the new configuration replaces the old one without a joint configuration.
+    SkipJointConfig,
+    /// Rule 8: only the new side of a joint configuration counts.
     NewSideOnly,
     /// Rule 8: a configuration is in effect when it is committed, not when it is appended.
     ActOnCommit,
     /// Rule 9: the vote of a flagged replica counts like any other.
     FlaggedVotes,
-    /// Rule 9: an answer to an old nonce clears the flag.
+    /// Rule 9: a response with an old nonce clears the flag.
     AnyNonce,
-    /// Rule 9: a flag is cleared once the log is long enough, whatever is in it.
+    /// Rule 9: the flag is cleared once the log is long enough, regardless of its contents.
     ClearByLength,
 }

@@ -1,4 +1,4 @@
-//! The network: where a message may go, and when it may as well be forgotten.
+//! The network: the recipients of each message, and the removal of obsolete messages.
 
 use crate::log::Term;
 use crate::mutation::Mutation;
@@ -6,23 +6,23 @@ use crate::quorum::Id;
 use crate::state::{Message, Read, Role, State};
 
 impl Message {
-    pub fn goes_to(&self, id: Id) -> bool {
+    pub fn is_addressed_to(&self, id: Id) -> bool {
         match *self {
             Self::RequestVote { from, .. }
             | Self::Append { from, .. }
             | Self::Confirm { from, .. }
-            | Self::Ask { from, .. } => from != id,
+            | Self::Probe { from, .. } => from != id,
             Self::Vote { to, .. }
             | Self::Ack { to, .. }
             | Self::Confirmed { to, .. }
-            | Self::Answer { to, .. } => to == id,
+            | Self::ProbeResponse { to, .. } => to == id,
         }
     }
 }
 
 impl State {
-    /// Forgets what no longer has any effect, so that equal futures are one state.
-    pub fn tidy(&mut self, mutation: Option<Mutation>) {
+    /// Drops messages and reads that can have no further effect, so that equivalent states compare equal.
+    pub fn prune(&mut self, mutation: Option<Mutation>) {
         for read in &mut self.reads {
             if let Read::Waiting { leader, term, .. } = *read
                 && !self.replicas[usize::from(leader)].leads(term)
@@ -31,11 +31,12 @@ impl State {
             }
         }
         let mut network = std::mem::take(&mut self.network);
-        // That mutant lives off what would have no effect.
-        let needs_old_answers = mutation == Some(Mutation::AnyNonce);
-        let is_answer = |message: &Message| matches!(message, Message::Answer { .. });
-        network
-            .retain(|message| self.has_effect(message) || needs_old_answers && is_answer(message));
+        // The `AnyNonce` mutant acts on responses that would otherwise be obsolete.
+        let needs_old_responses = mutation == Some(Mutation::AnyNonce);
+        let is_response = |message: &Message| matches!(message, Message::ProbeResponse { .. });
+        network.retain(|message| {
+            self.has_effect(message) || needs_old_responses && is_response(message)
+        });
         self.network = network;
     }
 
@@ -44,9 +45,9 @@ impl State {
             let replicas = self.replicas.iter().zip(0..);
             replicas.filter(move |(_, id)| *id != from).map(|(r, _)| r)
         };
-        let is_awaited = |leader: Id, of: Term, read: u8| {
+        let is_awaited = |leader: Id, leader_term: Term, read: u8| {
             matches!(self.reads[usize::from(read)],
-                Read::Waiting { leader: l, term, .. } if l == leader && term == of)
+                Read::Waiting { leader: l, term, .. } if l == leader && term == leader_term)
         };
         match *message {
             Message::RequestVote { term, from, .. } => others(from)
@@ -67,15 +68,15 @@ impl State {
             }
             Message::Confirm { term, from, read } => is_awaited(from, term, read),
             Message::Confirmed { term, to, read, .. } => is_awaited(to, term, read),
-            Message::Ask { from, nonce } => {
-                let asker = self.replica(from);
-                asker.flagged && asker.nonce == nonce
+            Message::Probe { from, nonce } => {
+                let prober = self.replica(from);
+                prober.flagged && prober.nonce == nonce
             }
-            Message::Answer {
+            Message::ProbeResponse {
                 to, term, nonce, ..
             } => {
-                let asker = self.replica(to);
-                asker.flagged && asker.nonce == nonce && asker.ballot.term <= term
+                let prober = self.replica(to);
+                prober.flagged && prober.nonce == nonce && prober.ballot.term <= term
             }
         }
     }

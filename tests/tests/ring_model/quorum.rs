@@ -1,15 +1,15 @@
-//! The quorum arithmetic: how many replicas it takes, from N, W and R.
+//! Quorum sizes, derived from N, W and R.
 
 use std::fmt;
 
 pub type Id = u8;
 pub const REPLICAS: Id = 3;
 
-/// Some of the replicas.
+/// A bit set of replica ids.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Set(pub u8);
+pub struct ReplicaSet(pub u8);
 
-impl Set {
+impl ReplicaSet {
     pub const ALL: Self = Self(0b111);
 
     pub fn only(id: Id) -> Self {
@@ -28,17 +28,17 @@ impl Set {
         self.0.count_ones() as u8
     }
 
-    pub fn and(self, other: Self) -> Self {
+    pub fn intersection(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    pub fn where_(condition: impl Fn(Id) -> bool) -> Self {
+    pub fn matching(condition: impl Fn(Id) -> bool) -> Self {
         let members = (0..REPLICAS).filter(|id| condition(*id));
         members.fold(Self::default(), Self::with)
     }
 }
 
-impl fmt::Debug for Set {
+impl fmt::Debug for ReplicaSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set()
             .entries((0..REPLICAS).filter(|id| self.contains(*id)))
@@ -49,16 +49,16 @@ impl fmt::Debug for Set {
 /// The voters of a range, and its W and R.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    pub members: Set,
+    pub members: ReplicaSet,
     pub w: u8,
     pub r: u8,
 }
 
 impl Config {
-    /// A row of the table, for all three replicas.
-    pub const fn row(w: u8, r: u8) -> Self {
+    /// A configuration in which all three replicas are voters.
+    pub const fn three_voters(w: u8, r: u8) -> Self {
         Self {
-            members: Set::ALL,
+            members: ReplicaSet::ALL,
             w,
             r,
         }
@@ -72,8 +72,8 @@ impl Config {
         self.w + self.r > self.n()
     }
 
-    /// E: this many elect.
-    pub fn election(self) -> u8 {
+    /// E: the number of votes that elect a leader.
+    pub fn election_quorum(self) -> u8 {
         let majority = self.n() / 2 + 1;
         match self.reads_are_strong() {
             true => majority.max(self.n() - self.w + 1),
@@ -81,29 +81,29 @@ impl Config {
         }
     }
 
-    /// C: an entry on this many is committed.
-    pub fn commit(self) -> u8 {
+    /// C: the number of replicas that must store an entry to commit it.
+    pub fn commit_quorum(self) -> u8 {
         self.w.min(self.n() - self.n() / 2)
     }
 
-    /// K: a leader that this many still follow has no successor.
-    pub fn confirmation(self) -> u8 {
-        self.n() - self.election() + 1
+    /// K: the number of confirmations that prove that a leader has no successor.
+    pub fn confirmation_quorum(self) -> u8 {
+        self.n() - self.election_quorum() + 1
     }
 
-    pub fn members_among(self, set: Set) -> u8 {
-        self.members.and(set).count()
+    pub fn members_among(self, set: ReplicaSet) -> u8 {
+        self.members.intersection(set).count()
     }
 }
 
-/// The configuration in effect: one, or two that both count (rule 8).
+/// The configuration in effect: a single one, or both sides of a joint one (rule 8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sides {
+pub struct ActiveConfig {
     pub first: Config,
     pub second: Option<Config>,
 }
 
-impl Sides {
+impl ActiveConfig {
     pub fn all(self, condition: impl Fn(Config) -> bool) -> bool {
         condition(self.first) && self.second.is_none_or(condition)
     }
@@ -114,10 +114,14 @@ impl Sides {
 }
 
 #[test]
-fn the_rows_of_the_table_have_their_quorums() {
+fn each_setting_has_the_documented_quorums() {
     let quorums = |w, r| {
-        let row = Config::row(w, r);
-        (row.election(), row.commit(), row.confirmation())
+        let config = Config::three_voters(w, r);
+        (
+            config.election_quorum(),
+            config.commit_quorum(),
+            config.confirmation_quorum(),
+        )
     };
     assert_eq!(quorums(2, 2), (2, 2, 2));
     assert_eq!(quorums(3, 1), (2, 2, 2));

@@ -2,18 +2,18 @@
 
 use crate::log::{Index, Term};
 use crate::mutation::Mutation;
-use crate::quorum::{Id, Set};
+use crate::quorum::{Id, ReplicaSet};
 use crate::state::{Message, Read};
-use crate::step::Step;
+use crate::transition::Transition;
 
-impl Step {
-    /// Rule 5: the leader notes its commit index when the read arrives, and asks which replicas still follow it.
+impl Transition {
+    /// Starts a strong read: the leader records its commit index, and requests confirmations of its leadership (rule 5).
     pub fn begin_read(&mut self, id: Id, read: u8) {
         let replica = self.replica(id);
         let (term, index) = (replica.ballot.term, self.applied(id));
-        let mut heard = Set::only(id);
-        if self.breaks(Mutation::OldConfirmation) {
-            heard = Set(heard.0 | replica.holders(1).0);
+        let mut confirmed_by = ReplicaSet::only(id);
+        if self.is_mutated(Mutation::OldConfirmation) {
+            confirmed_by = ReplicaSet(confirmed_by.0 | replica.holders(1).0);
         }
         self.state.history.begin_read(read);
         self.set_read(
@@ -22,7 +22,7 @@ impl Step {
                 leader: id,
                 term,
                 index,
-                heard,
+                confirmed_by,
             },
         );
         self.send(Message::Confirm {
@@ -34,7 +34,7 @@ impl Step {
     }
 
     pub fn on_confirm(&mut self, id: Id, term: Term, from: Id, read: u8) {
-        if self.admit(id, term) && !self.replica(id).flagged {
+        if self.accept_term(id, term) && !self.replica(id).flagged {
             self.send(Message::Confirmed {
                 term,
                 from: id,
@@ -44,13 +44,13 @@ impl Step {
         }
     }
 
-    /// `from` still follows the leader that the read waits at.
+    /// Records that `from` has confirmed the leader at which the read is waiting.
     pub fn confirm(&mut self, id: Id, read: u8, from: Id) {
         let Read::Waiting {
             leader,
             term,
             index,
-            heard,
+            confirmed_by,
         } = self.state.reads[usize::from(read)]
         else {
             return;
@@ -58,45 +58,50 @@ impl Step {
         if leader != id {
             return;
         }
-        let heard = heard.with(from);
-        let is_confirmed = self.counts(id, |side| side.members_among(heard) >= side.confirmation())
-            || self.breaks(Mutation::ReadUnconfirmed);
-        let read_now = match is_confirmed {
+        let confirmed_by = confirmed_by.with(from);
+        let is_confirmed = self.has_quorum(id, |side| {
+            side.members_among(confirmed_by) >= side.confirmation_quorum()
+        }) || self.is_mutated(Mutation::ReadUnconfirmed);
+        let updated = match is_confirmed {
             true => Read::Ready { index },
             false => Read::Waiting {
                 leader,
                 term,
                 index,
-                heard,
+                confirmed_by,
             },
         };
-        self.set_read(read, read_now);
+        self.set_read(read, updated);
     }
 
-    /// The replica has applied so much as the read asks for, and answers from that.
-    pub fn answer_read(&mut self, id: Id, read: u8) {
-        let value = self.replica(id).log.prefix(self.applied(id)).register();
+    /// Serves a read from the replica's applied state.
+    pub fn serve_read(&mut self, id: Id, read: u8) {
+        let value = self
+            .replica(id)
+            .log
+            .prefix(self.applied(id))
+            .register_value();
         self.set_read(read, Read::Done);
-        self.state.history.answer(read, value);
+        self.state.history.complete_read(read, value);
         let is_linearizable = self.state.history.is_linearizable();
-        self.state.seen.linearizable &= is_linearizable;
+        self.state.observed.linearizable &= is_linearizable;
     }
 
-    /// A weak read asks nobody.
-    pub fn read_weakly(&mut self, id: Id, read: u8) {
+    /// Serves a weak read locally, without confirmation.
+    pub fn weak_read(&mut self, id: Id, read: u8) {
         self.state.history.begin_read(read);
-        self.answer_read(id, read);
+        self.serve_read(id, read);
     }
 
-    /// Rule 4: the state that reads see is what is committed.
+    /// The applied index. Reads see only committed entries (rule 4).
     pub fn applied(&self, id: Id) -> Index {
-        match self.breaks(Mutation::ApplyBeforeCommit) {
+        match self.is_mutated(Mutation::ApplyBeforeCommit) {
             true => self.replica(id).log.last_index(),
             false => self.replica(id).commit,
         }
     }
 
-    fn set_read(&mut self, read: u8, to: Read) {
-        self.state.reads[usize::from(read)] = to;
+    fn set_read(&mut self, read: u8, status: Read) {
+        self.state.reads[usize::from(read)] = status;
     }
 }

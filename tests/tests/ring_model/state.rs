@@ -1,8 +1,8 @@
-//! What there is: three replicas of one range, the messages under way, one client, and what was seen so far.
+//! The model's state: three replicas of one range, the messages in flight, one client, and observations for the properties.
 
 use crate::history::History;
 use crate::log::{Index, Log, Payload, Term};
-use crate::quorum::{Config, Id, REPLICAS, Set, Sides};
+use crate::quorum::{ActiveConfig, Config, Id, REPLICAS, ReplicaSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Role {
@@ -20,36 +20,36 @@ pub struct Ballot {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Replica {
-    /// In memory. The same as `disk` whenever a message leaves (rule 1).
+    /// The term and vote in memory. They equal `durable_ballot` whenever a message is sent (rule 1).
     pub ballot: Ballot,
-    pub disk: Ballot,
+    pub durable_ballot: Ballot,
     pub log: Log,
-    /// So much of the log survives a crash of the process.
+    /// The last index that survives a process crash.
     pub stored: Index,
-    /// So much survives a crash of the machine for sure; of the rest, any prefix.
+    /// The last index that is certain to survive a machine crash. Any prefix of the later entries may survive too.
     pub synced: Index,
-    /// The log before it was last cut. Until the cut is synced, a crash of the machine may undo it.
-    pub overwritten: Log,
-    /// Amnesia: may have forgotten what it has answered for (rule 9).
+    /// The log before its last truncation. Until the truncation is synced, a machine crash may undo it.
+    pub before_truncation: Log,
+    /// Whether the replica may have lost entries that it has acknowledged (rule 9).
     pub flagged: bool,
-    /// Raised at each crash, so that old answers are known as such.
+    /// Incremented for each probe after a crash, to detect stale responses.
     pub nonce: u8,
-    /// The last index of a leader that answered the nonce: holding so much clears the flag.
-    pub target: Option<Index>,
+    /// The leader's last index from the response to the current nonce. Matching the log up to it clears the flag.
+    pub catch_up_index: Option<Index>,
 
-    // What follows is lost in a crash.
+    // Volatile state, lost in a crash.
     pub role: Role,
-    /// Of a candidate: its voters, and which of them are flagged.
-    pub votes: Set,
-    pub flagged_votes: Set,
-    /// Of a leader: how much of its log each replica has stored.
+    /// A candidate's votes from unflagged replicas; `flagged_votes` has the others.
+    pub votes: ReplicaSet,
+    pub flagged_votes: ReplicaSet,
+    /// A leader's match index for each replica.
     pub matched: [Index; REPLICAS as usize],
     pub commit: Index,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Message {
-    /// To all: vote for me; my log ends so.
+    /// Broadcast by a candidate, with the term and index of its last entry.
     RequestVote {
         term: Term,
         from: Id,
@@ -61,7 +61,7 @@ pub enum Message {
         to: Id,
         flagged: bool,
     },
-    /// To all: the leader's whole log. Older messages are its prefixes.
+    /// Broadcast by a leader, with its whole log. Its earlier appends carry prefixes of that log.
     Append {
         term: Term,
         from: Id,
@@ -74,7 +74,7 @@ pub enum Message {
         to: Id,
         matched: Index,
     },
-    /// To all: do you still follow me? Asked for one read.
+    /// Broadcast by a leader to confirm its leadership for one read.
     Confirm { term: Term, from: Id, read: u8 },
     Confirmed {
         term: Term,
@@ -82,9 +82,9 @@ pub enum Message {
         to: Id,
         read: u8,
     },
-    /// To all: a flagged replica looks for its leader.
-    Ask { from: Id, nonce: u8 },
-    Answer {
+    /// Broadcast by a flagged replica to find the leader.
+    Probe { from: Id, nonce: u8 },
+    ProbeResponse {
         term: Term,
         to: Id,
         nonce: u8,
@@ -92,52 +92,53 @@ pub enum Message {
     },
 }
 
-/// A strong read on its way.
+/// The status of a strong read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Read {
     Unsent,
-    /// At a leader, which has noted its commit index.
+    /// Waiting for confirmations at a leader, which has recorded its commit index.
     Waiting {
         leader: Id,
         term: Term,
         index: Index,
-        heard: Set,
+        confirmed_by: ReplicaSet,
     },
-    /// Any replica that has applied so much may answer.
+    /// Confirmed: any replica that has applied `index` may serve the read.
     Ready {
         index: Index,
     },
-    /// Its leader was deposed: it is never answered.
+    /// The leader was deposed, so the read never completes.
     Lost,
     Done,
 }
 
-/// What has happened, for the properties; no replica knows it.
+/// Ghost state: observations that the properties use, and that no replica can read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Seen {
-    /// All that any replica took for committed.
+pub struct Observations {
+    /// The longest log that any replica has considered committed.
     pub committed: Log,
-    /// Two replicas took different entries for committed at one index.
+    /// Whether two replicas have committed different entries at the same index.
     pub diverged: bool,
-    /// The leaders, term by term.
-    pub leaders: [Set; 8],
-    /// How many were flagged at once, at most: rule 9 survives one, and acknowledged writes fewer than W.
-    pub flagged_at_once: u8,
+    /// The leaders of each term.
+    pub leaders: [ReplicaSet; 8],
+    /// The maximum number of simultaneously flagged replicas. Rule 9 tolerates one; acknowledged writes tolerate fewer than
+    /// W.
+    pub max_flagged: u8,
     pub linearizable: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
     pub replicas: [Replica; REPLICAS as usize],
-    /// Sent, sorted. A message stays when it is delivered: it can be lost, late, doubled and out of order.
+    /// The sent messages, sorted. Delivery does not remove a message, which models loss, delay, duplication and reordering.
     pub network: Vec<Message>,
     pub reads: [Read; 2],
     pub history: History,
-    /// The first configuration, and the one that a change leads to.
+    /// The initial configuration, and the target of a change.
     pub configs: [Config; 2],
     pub process_crashes: u8,
     pub machine_crashes: u8,
-    pub seen: Seen,
+    pub observed: Observations,
 }
 
 impl Replica {
@@ -146,20 +147,20 @@ impl Replica {
             term: 0,
             vote: None,
         },
-        disk: Ballot {
+        durable_ballot: Ballot {
             term: 0,
             vote: None,
         },
         log: Log::EMPTY,
         stored: 0,
         synced: 0,
-        overwritten: Log::EMPTY,
+        before_truncation: Log::EMPTY,
         flagged: false,
         nonce: 0,
-        target: None,
+        catch_up_index: None,
         role: Role::Follower,
-        votes: Set(0),
-        flagged_votes: Set(0),
+        votes: ReplicaSet(0),
+        flagged_votes: ReplicaSet(0),
         matched: [0; REPLICAS as usize],
         commit: 0,
     };
@@ -168,12 +169,12 @@ impl Replica {
         self.role == Role::Leader && self.ballot.term == term
     }
 
-    /// A leader neither reads strongly nor changes the configuration before this (rule 3).
+    /// A leader serves no strong reads and changes no configuration until this holds (rule 3).
     pub fn has_committed_in_its_term(&self) -> bool {
         self.log.term_at(self.commit) == self.ballot.term
     }
 
-    /// It holds this log, all of it synced, its term with it.
+    /// Returns the replica with this log, fully stored and synced.
     pub fn with_log(mut self, log: Log) -> Self {
         self.log = log;
         self.stored = log.last_index();
@@ -183,13 +184,13 @@ impl Replica {
 
     pub fn in_term(mut self, term: Term, vote: Option<Id>) -> Self {
         self.ballot = Ballot { term, vote };
-        self.disk = self.ballot;
+        self.durable_ballot = self.ballot;
         self
     }
 }
 
 impl State {
-    /// Empty replicas that have just met.
+    /// The initial state: three empty followers in term 0.
     pub fn new(configs: [Config; 2]) -> Self {
         Self {
             replicas: [Replica::NEW; REPLICAS as usize],
@@ -199,11 +200,11 @@ impl State {
             configs,
             process_crashes: 0,
             machine_crashes: 0,
-            seen: Seen {
+            observed: Observations {
                 committed: Log::EMPTY,
                 diverged: false,
-                leaders: [Set::default(); 8],
-                flagged_at_once: 0,
+                leaders: [ReplicaSet::default(); 8],
+                max_flagged: 0,
                 linearizable: true,
             },
         }
@@ -217,15 +218,15 @@ impl State {
         &mut self.replicas[usize::from(id)]
     }
 
-    /// The configuration that the last such entry in `log` puts in effect.
-    pub fn sides_by(&self, log: Log) -> Sides {
+    /// The configuration in effect for a replica with this log.
+    pub fn config_for_log(&self, log: Log) -> ActiveConfig {
         let [old, new] = self.configs;
         let (first, second) = match last_change(log) {
             None => (old, None),
             Some((_, Payload::Joint)) => (old, Some(new)),
             Some(_) => (new, None),
         };
-        Sides { first, second }
+        ActiveConfig { first, second }
     }
 
     pub fn send(&mut self, message: Message) {
@@ -234,7 +235,7 @@ impl State {
         }
     }
 
-    /// The leader that all others will follow or outvote: of the highest term that any replica knows.
+    /// The leader of the highest term that any replica has reached, if that term has one.
     pub fn newest_leader(&self) -> Option<&Replica> {
         let newest = self.replicas.iter().map(|r| r.ballot.term).max()?;
         self.replicas.iter().find(|r| r.leads(newest))

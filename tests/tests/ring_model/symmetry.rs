@@ -1,18 +1,18 @@
-//! Replicas are alike: two states that differ only in their names are one. The checker tells states
-//! apart by their hash, so the hash is that of a representative, while traces keep their names.
+//! Symmetry reduction: states that differ only in replica ids count as one. The checker identifies states by their hash, so
+//! a state hashes as its canonical representative, while traces keep the original ids.
 
 use std::hash::{Hash, Hasher};
 
-use crate::quorum::{Config, Id, REPLICAS, Set};
+use crate::quorum::{Config, Id, REPLICAS, ReplicaSet};
 use crate::state::{Message, Read, Replica, State};
 
-/// New names: `0[old]` is the new one, `1[new]` the old one.
-struct Names([Id; REPLICAS as usize], [Id; REPLICAS as usize]);
+/// A permutation of replica ids: field 0 maps old ids to new ones, and field 1 is its inverse.
+struct Permutation([Id; REPLICAS as usize], [Id; REPLICAS as usize]);
 
-impl Names {
-    /// Sorts the replicas by what does not depend on names. Ties are broken by the old name, which makes
-    /// two states of one that would be one: more states, never fewer than there are.
-    fn of(state: &State) -> Self {
+impl Permutation {
+    /// Sorts the replicas by properties that do not depend on ids. Ties are broken by the old id, which may leave symmetric
+    /// states distinct, but never merges different ones.
+    fn canonical(state: &State) -> Self {
         let mut old = [0, 1, 2];
         old.sort_by_cached_key(|id| {
             let Replica {
@@ -31,12 +31,12 @@ impl Names {
                 .iter()
                 .map(|m| involvement(m, *id))
                 .sum::<u32>();
-            let own = (ballot.term, log, role, commit, stored, flagged);
-            (own, is_member, votes_for_itself, messages, *id)
+            let local_state = (ballot.term, log, role, commit, stored, flagged);
+            (local_state, is_member, votes_for_itself, messages, *id)
         });
         let mut new = [0; REPLICAS as usize];
-        for (name, id) in old.iter().enumerate() {
-            new[usize::from(*id)] = name as Id;
+        for (new_id, id) in old.iter().enumerate() {
+            new[usize::from(*id)] = new_id as Id;
         }
         Self(new, old)
     }
@@ -45,8 +45,8 @@ impl Names {
         self.0[usize::from(id)]
     }
 
-    fn set(&self, set: Set) -> Set {
-        Set::where_(|new| set.contains(self.1[usize::from(new)]))
+    fn set(&self, set: ReplicaSet) -> ReplicaSet {
+        ReplicaSet::matching(|new| set.contains(self.1[usize::from(new)]))
     }
 
     fn message(&self, message: &Message) -> Message {
@@ -55,22 +55,22 @@ impl Names {
             Message::RequestVote { from, .. }
             | Message::Append { from, .. }
             | Message::Confirm { from, .. }
-            | Message::Ask { from, .. } => *from = self.id(*from),
+            | Message::Probe { from, .. } => *from = self.id(*from),
             Message::Vote { from, to, .. }
             | Message::Ack { from, to, .. }
             | Message::Confirmed { from, to, .. } => {
                 *from = self.id(*from);
                 *to = self.id(*to);
             }
-            Message::Answer { to, .. } => *to = self.id(*to),
+            Message::ProbeResponse { to, .. } => *to = self.id(*to),
         }
         message
     }
 
-    fn replica(&self, state: &State, name: usize) -> Replica {
-        let mut replica = *state.replica(self.1[name]);
+    fn replica(&self, state: &State, new_id: usize) -> Replica {
+        let mut replica = *state.replica(self.1[new_id]);
         replica.ballot.vote = replica.ballot.vote.map(|id| self.id(id));
-        replica.disk.vote = replica.disk.vote.map(|id| self.id(id));
+        replica.durable_ballot.vote = replica.durable_ballot.vote.map(|id| self.id(id));
         replica.votes = self.set(replica.votes);
         replica.flagged_votes = self.set(replica.flagged_votes);
         replica.matched = self.1.map(|old| replica.matched[usize::from(old)]);
@@ -83,61 +83,67 @@ impl Names {
                 leader,
                 term,
                 index,
-                heard,
+                confirmed_by,
             } => Read::Waiting {
                 leader: self.id(leader),
                 term,
                 index,
-                heard: self.set(heard),
+                confirmed_by: self.set(confirmed_by),
             },
             other => other,
         }
     }
 }
 
-/// A number that says what part a replica has in a message, whatever it is called.
+/// A fingerprint of a replica's role in a message, independent of replica ids.
 fn involvement(message: &Message, id: Id) -> u32 {
-    let of = |from: Id, kind: u32, term: u8, length: u8| {
+    let score = |from: Id, kind: u32, term: u8, length: u8| {
         u32::from(from == id) * (kind << 12 | u32::from(term) << 6 | u32::from(length))
     };
     match *message {
-        Message::RequestVote { from, term, .. } => of(from, 1, term, 0),
-        Message::Vote { from, to, term, .. } => of(from, 3, term, 0) + of(to, 7, term, 0),
+        Message::RequestVote { from, term, .. } => score(from, 1, term, 0),
+        Message::Vote { from, to, term, .. } => score(from, 3, term, 0) + score(to, 7, term, 0),
         Message::Append {
             from, term, log, ..
-        } => of(from, 11, term, log.last_index()),
+        } => score(from, 11, term, log.last_index()),
         Message::Ack {
             from,
             to,
             term,
             matched,
-        } => of(from, 17, term, matched) + of(to, 29, term, matched),
-        Message::Confirm { from, term, .. } => of(from, 37, term, 0),
-        Message::Confirmed { from, to, term, .. } => of(from, 43, term, 0) + of(to, 53, term, 0),
-        Message::Ask { from, nonce } => of(from, 61, 0, nonce),
-        Message::Answer { to, term, last, .. } => of(to, 71, term, last),
+        } => score(from, 17, term, matched) + score(to, 29, term, matched),
+        Message::Confirm { from, term, .. } => score(from, 37, term, 0),
+        Message::Confirmed { from, to, term, .. } => {
+            score(from, 43, term, 0) + score(to, 53, term, 0)
+        }
+        Message::Probe { from, nonce } => score(from, 61, 0, nonce),
+        Message::ProbeResponse { to, term, last, .. } => score(to, 71, term, last),
     }
 }
 
 impl State {
-    /// The same state, with the replicas called by their new names.
-    fn renamed(&self, names: &Names) -> Self {
-        let mut network: Vec<Message> = self.network.iter().map(|m| names.message(m)).collect();
+    /// Returns the state with its replica ids permuted.
+    fn permuted(&self, permutation: &Permutation) -> Self {
+        let mut network: Vec<Message> = self
+            .network
+            .iter()
+            .map(|m| permutation.message(m))
+            .collect();
         network.sort_unstable();
-        let mut seen = self.seen.clone();
-        seen.leaders = seen.leaders.map(|leaders| names.set(leaders));
+        let mut observed = self.observed.clone();
+        observed.leaders = observed.leaders.map(|leaders| permutation.set(leaders));
         Self {
-            replicas: [0, 1, 2].map(|name| names.replica(self, name)),
+            replicas: [0, 1, 2].map(|new_id| permutation.replica(self, new_id)),
             network,
-            reads: self.reads.map(|read| names.read(read)),
+            reads: self.reads.map(|read| permutation.read(read)),
             history: self.history,
             configs: self.configs.map(|config| Config {
-                members: names.set(config.members),
+                members: permutation.set(config.members),
                 ..config
             }),
             process_crashes: self.process_crashes,
             machine_crashes: self.machine_crashes,
-            seen,
+            observed,
         }
     }
 }
@@ -152,40 +158,40 @@ impl Hash for State {
             configs,
             process_crashes,
             machine_crashes,
-            seen,
-        } = self.renamed(&Names::of(self));
+            observed,
+        } = self.permuted(&Permutation::canonical(self));
         (replicas, network, reads, history, configs).hash(hasher);
-        (process_crashes, machine_crashes, seen).hash(hasher);
+        (process_crashes, machine_crashes, observed).hash(hasher);
     }
 }
 
 #[test]
-fn a_state_under_other_names_is_the_same_state() {
-    use crate::rows::{led, row};
-    use crate::step::Step;
+fn permuted_states_have_the_same_hash() {
+    use crate::settings::{fixed_config, with_leader};
+    use crate::transition::Transition;
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-    let mut step = Step {
-        state: led(row(2, 2)),
+    let mut transition = Transition {
+        state: with_leader(fixed_config(2, 2)),
         mutation: None,
     };
-    step.begin_read(0, 0);
-    step.campaign(1);
+    transition.begin_read(0, 0);
+    transition.campaign(1);
     let is_request = |m: &&Message| matches!(m, Message::RequestVote { .. });
-    let request = *step.state.network.iter().find(is_request).unwrap();
-    step.deliver(request, 2);
-    let before = step.state.clone();
+    let request = *transition.state.network.iter().find(is_request).unwrap();
+    transition.deliver(request, 2);
+    let before = transition.state.clone();
     let hash = |state: &State| BuildHasherDefault::<DefaultHasher>::default().hash_one(state);
     for (new, old) in [
         ([1, 2, 0], [2, 0, 1]),
         ([2, 1, 0], [2, 1, 0]),
         ([0, 2, 1], [0, 2, 1]),
     ] {
-        let renamed = before.renamed(&Names(new, old));
-        assert_ne!(renamed, before);
-        assert_eq!(hash(&renamed), hash(&before));
+        let permuted = before.permuted(&Permutation(new, old));
+        assert_ne!(permuted, before);
+        assert_eq!(hash(&permuted), hash(&before));
     }
-    step.settle(0);
-    step.campaign(2);
-    assert_ne!(hash(&step.state), hash(&before));
+    transition.store_log(0);
+    transition.campaign(2);
+    assert_ne!(hash(&transition.state), hash(&before));
 }

@@ -1,4 +1,4 @@
-//! Disks that hang or are slow, by means of a preloaded library that delays the calls of chosen processes.
+//! Simulates slow and hung disks with a preloaded library that delays the system calls of selected processes.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -8,7 +8,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 use trilith_tests::{ServerOptions, skip};
 
-/// A call waits while the file `CONTROL/PID.KIND` exists, for at most as many milliseconds as that file has bytes.
+/// The library's C source. A call blocks while the file `CONTROL/PID.KIND` exists, for at most that file's length in
+/// milliseconds.
 const LIBRARY: &str = r#"
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -87,19 +88,19 @@ long without_cache(long number, long a, long b, long c, long d, long e, long f) 
 }
 "#;
 
-/// Longer than any test.
-const HANG: Duration = Duration::from_secs(1000);
+/// A delay that is longer than any test.
+const HANG_DELAY: Duration = Duration::from_secs(1000);
 
-/// A kind of system call.
+/// A class of system calls to delay. The variants' names appear in `LIBRARY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
+pub enum Syscall {
     Sync,
     Write,
     Read,
     List,
 }
 
-/// The disks of the servers that preload the library.
+/// Controls the disk delays of the servers that preload the library.
 pub struct Disks(TempDir);
 
 impl Disks {
@@ -123,24 +124,24 @@ impl Disks {
         self.0.path().join("disk.so")
     }
 
-    /// The options of a server that has such a disk.
-    pub fn server(&self) -> ServerOptions {
-        ServerOptions::default().variable("LD_PRELOAD", self.library().to_str().unwrap())
+    /// Server options that preload the library.
+    pub fn server_options(&self) -> ServerOptions {
+        ServerOptions::default().env("LD_PRELOAD", self.library().to_str().unwrap())
     }
 
-    /// Delays each such call of a process, including those in progress.
-    pub fn slow_down(&self, pid: u32, call: Call, delay: Duration) {
+    /// Delays each system call of this class in a process, including calls in progress.
+    pub fn slow_down(&self, pid: u32, call: Syscall, delay: Duration) {
         let path = self.0.path().join(format!("{pid}.{call:?}"));
         let mut options = File::options();
         let file = options.create(true).append(true).open(path).unwrap();
         file.set_len(delay.as_millis() as u64).unwrap();
     }
 
-    pub fn hang(&self, pid: u32, call: Call) {
-        self.slow_down(pid, call, HANG);
+    pub fn hang(&self, pid: u32, call: Syscall) {
+        self.slow_down(pid, call, HANG_DELAY);
     }
 
-    pub fn repair(&self, pid: u32, call: Call) {
+    pub fn repair(&self, pid: u32, call: Syscall) {
         self.slow_down(pid, call, Duration::ZERO);
     }
 }

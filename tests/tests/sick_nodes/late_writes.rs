@@ -1,4 +1,4 @@
-//! A write that its client has given up, or whose outcome was unknown, never overwrites a later acknowledged one.
+//! A write that its client has abandoned, or whose outcome was unknown, never overwrites a later acknowledged write.
 
 use std::fs;
 use std::io::Write as _;
@@ -12,55 +12,55 @@ use trilith_tests::client::encode;
 use trilith_tests::process::signal;
 use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
 
-use super::nodes::Nodes;
+use super::fixture::Nodes;
 use super::*;
 use crate::cluster_faults::proxies::Proxies;
 
-/// Longer than the gap between ticks by which a process notices that it was suspended.
+/// Longer than the gap between ticks from which a process detects that it was suspended.
 const FREEZE: Duration = Duration::from_secs(2);
-/// Longer than a change of users waits for a leader, or is retried.
+/// Longer than the time for which an ACL change waits for a leader, or is retried.
 const LONG_FREEZE: Duration = Duration::from_secs(6);
 
-/// In cluster mode, every node leads some of this many keys.
+/// Enough keys that every node leads some of them in cluster mode.
 const KEYS: usize = 25;
 
-/// The ways to write a value. A test uses each for several keys.
+/// The kinds of write under test. A test uses each for several keys.
 #[derive(Clone, Copy)]
-enum Write {
+enum WriteKind {
     Set,
     Transaction,
     Script,
     Push,
-    /// It would take the new value out of its queue.
+    /// A late pop would remove the new value from the list.
     BlockingPop,
 }
 
-/// A key, and how it is written.
-struct Target(String, Write);
+/// A key, and the kind of write that is sent to it.
+struct Target(String, WriteKind);
 
 impl Target {
     fn all(round: &str) -> Vec<Self> {
         let writes = [
-            Write::Set,
-            Write::Transaction,
-            Write::Script,
-            Write::Push,
-            Write::BlockingPop,
+            WriteKind::Set,
+            WriteKind::Transaction,
+            WriteKind::Script,
+            WriteKind::Push,
+            WriteKind::BlockingPop,
         ];
         let numbered = writes.into_iter().cycle().zip(0..KEYS);
         Vec::from_iter(numbered.map(|(write, number)| Self(format!("{round}-{number}"), write)))
     }
 
-    /// Sends the write of the old value. Returns how many replies it has.
+    /// Sends the write of the old value. Returns a range with one element per expected reply.
     fn send_old(&self, client: &mut Client) -> Range<usize> {
         let key = self.0.as_str();
         let script = "return redis.call('SET', KEYS[1], 'paid')";
         let commands = match self.1 {
-            Write::Set => vec![vec!["SET", key, "paid"]],
-            Write::Transaction => vec![vec!["MULTI"], vec!["SET", key, "paid"], vec!["EXEC"]],
-            Write::Script => vec![vec!["EVAL", script, "1", key]],
-            Write::Push => vec![vec!["RPUSH", key, "paid"]],
-            Write::BlockingPop => vec![vec!["BLPOP", key, "1"]],
+            WriteKind::Set => vec![vec!["SET", key, "paid"]],
+            WriteKind::Transaction => vec![vec!["MULTI"], vec!["SET", key, "paid"], vec!["EXEC"]],
+            WriteKind::Script => vec![vec!["EVAL", script, "1", key]],
+            WriteKind::Push => vec![vec!["RPUSH", key, "paid"]],
+            WriteKind::BlockingPop => vec![vec!["BLPOP", key, "1"]],
         };
         let bytes = Vec::from_iter(commands.iter().flat_map(|command| encode(command)));
         client.send(&bytes).unwrap();
@@ -69,7 +69,7 @@ impl Target {
 
     fn new_write(&self) -> String {
         let command = match self.1 {
-            Write::Push | Write::BlockingPop => "RPUSH",
+            WriteKind::Push | WriteKind::BlockingPop => "RPUSH",
             _ => "SET",
         };
         format!("{command} {} shipped", self.0)
@@ -78,14 +78,14 @@ impl Target {
     #[track_caller]
     fn assert_new(&self, nodes: &Nodes, node: usize) {
         let read = match self.1 {
-            Write::Push | Write::BlockingPop => format!("LINDEX {} -1", self.0),
+            WriteKind::Push | WriteKind::BlockingPop => format!("LINDEX {} -1", self.0),
             _ => format!("GET {}", self.0),
         };
         assert_eq!(nodes.retry(node, &read), Reply::bulk("shipped"), "{read}");
     }
 }
 
-/// One connection for each target, all of which the node has accepted.
+/// Opens one connection for each target, and waits until the node has accepted each.
 fn connect_all(nodes: &Nodes, node: usize) -> Vec<Client> {
     let connect = |_| {
         let mut client = nodes.connect(node).unwrap();
@@ -96,33 +96,33 @@ fn connect_all(nodes: &Nodes, node: usize) -> Vec<Client> {
 }
 
 /// Sends the old writes, and closes the connections.
-fn give_up(targets: &[Target], clients: impl IntoIterator<Item = Client>) {
+fn abandon_writes(targets: &[Target], clients: impl IntoIterator<Item = Client>) {
     for (target, mut client) in targets.iter().zip(clients) {
         target.send_old(&mut client);
     }
 }
 
 /// Sends more than the socket of a frozen node holds, so that the end of the stream waits in the client's kernel.
-fn give_up_long_pipeline(nodes: &Nodes, node: usize, first: Write) -> Target {
+fn abandon_long_pipeline(nodes: &Nodes, node: usize, first: WriteKind) -> Target {
     let target = Target(format!("long-{node}-{}", first as u8), first);
     let mut client = nodes.connect(node).unwrap();
     target.send_old(&mut client);
     let (mut stream, _) = client.split();
     stream.set_nonblocking(true).unwrap();
-    // The node waits for a retransmission only within a request, so these are long.
+    // The node waits for a retransmission only in the middle of a request, so make the requests long.
     let write = encode(&["SET", &target.0, &"paid".repeat(25_000)]);
     while stream.write_all(&write).is_ok() {}
     target
 }
 
-/// Waits until a node has dealt with all earlier connections, and checks the targets.
+/// Waits until a node has closed all earlier connections, and asserts that each target has its new value.
 #[track_caller]
 fn assert_not_overwritten<'a>(
     nodes: &Nodes,
     node: usize,
     targets: impl IntoIterator<Item = &'a Target>,
 ) {
-    await_that("the end of the old connections", || {
+    wait_for("the end of the old connections", || {
         text(nodes.retry(node, "CLIENT LIST")).lines().count() == 1
     });
     nodes.await_health();
@@ -132,29 +132,30 @@ fn assert_not_overwritten<'a>(
     }
 }
 
-fn freeze(nodes: &Nodes, node: usize) {
+fn check_freeze(nodes: &Nodes, node: usize) {
     let [open, queued] = ["open", "queued"].map(|round| Target::all(&format!("{round}-{node}")));
-    let (clients, mut patient) = (connect_all(nodes, node), nodes.connect(node).unwrap());
+    let (clients, mut waiting_client) = (connect_all(nodes, node), nodes.connect(node).unwrap());
     nodes.pause(node).unwrap();
-    give_up(&open, clients);
+    abandon_writes(&open, clients);
     // These connections wait in the listen queue.
-    give_up(&queued, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
-    let long = [Write::Set, Write::BlockingPop].map(|it| give_up_long_pipeline(nodes, node, it));
-    patient.send(b"SET patient waited\r\n").unwrap();
+    abandon_writes(&queued, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
+    let long = [WriteKind::Set, WriteKind::BlockingPop]
+        .map(|kind| abandon_long_pipeline(nodes, node, kind));
+    waiting_client.send(b"SET patient waited\r\n").unwrap();
     sleep(FREEZE);
     nodes.await_writable(2);
     for target in open.iter().chain(&queued).chain(&long) {
         nodes.retry(2, &target.new_write());
     }
     nodes.resume(node).unwrap();
-    // A former leader may append the write before it learns of its successor.
-    let reply = text(patient.receive().unwrap());
+    // A former leader may append the write before it discovers that it was deposed.
+    let reply = text(waiting_client.receive().unwrap());
     assert!(reply == "OK" || reply.starts_with("UNKNOWN"), "{reply}");
-    drop(patient);
+    drop(waiting_client);
     assert_not_overwritten(nodes, node, open.iter().chain(&queued).chain(&long));
 }
 
-/// Commands that set a user's password, or the result of a function, to this.
+/// Commands that change the cluster map: they set a user's password, and a function's result, to `value`.
 fn map_changes(value: &str) -> [Vec<u8>; 2] {
     let code = format!(
         "#!lua name=orders\nredis.register_function('state', function() return '{value}' end)"
@@ -166,9 +167,9 @@ fn map_changes(value: &str) -> [Vec<u8>; 2] {
     ]
 }
 
-/// Sends one of these to the last node until it succeeds.
+/// Retries a cluster map change on the last node until it succeeds.
 fn await_change(nodes: &Nodes, change: &[u8]) {
-    await_that("the change", || {
+    wait_for("the change", || {
         let mut client = nodes.connect(2).unwrap();
         client.send(change).unwrap();
         !matches!(client.receive().unwrap(), Reply::Error(_))
@@ -176,7 +177,7 @@ fn await_change(nodes: &Nodes, change: &[u8]) {
 }
 
 #[test]
-fn changes_of_users_and_functions_that_were_given_up_are_dropped() {
+fn abandoned_user_and_function_changes_are_dropped() {
     let nodes = Nodes::start(Mode::Standalone, 3);
     nodes.pause(1).unwrap();
     let password = encode(&["CONFIG", "SET", "requirepass", "paid"]);
@@ -198,7 +199,7 @@ fn changes_of_users_and_functions_that_were_given_up_are_dropped() {
     assert_eq!(nodes.retry(2, "FCALL state 0"), Reply::bulk("shipped"));
 }
 
-/// The change follows the transaction's read, which waits for the leader when the freeze begins.
+/// The ACL change follows the transaction's read, which is waiting for the leader when the freeze begins.
 #[test]
 fn a_transaction_that_a_freeze_interrupts_does_not_change_users_afterwards() {
     let nodes = Nodes::start(Mode::Standalone, 3);
@@ -219,7 +220,7 @@ fn a_transaction_that_a_freeze_interrupts_does_not_change_users_afterwards() {
 }
 
 #[test]
-fn a_change_of_users_that_waits_for_a_leader_does_not_outlast_a_freeze() {
+fn an_acl_change_waiting_for_a_leader_is_dropped_after_a_freeze() {
     let mut nodes = Nodes::start(Mode::Standalone, 3);
     for node in [0, 2] {
         nodes.configure(node).kill(node).unwrap();
@@ -227,7 +228,7 @@ fn a_change_of_users_that_waits_for_a_leader_does_not_outlast_a_freeze() {
     nodes.await_readiness(1, "no majority");
     let mut client = nodes.connect(1).unwrap();
     client.send(b"ACL SETUSER app on\r\n").unwrap();
-    // The change passes the check for a hang-up, and begins to wait.
+    // Let the change pass the check for a closed connection, and start waiting.
     sleep(Duration::from_millis(500));
     nodes.pause(1).unwrap();
     drop(client);
@@ -243,21 +244,21 @@ fn a_change_of_users_that_waits_for_a_leader_does_not_outlast_a_freeze() {
 }
 
 #[test]
-fn writes_that_were_given_up_during_a_freeze_are_dropped() {
+fn writes_abandoned_during_a_freeze_are_dropped() {
     in_both_modes(|mode| {
         let nodes = Nodes::start(mode, 3);
         // In standalone mode these are a follower and the leader.
-        freeze(&nodes, 1);
-        freeze(&nodes, 0);
+        check_freeze(&nodes, 1);
+        check_freeze(&nodes, 0);
     });
 }
 
 #[test]
-fn writes_that_were_given_up_during_a_slow_start_are_dropped() {
+fn writes_abandoned_during_a_slow_start_are_dropped() {
     let (mut nodes, targets) = (Nodes::start(Mode::Standalone, 3), Target::all("queued"));
     nodes.configure(1).stop(1).unwrap();
-    // The node opens its port, and then waits for this file.
-    let (file, address) = (nodes.data(1).join("sightings.json"), nodes.address(1));
+    // The node opens its port, and then blocks on reading this file, which is replaced by a FIFO.
+    let (file, address) = (nodes.data_dir(1).join("sightings.json"), nodes.address(1));
     let contents = fs::read(&file).unwrap();
     fs::remove_file(&file).unwrap();
     assert!(
@@ -272,8 +273,8 @@ fn writes_that_were_given_up_during_a_slow_start_are_dropped() {
     let signal_peers = |name| peers.iter().for_each(|&pid| signal(pid, name).unwrap());
     thread::scope(|scope| {
         scope.spawn(|| nodes.restart(1));
-        let connect = |_| await_some("the port", PATIENCE, || Client::connect(address).ok());
-        give_up(&targets, (0..KEYS).map(connect).map(Result::unwrap));
+        let connect = |_| poll_for("the port", TIMEOUT, || Client::connect(address).ok());
+        abandon_writes(&targets, (0..KEYS).map(connect).map(Result::unwrap));
         sleep(FREEZE);
         for target in &targets {
             let reply = call(&mut other, &target.new_write());
@@ -288,7 +289,7 @@ fn writes_that_were_given_up_during_a_slow_start_are_dropped() {
     assert_not_overwritten(&nodes, 1, &targets);
 }
 
-/// Sends the old writes at once, and returns how many had an unknown outcome.
+/// Sends all old writes before reading any reply, and returns how many had an unknown outcome.
 fn count_unknown(targets: &[Target], mut clients: Vec<Client>) -> usize {
     let send = |(target, client): (&Target, &mut Client)| target.send_old(client);
     let counts = Vec::from_iter(targets.iter().zip(&mut clients).map(send));
@@ -300,27 +301,29 @@ fn count_unknown(targets: &[Target], mut clients: Vec<Client>) -> usize {
     outcomes.filter(|&is_unknown| is_unknown).count()
 }
 
-/// The proxies deliver what they have held back when the partition ends. Returns whether any write was in flight.
-fn partition(nodes: &Nodes, proxies: &Proxies, node: usize, round: usize) -> bool {
-    let [unknown, closed] = ["unknown", "closed"].map(|it| Target::all(&format!("{it}-{round}")));
+/// Partitions a node, and checks that the writes that the proxies deliver after the partition overwrite nothing. Returns
+/// whether any write was in flight.
+fn check_partition(nodes: &Nodes, proxies: &Proxies, node: usize, round: usize) -> bool {
+    let [unknown, closed] =
+        ["unknown", "closed"].map(|label| Target::all(&format!("{label}-{round}")));
     let clients = connect_all(nodes, node);
     proxies.cut(node);
     let count = count_unknown(&unknown, clients);
     nodes.await_readiness(node, "no majority");
     nodes.await_writable(2);
-    // These wait for a leader, which the node finds before their time is up.
-    give_up(&closed, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
+    // These writes wait for a leader, which the node finds before they time out.
+    abandon_writes(&closed, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
     sleep(Duration::from_millis(500));
     for target in unknown.iter().chain(&closed) {
         nodes.retry(2, &target.new_write());
     }
-    proxies.mend();
+    proxies.heal();
     assert_not_overwritten(nodes, node, unknown.iter().chain(&closed));
     count > 0
 }
 
 #[test]
-fn writes_that_a_partition_has_held_back_do_not_overtake_later_ones() {
+fn writes_delayed_by_a_partition_do_not_overwrite_later_ones() {
     in_both_modes(|mode| {
         let proxies = Proxies::new(3).unwrap();
         let server = ServerOptions::default().appendfsync("everysec");
@@ -330,14 +333,14 @@ fn writes_that_a_partition_has_held_back_do_not_overtake_later_ones() {
         for node in if is_long() { &[1, 0][..] } else { &[1] } {
             // On a busy machine, the node may notice the partition before the writes arrive.
             let mut attempts = rounds.by_ref().take(3);
-            assert!(attempts.any(|round| partition(&nodes, &proxies, *node, round)));
+            assert!(attempts.any(|round| check_partition(&nodes, &proxies, *node, round)));
         }
     });
 }
 
-/// As `nc` does at the end of its input.
+/// `nc` half-closes its connection at the end of its input.
 #[test]
-fn a_client_that_closes_its_side_gets_the_replies_of_a_healthy_node() {
+fn a_half_closed_client_gets_its_replies_from_a_healthy_node() {
     let nodes = Nodes::start(Mode::Standalone, 3);
     let is_served = |node: usize| {
         let mut client = nodes.connect(node).unwrap();
@@ -348,6 +351,6 @@ fn a_client_that_closes_its_side_gets_the_replies_of_a_healthy_node() {
     };
     // A process that a busy machine has not scheduled for a second counts as suspended.
     for node in 0..3 {
-        await_that("ten replies in a row", || (0..10).all(|_| is_served(node)));
+        wait_for("ten replies in a row", || (0..10).all(|_| is_served(node)));
     }
 }

@@ -1,4 +1,4 @@
-//! Old copies of data directories: at a member's address they catch up, and elsewhere they do not start.
+//! Stale copies of data directories: at the member's own address they catch up, and elsewhere they fail to start.
 
 use std::fs;
 use std::io;
@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use trilith_tests::ports::cluster_port;
 use trilith_tests::{Reply, Server};
 
+use super::fixture::Nodes;
 use super::load::Load;
-use super::nodes::Nodes;
 use super::*;
-use crate::archive::live::copy;
+use crate::archive::live::copy_dir;
 
 /// Copies a node's directory while the node is stopped, and starts the node again.
 fn copy_stopped(nodes: &mut Nodes, node: usize, name: &str) -> PathBuf {
     let path = nodes.directory.path().join(name);
     nodes.stop(node).unwrap();
-    copy(&nodes.data(node), &path).unwrap();
+    copy_dir(&nodes.data_dir(node), &path).unwrap();
     nodes.restart(node);
     nodes.await_health();
     path
@@ -26,26 +26,26 @@ fn copy_stopped(nodes: &mut Nodes, node: usize, name: &str) -> PathBuf {
 fn snapshot(nodes: &Nodes, node: usize, name: &str) -> PathBuf {
     let path = nodes.directory.path().join(name);
     nodes.pause(node).unwrap();
-    await_that("a copy", || {
+    wait_for("a copy", || {
         let _absent = fs::remove_dir_all(&path);
-        copy(&nodes.data(node), &path).is_ok()
+        copy_dir(&nodes.data_dir(node), &path).is_ok()
     });
     nodes.resume(node).unwrap();
     path
 }
 
-/// Waits until the other members have seen a node store more writes. It reports them with its next heartbeats.
-fn move_on(nodes: &Nodes, load: &Load) {
+/// Waits until a node has stored more writes, and its heartbeats have reported them to the other members.
+fn await_more_writes(nodes: &Nodes, load: &Load) {
     for _ in 0..5 {
         load.await_progress(&nodes.running());
     }
 }
 
 fn restore(nodes: &mut Nodes, load: &Load, node: usize, old: &Path) {
-    move_on(nodes, load);
+    await_more_writes(nodes, load);
     nodes.kill(node).unwrap();
-    fs::remove_dir_all(nodes.data(node)).unwrap();
-    fs::rename(old, nodes.data(node)).unwrap();
+    fs::remove_dir_all(nodes.data_dir(node)).unwrap();
+    fs::rename(old, nodes.data_dir(node)).unwrap();
     nodes.restart(node);
     nodes.await_log(node, "this data directory is an older copy");
     assert_eq!(nodes.metric(node, "rolled_back"), 1);
@@ -54,7 +54,7 @@ fn restore(nodes: &mut Nodes, load: &Load, node: usize, old: &Path) {
 }
 
 #[test]
-fn a_node_that_is_restored_from_an_old_copy_says_so_and_catches_up() {
+fn a_node_restored_from_an_old_copy_reports_the_rollback_and_catches_up() {
     in_both_modes(|mode| {
         let mut nodes = Nodes::start(mode, 3);
         let load = Load::start(&nodes);
@@ -70,22 +70,23 @@ fn a_node_that_is_restored_from_an_old_copy_says_so_and_catches_up() {
     });
 }
 
-/// The members would remember a start that the directory lacks, and take it for an older copy next time.
+/// Otherwise the other members would record a start that the directory lacks, and later treat the directory as an older
+/// copy.
 #[test]
 fn a_node_that_cannot_record_its_start_does_not_run() {
     let mut nodes = Nodes::start(Mode::Standalone, 3);
     nodes.stop(1).unwrap();
-    let draft = nodes.data(1).join("lineage.new");
-    fs::create_dir(&draft).unwrap();
+    let temporary = nodes.data_dir(1).join("lineage.new");
+    fs::create_dir(&temporary).unwrap();
     let output = nodes.configure(1).restart(1).unwrap_err().to_string();
     assert!(output.contains("recording this start"), "{output}");
-    fs::remove_dir(&draft).unwrap();
+    fs::remove_dir(&temporary).unwrap();
     nodes.restart(1);
     nodes.await_health();
     assert_undisturbed(&nodes);
 }
 
-/// Starts a server on a copy, at an address of its own.
+/// Starts a server on a copied data directory, at a new address.
 fn start_copy(nodes: &Nodes, path: &Path) -> io::Result<Server> {
     nodes.options.clone().in_cluster().start(path)
 }
@@ -95,7 +96,7 @@ fn start_copy(nodes: &Nodes, path: &Path) -> io::Result<Server> {
 pub fn await_failure(started: io::Result<Server>) -> String {
     match started {
         Ok(mut server) => {
-            let status = server.await_exit(PATIENCE).unwrap();
+            let status = server.await_exit(TIMEOUT).unwrap();
             assert_eq!(status.code(), Some(1), "{}", server.output());
             server.output()
         }
@@ -103,7 +104,7 @@ pub fn await_failure(started: io::Result<Server>) -> String {
     }
 }
 
-/// Asserts that the running nodes list all members at their addresses, and have not been told of a rollback.
+/// Asserts that the running nodes list all members at their addresses, report no rollback, and accept writes.
 #[track_caller]
 fn assert_undisturbed(nodes: &Nodes) {
     for node in nodes.running() {
@@ -123,7 +124,7 @@ fn a_copy_that_starts_elsewhere_exits_with_advice_but_the_original_may_move() {
         let load = Load::start(&nodes);
         let stopped = copy_stopped(&mut nodes, 1, "stopped");
         let running = snapshot(&nodes, 0, "running");
-        move_on(&nodes, &load);
+        await_more_writes(&nodes, &load);
         let copies = [1, 0].map(|node| start_copy(&nodes, [&running, &stopped][node]));
         for (node, started) in [1, 0].into_iter().zip(copies) {
             let (output, id) = (await_failure(started), nodes.id(node));
@@ -140,11 +141,11 @@ fn a_copy_that_starts_elsewhere_exits_with_advice_but_the_original_may_move() {
         assert!(output.contains(&cause), "{output}");
         assert_undisturbed(&nodes);
 
-        nodes.configure(1).restart_elsewhere(1).unwrap();
+        nodes.configure(1).restart_on_new_port(1).unwrap();
         nodes.await_health();
-        // The new address is a change of the map, which each member applies in its own time.
+        // The new address is a cluster map change, which each member applies asynchronously.
         let (id, address) = (nodes.id(1), nodes.address(1).to_string());
-        await_that("the new address at every member", || {
+        wait_for("the new address at every member", || {
             (0..3).all(|node| nodes.member(node, id).unwrap()["address"] == address)
         });
         assert_undisturbed(&nodes);
@@ -152,23 +153,23 @@ fn a_copy_that_starts_elsewhere_exits_with_advice_but_the_original_may_move() {
     });
 }
 
-/// As when pods are given each other's addresses.
+/// This happens when pods are given each other's addresses.
 #[test]
-fn a_member_at_the_former_address_of_another_is_not_taken_for_its_replacement() {
+fn a_member_at_another_members_old_address_is_not_treated_as_its_replacement() {
     let mut nodes = Nodes::start(Mode::Standalone, 3);
     nodes.stop(1).unwrap();
     nodes.stop(2).unwrap();
     let options = nodes.options.clone().port(nodes.address(2).port());
-    let moved = options.start(&nodes.data(1)).unwrap();
-    await_that("the readiness of the member", || {
+    let moved = options.start(&nodes.data_dir(1)).unwrap();
+    wait_for("the readiness of the member", || {
         let status = text(call(&mut moved.connect().unwrap(), "RING STATUS"));
         serde_json::from_str::<serde_json::Value>(&status).unwrap()["condition"] == "ready"
     });
 }
 
-/// As when a staging system is made from snapshots of the production volumes, and told of its own nodes.
+/// Models a staging cluster that is created from snapshots of the production volumes, with `--join` set to its own nodes.
 #[test]
-fn copies_of_all_nodes_do_not_harm_the_original_cluster() {
+fn copies_of_all_nodes_do_not_affect_the_original_cluster() {
     in_standalone_or_both(|mode| {
         let mut nodes = Nodes::start(mode, 3);
         let load = Load::start(&nodes);
@@ -177,16 +178,17 @@ fn copies_of_all_nodes_do_not_harm_the_original_cluster() {
         let join = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
         let options = nodes.options.clone().arguments(["--join", &join]);
         let copies = [0, 1, 2].map(|node| options.clone().port(ports[node]).start(&paths[node]));
-        // Copies that find each other before a member has judged them form a cluster of their own.
+        // Copies that find each other before an original member detects them form a separate cluster.
         for copy in copies.iter().flatten() {
-            await_that("the end of a copy, or a write", || {
+            wait_for("a copy to exit or to accept a write", || {
                 let reply = copy
                     .connect()
-                    .and_then(|mut it| it.call(&["SET", "staging", "1"]));
-                reply.is_ok_and(|it| it == Reply::ok()) || copy.output().contains("copy of node")
+                    .and_then(|mut client| client.call(&["SET", "staging", "1"]));
+                reply.is_ok_and(|reply| reply == Reply::ok())
+                    || copy.output().contains("copy of node")
             });
         }
-        // A member that starts knows only what it has stored.
+        // A restarted member has only its persisted state.
         nodes.kill(0).unwrap();
         nodes.restart(0);
         nodes.await_health();

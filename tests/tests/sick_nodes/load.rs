@@ -1,4 +1,4 @@
-//! Clients that write new keys at every node, and remember which writes were acknowledged.
+//! Background clients that write new keys through every node, and record the acknowledged writes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply};
 
-use super::nodes::Nodes;
-use super::{PATIENCE, await_that};
+use super::fixture::Nodes;
+use super::{TIMEOUT, wait_for};
 
-/// The pause between a client's writes. Several clusters share a small machine.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The pause between a client's writes, because several clusters share a small machine.
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 pub struct Load(Arc<State>);
 
@@ -44,7 +44,7 @@ impl Load {
     pub fn await_progress(&self, nodes: &[usize]) {
         let count = |node: usize| self.0.acknowledged[node].lock().unwrap().len();
         let targets = Vec::from_iter(nodes.iter().map(|&node| (node, count(node) + 10)));
-        await_that(&format!("writes at the nodes {nodes:?}"), || {
+        wait_for(&format!("writes at the nodes {nodes:?}"), || {
             targets.iter().all(|&(node, target)| count(node) >= target)
         });
     }
@@ -61,7 +61,7 @@ impl Load {
                 let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
                 (client.pipeline(&gets).ok()).filter(|replies| !replies.iter().any(is_error))
             };
-            let values = await_some("reads", PATIENCE, read).unwrap();
+            let values = poll_for("reads", TIMEOUT, read).unwrap();
             for (key, value) in keys.iter().zip(values) {
                 assert_eq!(value, Reply::bulk(key), "{key} is lost at node {node}");
             }
@@ -73,10 +73,13 @@ impl State {
     fn write(&self, node: usize, address: SocketAddr) {
         let mut client = None;
         for number in (0_u64..).take_while(|_| !self.is_stopped.load(Relaxed)) {
-            sleep(PAUSE);
+            sleep(WRITE_INTERVAL);
             client = client.or_else(|| Client::connect(address).ok());
             let key = format!("load-{node}-{number}");
-            match client.as_mut().map(|it| it.call(&["SET", &key, &key])) {
+            match client
+                .as_mut()
+                .map(|connection| connection.call(&["SET", &key, &key]))
+            {
                 Some(Ok(reply)) if reply == Reply::ok() => {
                     self.acknowledged[node].lock().unwrap().push(key);
                 }

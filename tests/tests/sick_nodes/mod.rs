@@ -1,14 +1,15 @@
-//! Nodes that fail without dying: disks hang, processes freeze, single links drop, and volumes come back empty or old.
+//! Nodes that fail without exiting: disks hang, processes freeze, single links drop, and volumes are restored empty or
+//! stale.
 //!
 //! A test waits for conditions and asserts no durations, so a busy machine only slows it down. The variations that take
 //! longest run only with `TRILITH_LONG=1`.
 #![cfg(target_os = "linux")]
 
 mod disks;
+mod fixture;
 mod late_writes;
 mod lineage;
 mod load;
-mod nodes;
 mod readiness;
 mod replacement;
 mod stalls;
@@ -16,10 +17,10 @@ mod stalls;
 use std::thread;
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
@@ -50,24 +51,24 @@ fn in_standalone_or_both(scenario: impl Fn(Mode) + Sync) {
 }
 
 #[track_caller]
-fn await_that(what: &str, mut holds: impl FnMut() -> bool) {
-    await_some(what, PATIENCE, || holds().then_some(())).unwrap();
+fn wait_for(description: &str, mut condition: impl FnMut() -> bool) {
+    poll_for(description, TIMEOUT, || condition().then_some(())).unwrap();
 }
 
-/// Asserts that something holds throughout a period.
+/// Asserts that the condition holds throughout the period.
 #[track_caller]
-fn assert_throughout(what: &str, period: Duration, mut holds: impl FnMut() -> bool) {
-    let violation = await_some(what, period, || (!holds()).then_some(()));
-    assert!(violation.is_err(), "it does not hold that {what}");
+fn assert_throughout(description: &str, period: Duration, mut condition: impl FnMut() -> bool) {
+    let violation = poll_for(description, period, || (!condition()).then_some(()));
+    assert!(violation.is_err(), "it does not hold that {description}");
 }
 
-fn words(line: &str) -> Vec<&str> {
+fn split_args(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
 #[track_caller]
 fn call(client: &mut Client, line: &str) -> Reply {
-    client.call(&words(line)).unwrap()
+    client.call(&split_args(line)).unwrap()
 }
 
 #[track_caller]

@@ -1,15 +1,15 @@
-//! `/readyz`, Sentinel's replies and the right to lead all follow a node's health.
+//! `/readyz`, Sentinel's replies and eligibility for leadership all reflect a node's health.
 
 use std::time::{Duration, Instant};
 
 use trilith_tests::{ClusterOptions, Reply, ServerOptions};
 
-use super::disks::{Call, Disks};
-use super::nodes::Nodes;
+use super::disks::{Disks, Syscall};
+use super::fixture::Nodes;
 use super::*;
 use crate::cluster_faults::proxies::Proxies;
 
-/// The flags that the Sentinel of `node` gives to that of `other`.
+/// The flags that the Sentinel of `node` reports for the Sentinel of `other`.
 fn flags(nodes: &Nodes, node: usize, other: usize) -> Option<String> {
     let Reply::Array(sentinels) = nodes.sentinel(node, "SENTINELS") else {
         return None;
@@ -26,21 +26,21 @@ fn flags(nodes: &Nodes, node: usize, other: usize) -> Option<String> {
 }
 
 #[track_caller]
-fn await_flags(nodes: &Nodes, node: usize, other: usize, wanted: &str) {
-    await_that(wanted, || {
-        flags(nodes, node, other).is_some_and(|it| it == wanted)
+fn await_flags(nodes: &Nodes, node: usize, other: usize, expected: &str) {
+    wait_for(expected, || {
+        flags(nodes, node, other).is_some_and(|actual| actual == expected)
     });
 }
 
 #[track_caller]
-fn await_quorum(nodes: &Nodes, node: usize, start: &str) {
-    await_that(start, || {
-        text(nodes.sentinel(node, "CKQUORUM")).starts_with(start)
+fn await_quorum(nodes: &Nodes, node: usize, prefix: &str) {
+    wait_for(prefix, || {
+        text(nodes.sentinel(node, "CKQUORUM")).starts_with(prefix)
     });
 }
 
 #[test]
-fn a_follower_that_is_cut_off_from_the_leader_alone_turns_unready() {
+fn a_follower_cut_off_from_only_the_leader_becomes_unready() {
     let proxies = Proxies::new(3).unwrap();
     let server = ServerOptions::default().appendfsync("everysec");
     let cluster = ClusterOptions::default().machines(proxies.machines());
@@ -55,13 +55,13 @@ fn a_follower_that_is_cut_off_from_the_leader_alone_turns_unready() {
         nodes.await_readiness(node, "ready");
         nodes.await_writable(node);
     }
-    proxies.mend();
+    proxies.heal();
     nodes.await_health();
     nodes.await_writable(1);
     await_flags(&nodes, 2, 1, "sentinel");
 }
 
-/// In cluster mode both ends of the link lead ranges that the other needs.
+/// In cluster mode, each end of the link leads ranges that the other end replicates.
 #[test]
 fn the_node_that_reaches_both_ends_of_a_broken_link_stays_ready() {
     let proxies = Proxies::new(3).unwrap();
@@ -74,11 +74,11 @@ fn the_node_that_reaches_both_ends_of_a_broken_link_stays_ready() {
     }
     nodes.await_readiness(2, "ready");
     nodes.await_writable(2);
-    proxies.mend();
+    proxies.heal();
     nodes.await_health();
 }
 
-/// Scales six nodes down to three, which are no majority of the members.
+/// Scales six nodes down to three, which are not a majority of the members.
 #[test]
 fn drained_and_removed_nodes_are_unready_and_the_others_stay_ready() {
     in_standalone_or_both(|mode| {
@@ -90,11 +90,11 @@ fn drained_and_removed_nodes_are_unready_and_the_others_stay_ready() {
             nodes.await_readiness(node, "drained");
             assert_eq!(nodes.metric(node, "drained"), 1);
         }
-        nodes.await_settled(PATIENCE).unwrap();
+        nodes.await_converged(TIMEOUT).unwrap();
         for node in 3..6 {
             nodes.stop(node).unwrap();
             let is_silent = || nodes.member(0, nodes.id(node)).unwrap()["silent"] == true;
-            await_that("its silence", is_silent);
+            wait_for("the node to be reported as silent", is_silent);
         }
         for node in 0..3 {
             nodes.await_readiness(node, "ready");
@@ -111,11 +111,11 @@ fn drained_and_removed_nodes_are_unready_and_the_others_stay_ready() {
 }
 
 #[test]
-fn a_leader_in_a_crash_loop_waits_for_its_ranges() {
+fn a_crash_looping_node_regains_leadership_only_after_a_delay() {
     in_both_modes(|mode| {
         let mut nodes = Nodes::start(mode, 3);
-        let (led, mut restarted) = (nodes.led_by(0).len(), Instant::now());
-        assert!(led > 0);
+        let (led_count, mut restarted) = (nodes.led_by(0).len(), Instant::now());
+        assert!(led_count > 0);
         for _ in 0..2 {
             nodes.await_health();
             nodes.kill(0).unwrap();
@@ -124,7 +124,9 @@ fn a_leader_in_a_crash_loop_waits_for_its_ranges() {
             nodes.restart(0);
         }
         nodes.await_log(1, "member has failed repeatedly");
-        await_that("its ranges", || nodes.led_by(0).len() >= led);
+        wait_for("the node to lead its ranges again", || {
+            nodes.led_by(0).len() >= led_count
+        });
         assert!(restarted.elapsed() >= Duration::from_secs(5));
         nodes.await_health();
     });
@@ -136,11 +138,11 @@ fn ckquorum_promises_a_failover_only_while_one_is_possible() {
         "OK 3 usable Sentinels. Quorum and failover authorization can be reached";
     const NO_FAILOVER: &str = "OK 2 usable Sentinels. Quorum can be reached, but no other voter";
     let Some(disks) = Disks::new() else { return };
-    let server = disks.server().arguments(["--stall-timeout", "1"]);
+    let server = disks.server_options().arguments(["--stall-timeout", "1"]);
     let mut nodes = Nodes::start_with(Mode::Standalone, 3, server, ClusterOptions::default());
     await_quorum(&nodes, 0, FAILOVER);
 
-    disks.hang(nodes.pid(1), Call::Sync);
+    disks.hang(nodes.pid(1), Syscall::Sync);
     nodes.retry(0, "SET key value");
     await_quorum(&nodes, 0, NO_FAILOVER);
     await_flags(&nodes, 0, 1, "s_down,sentinel");
@@ -148,7 +150,7 @@ fn ckquorum_promises_a_failover_only_while_one_is_possible() {
     await_quorum(&nodes, 0, "NOQUORUM 1 usable");
     await_flags(&nodes, 0, 2, "s_down,sentinel,disconnected");
 
-    disks.repair(nodes.pid(1), Call::Sync);
+    disks.repair(nodes.pid(1), Syscall::Sync);
     await_quorum(&nodes, 0, NO_FAILOVER);
     nodes.restart(2);
     await_quorum(&nodes, 0, FAILOVER);

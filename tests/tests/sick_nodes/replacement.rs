@@ -7,17 +7,17 @@ use std::time::Duration;
 use trilith_tests::Reply;
 use trilith_tests::cluster::trilith;
 
+use super::fixture::Nodes;
 use super::lineage::await_failure;
 use super::load::Load;
-use super::nodes::Nodes;
 use super::*;
 
-/// Kills a node and takes its directory away. Returns its ID and the directory's new path.
-fn lose(nodes: &mut Nodes, node: usize) -> (String, PathBuf) {
+/// Kills a node and moves its data directory away. Returns its ID and the directory's new path.
+fn lose_node(nodes: &mut Nodes, node: usize) -> (String, PathBuf) {
     let id = nodes.id(node).to_owned();
     let path = nodes.directory.path().join(&id);
     nodes.kill(node).unwrap();
-    fs::rename(nodes.data(node), &path).unwrap();
+    fs::rename(nodes.data_dir(node), &path).unwrap();
     (id, path)
 }
 
@@ -34,20 +34,20 @@ fn is_redundant(nodes: &Nodes, dead: &str) -> bool {
 }
 
 #[test]
-fn a_new_node_at_the_address_of_a_silent_member_names_the_step_that_makes_it_ready() {
+fn a_new_node_at_a_dead_members_address_suggests_the_remove_command() {
     in_standalone_or_both(|mode| {
         let mut nodes = Nodes::start(mode, 3);
-        let (dead, _) = lose(&mut nodes, 1);
+        let (dead, _) = lose_node(&mut nodes, 1);
         nodes.configure(1).replace(1).unwrap();
         let body = nodes.await_readiness(1, "replacing");
-        let step = format!("`trilith cluster remove {dead} --yes`");
-        assert!(body.contains(&step), "{body}");
-        nodes.await_log(1, &step);
+        let command = format!("`trilith cluster remove {dead} --yes`");
+        assert!(body.contains(&command), "{body}");
+        nodes.await_log(1, &command);
         assert_eq!(nodes.metric(1, "replacing"), 1);
         let period = Duration::from_secs(if is_long() { 15 } else { 2 });
         assert_throughout("it is not ready", period, || !nodes.is_ready(1));
 
-        await_that("the removal", || {
+        wait_for("the removal", || {
             let output = nodes.trilith(0, &["remove", &dead, "--yes"]).unwrap();
             output.status.success()
         });
@@ -66,9 +66,9 @@ fn all_nodes_are_replaced_in_turn_by_empty_ones_under_load() {
         let load = Load::start(&nodes);
         let mut lost = Vec::new();
         for node in 0..3 {
-            lost.push(lose(&mut nodes, node));
+            lost.push(lose_node(&mut nodes, node));
             nodes.configure(node).replace(node).unwrap();
-            // Had the previous node been ready too early, the two others would be no majority.
+            // If the previous node had reported ready too early, the other two would not form a quorum.
             nodes.await_writable((node + 1) % 3);
             load.await_progress(&[(node + 1) % 3, (node + 2) % 3]);
             nodes.await_readiness(node, "ready");
@@ -90,7 +90,7 @@ fn all_nodes_are_replaced_in_turn_by_empty_ones_under_load() {
 fn recover_first_key(nodes: &mut Nodes, path: &Path) -> Reply {
     nodes.kill_all().unwrap();
     let server = nodes.options.clone().in_cluster().start(path).unwrap();
-    let read = await_some("a recovery", PATIENCE, || {
+    let read = poll_for("a recovery", TIMEOUT, || {
         trilith(&["recover", "all", "--yes"], &server.address().to_string()).unwrap();
         let reply = server.connect().ok()?.call(&["GET", "first"]).ok()?;
         (!matches!(reply, Reply::Error(_))).then_some(reply)
@@ -104,8 +104,8 @@ fn four_nodes_heal_after_a_kill_and_survive_another() {
         let mut nodes = Nodes::start(mode, 4);
         let load = Load::start(&nodes);
         assert_eq!(nodes.retry(0, "RING REPLACE-AFTER 3"), Reply::ok());
-        let (dead, _) = lose(&mut nodes, 0);
-        await_that("the repair", || is_redundant(&nodes, &dead));
+        let (dead, _) = lose_node(&mut nodes, 0);
+        wait_for("the repair", || is_redundant(&nodes, &dead));
         nodes.await_health();
         assert_eq!(nodes.members(1).len(), 3);
         assert_eq!(nodes.metric(1, "members_replaced"), 1);
@@ -123,7 +123,7 @@ fn four_nodes_heal_after_a_kill_and_survive_another() {
 fn no_member_is_replaced_while_a_second_is_missing() {
     in_standalone_or_both(|mode| {
         let mut nodes = Nodes::start(mode, 5);
-        // The first is no voter of the data range in standalone mode, so that keeps its majority.
+        // In standalone mode, the first node killed is not a voter of the data range, so the range keeps its majority.
         let voters = nodes.replicas(0)[0]["voters"].as_array().unwrap().clone();
         let is_voter = |node: &usize| voters.iter().any(|voter| voter == nodes.id(*node));
         let first = (1..5).find(|node| !is_voter(node)).unwrap();
@@ -135,7 +135,7 @@ fn no_member_is_replaced_while_a_second_is_missing() {
         assert_throughout("five are members", Duration::from_secs(7), has_five);
 
         nodes.restart(first);
-        await_that("the repair", || is_redundant(&nodes, nodes.id(second)));
+        wait_for("the repair", || is_redundant(&nodes, nodes.id(second)));
         assert!(nodes.member(0, nodes.id(first)).is_some());
     });
 }

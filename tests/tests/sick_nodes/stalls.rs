@@ -1,4 +1,4 @@
-//! A node whose disk hangs gives way and recovers by itself. One whose disk is merely slow keeps its ranges.
+//! A node with a hung disk transfers its leaderships and recovers automatically. A node with a merely slow disk keeps them.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use trilith_tests::{ClusterOptions, Reply, ServerOptions};
 
-use super::disks::{Call, Disks};
+use super::disks::{Disks, Syscall};
+use super::fixture::Nodes;
 use super::load::Load;
-use super::nodes::Nodes;
 use super::*;
 use crate::cluster_faults::proxies::Proxies;
 
@@ -34,11 +34,11 @@ fn await_recovery(nodes: &Nodes, node: usize) {
     assert_eq!(nodes.metric(node, "disk_stalled"), 0);
 }
 
-/// Hangs a call on one of three nodes under load.
-fn survive(nodes: &Nodes, load: &Load, disks: &Disks, (node, call): (usize, Call)) {
+/// Hangs a system call on one of three nodes under load, and checks the handover and the recovery.
+fn check_stall(nodes: &Nodes, load: &Load, disks: &Disks, (node, call): (usize, Syscall)) {
     let others = Vec::from_iter((0..3).filter(|&other| other != node));
     disks.hang(nodes.pid(node), call);
-    let action = if call == Call::Sync {
+    let action = if call == Syscall::Sync {
         "sync"
     } else {
         "writing"
@@ -48,15 +48,15 @@ fn survive(nodes: &Nodes, load: &Load, disks: &Disks, (node, call): (usize, Call
         nodes.await_writable(other);
         nodes.await_readiness(other, "ready");
     }
-    // Replies do not wait for syncs by default, so writes could also go on under the old leader.
+    // By default replies do not wait for fsync, so successful writes do not prove that leadership has moved.
     let ranges = nodes.replicas(others[0]).len();
-    let led = || {
+    let led_count = || {
         others
             .iter()
-            .map(|&it| nodes.led_by(it).len())
+            .map(|&peer| nodes.led_by(peer).len())
             .sum::<usize>()
     };
-    await_that("the handover", || led() == ranges);
+    wait_for("the handover", || led_count() == ranges);
     load.await_progress(&others);
     load.verify(nodes, others[0]);
     disks.repair(nodes.pid(node), call);
@@ -65,53 +65,59 @@ fn survive(nodes: &Nodes, load: &Load, disks: &Disks, (node, call): (usize, Call
     load.verify(nodes, node);
 }
 
-/// Node 0 is the leader in standalone mode, and node 1 a follower.
-fn survive_in_both_modes(server: impl Fn(ServerOptions) -> ServerOptions + Sync, call: Call) {
+/// Runs `check_stall` on node 0, which leads in standalone mode, and in that mode also on the follower, node 1.
+fn check_stall_in_both_modes(
+    server: impl Fn(ServerOptions) -> ServerOptions + Sync,
+    call: Syscall,
+) {
     let Some(disks) = Disks::new() else { return };
     in_both_modes(|mode| {
-        let nodes = start(mode, 3, server(disks.server()));
+        let nodes = start(mode, 3, server(disks.server_options()));
         let load = Load::start(&nodes);
-        survive(&nodes, &load, &disks, (0, call));
+        check_stall(&nodes, &load, &disks, (0, call));
         if mode == Mode::Standalone {
-            survive(&nodes, &load, &disks, (1, call));
+            check_stall(&nodes, &load, &disks, (1, call));
         }
     });
 }
 
 #[test]
-fn writes_go_on_while_a_node_hangs_in_a_sync() {
-    survive_in_both_modes(|server| server.appendfsync("everysec"), Call::Sync);
+fn writes_continue_while_a_node_hangs_in_a_sync() {
+    check_stall_in_both_modes(|server| server.appendfsync("everysec"), Syscall::Sync);
     if is_long() {
-        survive_in_both_modes(|server| server.appendfsync("always"), Call::Sync);
+        check_stall_in_both_modes(|server| server.appendfsync("always"), Syscall::Sync);
     }
 }
 
-/// The WAL is written by the threads that serve clients, of which a small machine has only one.
+/// The threads that serve clients also write the WAL, and a small machine has only one of them.
 #[test]
-fn writes_go_on_while_a_node_hangs_in_a_write() {
+fn writes_continue_while_a_node_hangs_in_a_write() {
     for threads in if is_long() {
         &["1", "2", "4"][..]
     } else {
         &["1"]
     } {
         let with_threads = |server: ServerOptions| server.arguments(["--threads", threads]);
-        survive_in_both_modes(|it| with_threads(it).appendfsync("everysec"), Call::Write);
+        check_stall_in_both_modes(
+            |server| with_threads(server).appendfsync("everysec"),
+            Syscall::Write,
+        );
     }
 }
 
-/// A write that hangs can have the same effect as the cut, if its thread was serving that follower's connection.
+/// A hung write can have the same effect as the cut link, if its thread also serves the connection to that follower.
 #[test]
 fn a_stalled_leader_hands_over_although_it_reaches_only_one_follower() {
     let Some(disks) = Disks::new() else { return };
     let proxies = Proxies::new(3).unwrap();
-    let server = disks.server().appendfsync("everysec");
+    let server = disks.server_options().appendfsync("everysec");
     let server = server.arguments(["--stall-timeout", "2"]);
     let cluster = ClusterOptions::default().machines(proxies.machines());
     let nodes = Nodes::start_with(Mode::Standalone, 3, server, cluster);
     let load = Load::start(&nodes);
     proxies.cut_link(0, 1);
-    disks.hang(nodes.pid(0), Call::Sync);
-    await_that("the handover", || {
+    disks.hang(nodes.pid(0), Syscall::Sync);
+    wait_for("the handover", || {
         nodes.led_by(1).len() + nodes.led_by(2).len() > 0
     });
     load.await_progress(&[1, 2]);
@@ -123,14 +129,14 @@ fn cold_keys_are_served_while_their_leader_hangs_in_a_read() {
     let Some(disks) = Disks::new() else { return };
     in_standalone_or_both(|mode| {
         let server = disks
-            .server()
+            .server_options()
             .arguments(["--memory", "8mb", "--warm-restart", "0"]);
         let mut nodes = start(mode, 3, server.appendfsync("everysec"));
         let keys = Vec::from_iter((0..30).map(|number| format!("cold-{number}")));
         for key in &keys {
             nodes.retry(0, &format!("SET {key} 41"));
         }
-        // These push the keys out of the WAL, from which a restart would load them.
+        // Push the cold keys out of the WAL, from which a restart would load them into memory.
         for number in 0..100 {
             nodes.retry(0, &format!("SET filler-{number} {}", "x".repeat(100_000)));
         }
@@ -138,7 +144,7 @@ fn cold_keys_are_served_while_their_leader_hangs_in_a_read() {
         nodes.restart(0);
         nodes.await_health();
 
-        disks.hang(nodes.pid(0), Call::Read);
+        disks.hang(nodes.pid(0), Syscall::Read);
         let increments = Vec::from_iter(keys[..15].iter().map(|key| vec!["INCR", key]));
         let replies = nodes.connect(1).unwrap().pipeline(&increments).unwrap();
         await_stall(&nodes, 0, "reading");
@@ -146,7 +152,7 @@ fn cold_keys_are_served_while_their_leader_hangs_in_a_read() {
         for (key, node) in keys[15..].iter().zip([0, 1, 2].into_iter().cycle()) {
             assert_eq!(nodes.retry(node, &format!("GET {key}")), Reply::bulk("41"));
         }
-        disks.repair(nodes.pid(0), Call::Read);
+        disks.repair(nodes.pid(0), Syscall::Read);
         await_recovery(&nodes, 0);
         for (key, reply) in keys.iter().zip(replies) {
             let value = text(nodes.retry(0, &format!("GET {key}")));
@@ -166,22 +172,22 @@ impl Waiter {
     /// Sends inline commands, and waits until the replies contain `confirmation`.
     fn new(nodes: &Nodes, node: usize, commands: &str, confirmation: &str) -> Self {
         let mut this = Self(TcpStream::connect(nodes.address(node)).unwrap());
-        this.0.set_read_timeout(Some(PATIENCE)).unwrap();
+        this.0.set_read_timeout(Some(TIMEOUT)).unwrap();
         write!(this.0, "HELLO 3\r\n{commands}\r\n").unwrap();
         assert!(this.receives(confirmation));
         this
     }
 
-    /// Whether the text arrives before the connection is closed. Fails if neither happens.
+    /// Whether `expected` arrives before the connection is closed. Panics on a timeout.
     #[track_caller]
-    fn receives(&mut self, wanted: &str) -> bool {
+    fn receives(&mut self, expected: &str) -> bool {
         let (mut input, mut byte) = (Vec::new(), [0]);
-        while !input.ends_with(wanted.as_bytes()) {
+        while !input.ends_with(expected.as_bytes()) {
             match self.0.read(&mut byte) {
                 Ok(0) => return false,
                 Ok(_) => input.push(byte[0]),
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return false,
-                Err(error) => panic!("{error}: no {wanted:?} in {}", input.escape_ascii()),
+                Err(error) => panic!("{error}: no {expected:?} in {}", input.escape_ascii()),
             }
         }
         true
@@ -189,15 +195,15 @@ impl Waiter {
 }
 
 #[test]
-fn clients_of_a_stalled_follower_do_not_wait_for_events_in_vain() {
+fn waiting_clients_of_a_stalled_follower_are_served_or_disconnected() {
     let Some(disks) = Disks::new() else { return };
-    let nodes = start(Mode::Standalone, 3, disks.server());
+    let nodes = start(Mode::Standalone, 3, disks.server_options());
     nodes.retry(0, "SET cached old");
     let mut subscriber = Waiter::new(&nodes, 1, "SUBSCRIBE news", "news");
     let mut tracker = Waiter::new(&nodes, 1, "CLIENT TRACKING ON\r\nGET cached", "old");
     let mut worker = Waiter::new(&nodes, 1, "PING\r\nBLPOP jobs 0", "PONG");
 
-    disks.hang(nodes.pid(1), Call::Sync);
+    disks.hang(nodes.pid(1), Syscall::Sync);
     nodes.retry(0, "SET any value");
     await_stall(&nodes, 1, "sync");
     for line in ["SET cached new", "RPUSH jobs first"] {
@@ -210,7 +216,7 @@ fn clients_of_a_stalled_follower_do_not_wait_for_events_in_vain() {
     assert!(text(nodes.call(1, "SUBSCRIBE news")).starts_with("TRYAGAIN"));
     assert_eq!(nodes.retry(1, "GET cached"), Reply::bulk("new"));
 
-    disks.repair(nodes.pid(1), Call::Sync);
+    disks.repair(nodes.pid(1), Syscall::Sync);
     await_recovery(&nodes, 1);
     let mut subscriber = Waiter::new(&nodes, 1, "SUBSCRIBE news", "news");
     nodes.retry(0, "PUBLISH news recovered");
@@ -221,8 +227,8 @@ fn clients_of_a_stalled_follower_do_not_wait_for_events_in_vain() {
 fn a_single_node_reports_its_stall_and_completes_the_write_afterwards() {
     let Some(disks) = Disks::new() else { return };
     in_both_modes(|mode| {
-        let nodes = start(mode, 1, disks.server());
-        for (call, action) in [(Call::Sync, "sync"), (Call::Write, "writing")] {
+        let nodes = start(mode, 1, disks.server_options());
+        for (call, action) in [(Syscall::Sync, "sync"), (Syscall::Write, "writing")] {
             let mut client = nodes.connect(0).unwrap();
             disks.hang(nodes.pid(0), call);
             client.send(b"INCR count\r\n").unwrap();
@@ -238,10 +244,10 @@ fn a_single_node_reports_its_stall_and_completes_the_write_afterwards() {
 #[test]
 fn scrapes_of_a_stalled_node_leave_no_threads_waiting_for_its_disk() {
     let Some(disks) = Disks::new() else { return };
-    let nodes = start(Mode::Standalone, 1, disks.server());
+    let nodes = start(Mode::Standalone, 1, disks.server_options());
     let (pid, mut client) = (nodes.pid(0), nodes.connect(0).unwrap());
-    disks.hang(pid, Call::Sync);
-    disks.hang(pid, Call::List);
+    disks.hang(pid, Syscall::Sync);
+    disks.hang(pid, Syscall::List);
     client.send(b"SET key value\r\n").unwrap();
     await_stall(&nodes, 0, "sync");
     let threads = || fs::read_dir(format!("/proc/{pid}/task")).unwrap().count();
@@ -252,12 +258,12 @@ fn scrapes_of_a_stalled_node_leave_no_threads_waiting_for_its_disk() {
     assert!(threads() < before + 10);
 }
 
-/// With the default `appendfsync` and `stall-timeout`.
+/// Uses the default `appendfsync` and `stall-timeout`.
 #[test]
-fn a_slow_disk_changes_no_leader() {
+fn a_slow_disk_causes_no_leader_change() {
     let Some(disks) = Disks::new() else { return };
     in_standalone_or_both(|mode| {
-        let server = disks.server().appendfsync("everysec");
+        let server = disks.server_options().appendfsync("everysec");
         let nodes = Nodes::start_with(mode, 3, server, ClusterOptions::default());
         let load = Load::start(&nodes);
         let terms = || {
@@ -267,7 +273,7 @@ fn a_slow_disk_changes_no_leader() {
         let before = terms();
         assert!(!before.is_empty());
         for (delay_ms, period_s) in [(400, 2), (3000, 8)] {
-            disks.slow_down(nodes.pid(0), Call::Sync, Duration::from_millis(delay_ms));
+            disks.slow_down(nodes.pid(0), Syscall::Sync, Duration::from_millis(delay_ms));
             let period = Duration::from_secs(period_s * if is_long() { 5 } else { 1 });
             assert_throughout("the node is ready", period, || nodes.is_ready(0));
             load.await_progress(&[0, 1, 2]);

@@ -1,10 +1,10 @@
-//! What a server takes of the machine, and that it does not grow.
+//! A server's memory and file descriptor usage, for detecting leaks.
 
 use std::fmt;
 
 use trilith_tests::process;
 
-/// What comes and goes with the work that is being done: tables that are merged, their files, buffers.
+/// The tolerance for transient usage by compactions, their files, and buffers.
 const SLACK_BYTES: u64 = 32 << 20;
 const SLACK_DESCRIPTORS: usize = 40;
 
@@ -18,19 +18,19 @@ impl Footprint {
     pub fn of(pid: u32) -> Self {
         Self {
             bytes: process::resident_bytes(pid).unwrap(),
-            descriptors: process::descriptors(pid).unwrap(),
+            descriptors: process::open_descriptors(pid).unwrap(),
         }
     }
 
-    /// Leaves out descriptors that are accounted for.
+    /// Excludes descriptors that the caller checks separately.
     pub fn without_descriptors(mut self, count: usize) -> Self {
         self.descriptors = self.descriptors.saturating_sub(count);
         self
     }
 
-    /// It has not grown since.
+    /// Asserts that usage has not grown beyond the slack since `before`.
     #[track_caller]
-    pub fn is_no_larger_than(self, before: Self) {
+    pub fn assert_no_growth(self, before: Self) {
         let is_larger = self.bytes > before.bytes + SLACK_BYTES
             || self.descriptors > before.descriptors + SLACK_DESCRIPTORS;
         assert!(!is_larger, "grown from {before} to {self}");

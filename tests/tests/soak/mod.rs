@@ -1,13 +1,13 @@
-//! One node at full load, while it is killed, paused and left without room again and again: nothing that was acknowledged is
-//! lost, and neither memory nor descriptors grow.
+//! Soak test of one node at full load, with repeated kills, pauses and full disks: no acknowledged write is lost, and
+//! neither memory nor file descriptors leak.
 //!
-//! Half a minute, or ten with `TRILITH_LONG=1`; then the node also lives longer from kill to kill, so that what grows slowly is
-//! seen.
+//! It runs for half a minute, or for ten minutes with `TRILITH_LONG=1`, which also lengthens the time between kills to
+//! expose slow leaks.
 #![cfg(target_os = "linux")]
 
 mod cluster;
 mod footprint;
-mod load;
+mod workload;
 
 use std::fs::File;
 use std::io::Write;
@@ -17,34 +17,33 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use footprint::Footprint;
-use load::{Load, Told};
-use trilith_tests::cluster::await_some;
-use trilith_tests::namespaces::{Place, enter, run};
+use trilith_tests::cluster::poll_for;
+use trilith_tests::namespaces::{NamespaceStatus, enter, run};
 use trilith_tests::ports::cluster_port;
 use trilith_tests::{Server, ServerOptions, skip};
+use workload::{Progress, Workload};
 
 const CLIENTS: usize = 3;
 
-/// How long a life has to last before its memory is full of what it usually holds.
+/// The time after a start until memory use reaches its steady state.
 const WARM_UP: Duration = Duration::from_secs(3);
 
-/// How long the node is paused.
-const PAUSE: Duration = Duration::from_millis(500);
+const PAUSE_DURATION: Duration = Duration::from_millis(500);
 
-/// How long it may take until writes are refused, and until they are taken again.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time allowed for writes to be rejected on a full disk, or to resume after a fault.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Writes that show that all is well again.
-const WELL: u64 = 2_000;
+/// The number of acknowledged writes that shows that the node has recovered.
+const RECOVERY_WRITES: u64 = 2_000;
 
-/// How long all of it takes, and how long the node lives from kill to kill.
-fn times() -> (Duration, Duration) {
+/// Returns the total duration of the test, and the uptime between kills.
+fn durations() -> (Duration, Duration) {
     let is_long = std::env::var_os("TRILITH_LONG").is_some();
-    let (all_s, life_s) = if is_long { (600, 60) } else { (25, 8) };
-    (Duration::from_secs(all_s), Duration::from_secs(life_s))
+    let (total_s, uptime_s) = if is_long { (600, 60) } else { (25, 8) };
+    (Duration::from_secs(total_s), Duration::from_secs(uptime_s))
 }
 
-/// All the time the log, the archive and the tables are rewritten, so that what they replace is soon let go of.
+/// Server options that rewrite the WAL, archive and SSTables constantly, so that obsolete files are soon deleted.
 fn options(port: u16) -> ServerOptions {
     ServerOptions::default()
         .appendfsync("everysec")
@@ -58,70 +57,71 @@ struct Soak<'a> {
     options: ServerOptions,
     data: &'a Path,
     server: Server,
-    told: &'a Told,
-    /// The file that fills the disk, if the disk is one that may be filled.
+    progress: &'a Progress,
+    /// The file that fills the disk, if the test has its own file system.
     ballast: Option<PathBuf>,
-    began: Instant,
+    started: Instant,
 }
 
-/// Has the clients end when it is dropped, which it is too when a test has failed.
+/// Stops the clients on drop, including when the test panics.
 impl Drop for Soak<'_> {
     fn drop(&mut self) {
-        self.told.is_over.store(true, Relaxed);
+        self.progress.is_stopped.store(true, Relaxed);
     }
 }
 
 impl Soak<'_> {
-    fn note(&self, what: &str) {
+    fn log(&self, event: &str) {
         println!(
-            "{:6.2} s {what}; {} acknowledged, {}",
-            self.began.elapsed().as_secs_f64(),
-            self.told.acknowledged.load(Relaxed),
+            "{:6.2} s {event}; {} acknowledged, {}",
+            self.started.elapsed().as_secs_f64(),
+            self.progress.acknowledged.load(Relaxed),
             Footprint::of(self.server.pid())
         );
     }
 
-    /// Waits until clients write as if nothing had been.
+    /// Waits until clients have completed `RECOVERY_WRITES` more writes.
     fn await_writes(&self) {
-        let before = self.told.acknowledged.load(Relaxed);
-        let is_well = || (self.told.acknowledged.load(Relaxed) > before + WELL).then_some(());
-        await_some("writes", PATIENCE, is_well).unwrap();
+        let before = self.progress.acknowledged.load(Relaxed);
+        let has_recovered =
+            || (self.progress.acknowledged.load(Relaxed) > before + RECOVERY_WRITES).then_some(());
+        poll_for("writes", TIMEOUT, has_recovered).unwrap();
     }
 
     fn pause(&self) {
         self.server.signal("STOP").unwrap();
-        sleep(PAUSE);
+        sleep(PAUSE_DURATION);
         self.server.signal("CONT").unwrap();
         self.await_writes();
-        self.note("was paused");
+        self.log("was paused");
     }
 
-    fn fill_the_disk(&self, ballast: &Path) {
+    fn fill_disk(&self, ballast: &Path) {
         let mut file = File::create(ballast).unwrap();
-        let before = self.told.refused.load(Relaxed);
-        let refused = await_some("a full disk", PATIENCE, || {
-            // What the node lets go of is taken, too.
+        let before = self.progress.rejected.load(Relaxed);
+        let rejection = poll_for("a full disk", TIMEOUT, || {
+            // Also take any space that the node has freed.
             while file.write_all(&[0; 64 << 10]).is_ok() {}
-            (self.told.refused.load(Relaxed) > before).then_some(())
+            (self.progress.rejected.load(Relaxed) > before).then_some(())
         });
-        refused.unwrap();
+        rejection.unwrap();
         std::fs::remove_file(ballast).unwrap();
         drop(file);
         self.await_writes();
-        self.note("had no room");
+        self.log("had a full disk");
     }
 
-    /// Goes through all that can happen until the life has lasted so long.
-    fn live(&self, life: Duration) {
-        let born = Instant::now();
+    /// Injects pauses and full disks until `uptime` has elapsed, and checks the node's footprint after each cycle.
+    fn inject_faults(&self, uptime: Duration) {
+        let started = Instant::now();
         sleep(WARM_UP);
         let before = Footprint::of(self.server.pid());
-        while born.elapsed() < life {
+        while started.elapsed() < uptime {
             self.pause();
             if let Some(ballast) = &self.ballast {
-                self.fill_the_disk(ballast);
+                self.fill_disk(ballast);
             }
-            Footprint::of(self.server.pid()).is_no_larger_than(before);
+            Footprint::of(self.server.pid()).assert_no_growth(before);
         }
     }
 
@@ -129,61 +129,63 @@ impl Soak<'_> {
         self.server.kill_now().unwrap();
         self.server = self.options.start(self.data).unwrap();
         self.await_writes();
-        self.note("was killed");
+        self.log("was killed");
     }
 }
 
 fn soak(data: &Path, ballast: Option<PathBuf>) {
-    let (all, life) = times();
+    let (total, uptime) = durations();
     let options = options(cluster_port().unwrap());
-    let told = Told::default();
+    let progress = Progress::default();
     let server = options.start(data).unwrap();
     let address = server.address();
-    let mut loads: Vec<Load> = (0..CLIENTS).map(|client| Load::new(client, 1)).collect();
-    let mut lives = 0;
+    let mut workloads: Vec<Workload> = (0..CLIENTS)
+        .map(|client| Workload::new(client, 1))
+        .collect();
+    let mut kills = 0;
     scope(|scope| {
         let mut soak = Soak {
             options: options.clone(),
             data,
             server,
-            told: &told,
+            progress: &progress,
             ballast,
-            began: Instant::now(),
+            started: Instant::now(),
         };
-        for load in &mut loads {
-            let told = &told;
-            scope.spawn(move || load.run(address, told));
+        for workload in &mut workloads {
+            let progress = &progress;
+            scope.spawn(move || workload.run(address, progress));
         }
-        // On a busy machine three lives take longer.
-        while soak.began.elapsed() < all || lives < 3 {
-            soak.live(life);
+        // Kill the node at least three times, even if a busy machine makes that take longer.
+        while soak.started.elapsed() < total || kills < 3 {
+            soak.inject_faults(uptime);
             soak.kill();
-            lives += 1;
+            kills += 1;
         }
     });
-    // The last one ended without a word, too.
+    // Dropping `Soak` killed the last server too, so this start also recovers from a crash.
     let server = options.start(data).unwrap();
     let mut client = server.connect().unwrap();
-    for load in &loads {
-        load.check_all(&mut client).unwrap();
+    for workload in &workloads {
+        workload.check_all(&mut client).unwrap();
     }
 }
 
 #[test]
-fn a_node_at_full_load_loses_nothing_and_does_not_grow_whatever_happens_to_it() {
+fn a_node_under_load_and_faults_loses_no_writes_and_leaks_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("store");
     match enter().unwrap() {
-        Place::Done => {}
-        Place::Inside => {
+        NamespaceStatus::Done => {}
+        NamespaceStatus::Inside => {
             let disk = data.display();
             std::fs::create_dir(&data).unwrap();
             run(&format!("mount -t tmpfs -o size=256m tmpfs {disk}")).unwrap();
             soak(&data, Some(data.join("ballast")));
             run(&format!("umount {disk}")).unwrap();
         }
-        Place::Outside(why) => {
-            skip(format!("the full disk was left out: {why}"));
+        NamespaceStatus::Unavailable(reason) => {
+            skip(format!("the full disk was left out: {reason}"));
             soak(&data, None);
         }
     }

@@ -1,25 +1,23 @@
-//! Archives and backups of standalone mode, and changing modes by way of them.
+//! Archives and backups in standalone mode, and their use for changing modes.
 
 use std::fs;
 use std::time::Duration;
 
 use serde_json::Value;
 use trilith_tests::Server;
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 
 use super::*;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const LIBRARY: &str =
     "#!lua name=library\nredis.register_function('seven', function() return 7 end)";
 
 /// Writes keys of 10 kB that do not compress.
 fn fill(client: &mut Client, keys: u64) {
     let value = |key: u64| {
-        let mut random = trilith::random::Random::new(key);
-        (0..1_250)
-            .flat_map(|_| random.next().to_le_bytes())
-            .collect()
+        let mut rng = trilith::random::Random::new(key);
+        (0..1_250).flat_map(|_| rng.next().to_le_bytes()).collect()
     };
     let set = |key| {
         vec![
@@ -51,10 +49,10 @@ fn a_backup_changes_modes_in_both_directions_with_users_and_functions() {
         "SELECT 3",
         "RPUSH list a b",
     ] {
-        ask(client, line);
+        call(client, line);
     }
-    // Without --mode, the backup's is kept.
-    for (step, (flag, mode)) in [
+    // Without --mode, a restore keeps the backup's mode.
+    for (round, (flag, mode)) in [
         (" --mode standalone", "standalone"),
         ("", "standalone"),
         (" --mode cluster", "cluster"),
@@ -65,23 +63,23 @@ fn a_backup_changes_modes_in_both_directions_with_users_and_functions() {
         run(
             root,
             &format!(
-                "backup --at {} --to backup-{step} --file-size 1kb",
+                "backup --at {} --to backup-{round} --file-size 1kb",
                 server.address()
             ),
         );
-        run(root, &format!("check-archive backup-{step}"));
+        run(root, &format!("check-archive backup-{round}"));
         run(
             root,
-            &format!("restore --from backup-{step} --into data-{step}{flag}"),
+            &format!("restore --from backup-{round} --into data-{round}{flag}"),
         );
-        assert_eq!(json(root, &format!("verify data-{step}"))["mode"], mode);
-        server = Server::start(&root.join(format!("data-{step}"))).unwrap();
+        assert_eq!(json(root, &format!("verify data-{round}"))["mode"], mode);
+        server = Server::start(&root.join(format!("data-{round}"))).unwrap();
         let client = &mut server.connect().unwrap();
-        assert_eq!(ask(client, "AUTH alex secret"), Reply::ok());
-        assert_eq!(ask(client, "FCALL seven 0"), Reply::Integer(7));
-        assert_eq!(ask(client, "DBSIZE"), Reply::Integer(100));
-        ask(client, "SELECT 3");
-        assert_eq!(ask(client, "LLEN list"), Reply::Integer(2));
+        assert_eq!(call(client, "AUTH alex secret"), Reply::ok());
+        assert_eq!(call(client, "FCALL seven 0"), Reply::Integer(7));
+        assert_eq!(call(client, "DBSIZE"), Reply::Integer(100));
+        call(client, "SELECT 3");
+        assert_eq!(call(client, "LLEN list"), Reply::Integer(2));
     }
 }
 
@@ -92,7 +90,7 @@ fn an_interrupted_backup_resumes_from_the_state_that_it_began_with() {
     let cluster = start(root, 3);
     let client = &mut cluster.connect(1).unwrap();
     fill(client, 300);
-    assert_eq!(ask(client, "RING MOVING RATE 500000 4"), Reply::ok());
+    assert_eq!(call(client, "RING MOVING RATE 500000 4"), Reply::ok());
     let backup = |to| {
         format!(
             "backup --at {} --to {to} --file-size 1kb",
@@ -100,16 +98,16 @@ fn an_interrupted_backup_resumes_from_the_state_that_it_began_with() {
         )
     };
     let mut first = tool(root, &backup("backup")).spawn().unwrap();
-    let begun = await_some("a complete file", LIMIT, || {
-        let list = fs::read_to_string(root.join("backup/manifest.json.draft")).ok()?;
-        list.contains("crc64").then_some(())
+    let progress = poll_for("a complete file", TIMEOUT, || {
+        let manifest = fs::read_to_string(root.join("backup/manifest.json.draft")).ok()?;
+        manifest.contains("crc64").then_some(())
     });
     first.kill().unwrap();
     first.wait().unwrap();
-    begun.unwrap();
-    // It moves from a span that is still to be read into one that is complete.
-    assert_eq!(ask(client, "RENAME key:0299 a"), Reply::ok());
-    assert_eq!(ask(client, "RING MOVING RATE 100000000 4"), Reply::ok());
+    progress.unwrap();
+    // Move a key from a span that is not yet backed up to one that is complete.
+    assert_eq!(call(client, "RENAME key:0299 a"), Reply::ok());
+    assert_eq!(call(client, "RING MOVING RATE 100000000 4"), Reply::ok());
     let resumed = json(root, &backup("backup"));
     assert!(resumed["earlier"]["ranges"].as_u64() > Some(0), "{resumed}");
     assert!(
@@ -122,18 +120,18 @@ fn an_interrupted_backup_resumes_from_the_state_that_it_began_with() {
     let unchanged = json(root, &backup("unchanged"));
     assert_eq!(unchanged["linked"]["ranges"], unchanged["files"]);
 
-    assert_eq!(ask(client, "FLUSHALL"), Reply::ok());
+    assert_eq!(call(client, "FLUSHALL"), Reply::ok());
     let restored = json(
         root,
         &format!("restore --from backup --at {}", cluster.address(2)),
     );
     assert_eq!(restored["keys"], 300);
-    assert_eq!(ask(client, "EXISTS key:0299 key:0000"), Reply::Integer(2));
+    assert_eq!(call(client, "EXISTS key:0299 key:0000"), Reply::Integer(2));
 }
 
 #[cfg(unix)]
 #[test]
-fn the_archives_have_flushes_as_commands_and_restore_in_their_mode() {
+fn archives_record_flushes_as_commands_and_restore_in_their_mode() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
     let mut cluster = start(root, 3);
@@ -149,11 +147,11 @@ fn the_archives_have_flushes_as_commands_and_restore_in_their_mode() {
         "SELECT 0",
         "RENAME foo bar",
     ] {
-        ask(client, line);
+        call(client, line);
     }
     for node in 0..3 {
         assert_eq!(
-            ask(&mut cluster.connect(node).unwrap(), "LLEN bar"),
+            call(&mut cluster.connect(node).unwrap(), "LLEN bar"),
             Reply::Integer(1)
         );
     }
@@ -168,7 +166,7 @@ fn the_archives_have_flushes_as_commands_and_restore_in_their_mode() {
     );
     assert_eq!(json(root, "check-archive node-0")[0]["mode"], "standalone");
 
-    // A member cannot apply its log alone, and must not export an older state.
+    // A member cannot apply its log without a quorum, and must not export a stale state.
     let export = tool(root, "export --from node-1 --to stale.rdb")
         .output()
         .unwrap();
@@ -179,8 +177,8 @@ fn the_archives_have_flushes_as_commands_and_restore_in_their_mode() {
     assert!(!export.status.success() && !root.join("stale.rdb").exists());
 
     fs::create_dir(root.join("recovered")).unwrap();
-    let one = run(root, "restore --from node-0 --into one");
-    assert!(!one.contains("MISSING"), "{one}");
+    let output = run(root, "restore --from node-0 --into one");
+    assert!(!output.contains("MISSING"), "{output}");
     assert_eq!(json(root, "export --from one --to keys.rdb")["keys"], 2);
     run(
         root,
@@ -198,13 +196,13 @@ fn the_archives_have_flushes_as_commands_and_restore_in_their_mode() {
         let client = &mut server.connect().unwrap();
         assert_eq!(mode_of(client) == "cluster", name == "sharded", "{name}");
         assert_eq!(
-            ask(client, "KEYS *"),
+            call(client, "KEYS *"),
             Reply::Array(vec![Reply::bulk("bar")]),
             "{name}"
         );
-        ask(client, "SELECT 2");
+        call(client, "SELECT 2");
         assert_eq!(
-            ask(client, "KEYS *"),
+            call(client, "KEYS *"),
             Reply::Array(vec![Reply::bulk("c")]),
             "{name}"
         );

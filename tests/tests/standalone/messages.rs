@@ -1,24 +1,24 @@
-//! Pub/Sub works as on one server, whichever nodes its clients are connected to.
+//! Pub/Sub behaves as on a single server, whichever nodes the clients are connected to.
 
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 
 use super::*;
 
-/// One of them is a learner.
+/// Includes one learner.
 const NODES: usize = 4;
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn subscribe(cluster: &Cluster, node: usize, line: &str) -> Client {
     let mut client = cluster.connect(node).unwrap();
-    let confirmation = ask(&mut client, line);
+    let confirmation = call(&mut client, line);
     assert!(matches!(confirmation, Reply::Array(_)), "{confirmation:?}");
     client
 }
 
-/// The text of the next message.
-fn hear(subscriber: &mut Client) -> String {
+/// Returns the payload of the next message.
+fn next_message(subscriber: &mut Client) -> String {
     match subscriber.receive().unwrap() {
         Reply::Array(mut parts) => text(parts.pop().unwrap()),
         other => panic!("{other:?}"),
@@ -26,12 +26,13 @@ fn hear(subscriber: &mut Client) -> String {
 }
 
 fn await_receivers(publisher: &mut Client, count: i64) {
-    let look = || (ask(publisher, "PUBLISH news probe") == Reply::Integer(count)).then_some(());
-    await_some("the number of receivers", LIMIT, look).unwrap();
+    let has_count =
+        || (call(publisher, "PUBLISH news probe") == Reply::Integer(count)).then_some(());
+    poll_for("the number of receivers", TIMEOUT, has_count).unwrap();
 }
 
 #[test]
-fn every_node_counts_the_subscribers_of_all() {
+fn every_node_counts_subscribers_cluster_wide() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = start(directory.path(), NODES);
     let mut subscribers = [
@@ -44,25 +45,25 @@ fn every_node_counts_the_subscribers_of_all() {
     for node in 0..NODES {
         let client = &mut cluster.connect(node).unwrap();
         let pair = |name, count| Reply::Array(vec![Reply::bulk(name), Reply::Integer(count)]);
-        let one = |name| Reply::Array(vec![Reply::bulk(name)]);
+        let single = |name| Reply::Array(vec![Reply::bulk(name)]);
         for (line, expected) in [
             ("PUBLISH news m", Reply::Integer(4)),
             ("SPUBLISH part m", Reply::Integer(1)),
-            ("PUBSUB CHANNELS", one("news")),
+            ("PUBSUB CHANNELS", single("news")),
             ("PUBSUB NUMSUB news", pair("news", 2)),
             ("PUBSUB NUMPAT", Reply::Integer(1)),
-            ("PUBSUB SHARDCHANNELS", one("part")),
+            ("PUBSUB SHARDCHANNELS", single("part")),
             ("PUBSUB SHARDNUMSUB part", pair("part", 1)),
         ] {
-            assert_eq!(ask(client, line), expected, "{line} at node {node}");
+            assert_eq!(call(client, line), expected, "{line} at node {node}");
         }
         for subscriber in &mut subscribers {
-            assert_eq!(hear(subscriber), "m");
+            assert_eq!(next_message(subscriber), "m");
         }
     }
     let publisher = &mut cluster.connect(2).unwrap();
-    ask(&mut subscribers[0], "UNSUBSCRIBE");
-    assert_eq!(ask(publisher, "PUBLISH news m"), Reply::Integer(3));
+    call(&mut subscribers[0], "UNSUBSCRIBE");
+    assert_eq!(call(publisher, "PUBLISH news m"), Reply::Integer(3));
     drop(subscribers);
     await_receivers(publisher, 0);
 }
@@ -75,10 +76,10 @@ fn a_subscription_covers_exactly_the_messages_between_its_confirmations() {
     for (from, to) in (0..NODES).map(|node| (node, (node + 1) % NODES)) {
         let (publisher, subscriber) = (&mut connect(from), &mut connect(to));
         for _ in 0..10 {
-            assert_eq!(ask(publisher, "PUBLISH news before"), Reply::Integer(0));
-            ask(subscriber, "SUBSCRIBE news");
-            assert_eq!(ask(publisher, "PUBLISH news within"), Reply::Integer(1));
-            let first = ask(subscriber, "UNSUBSCRIBE");
+            assert_eq!(call(publisher, "PUBLISH news before"), Reply::Integer(0));
+            call(subscriber, "SUBSCRIBE news");
+            assert_eq!(call(publisher, "PUBLISH news within"), Reply::Integer(1));
+            let first = call(subscriber, "UNSUBSCRIBE");
             let message = ["message", "news", "within"].map(Reply::bulk);
             assert_eq!(first, Reply::Array(message.into()));
             subscriber.receive().unwrap();
@@ -94,59 +95,66 @@ fn commands_transactions_and_scripts_publish_in_commit_order_on_every_node() {
     let cluster = start(directory.path(), NODES);
     let listen = |node| subscribe(&cluster, node, "SUBSCRIBE news");
     let mut subscribers: Vec<_> = (0..NODES).map(listen).collect();
-    let all = &Reply::Integer(NODES as i64);
+    let receivers = &Reply::Integer(NODES as i64);
     std::thread::scope(|scope| {
         for mut client in (0..NODES).map(|node| cluster.connect(node).unwrap()) {
             scope.spawn(move || {
                 let client = &mut client;
                 for round in 0..ROUNDS {
-                    assert_eq!(&ask(client, &format!("PUBLISH news plain{round}")), all);
-                    assert_eq!(&client.call(&["EVAL", SCRIPT, "0"]).unwrap(), all);
-                    // With a watch it is logged as effects, and otherwise as commands.
-                    ask(client, ["UNWATCH", "WATCH unused"][round % 2]);
+                    assert_eq!(
+                        &call(client, &format!("PUBLISH news plain{round}")),
+                        receivers
+                    );
+                    assert_eq!(&client.call(&["EVAL", SCRIPT, "0"]).unwrap(), receivers);
+                    // With `WATCH` the transaction is logged as effects, and otherwise as commands.
+                    call(client, ["UNWATCH", "WATCH unused"][round % 2]);
                     for line in ["MULTI", "PUBLISH news begin", "PUBLISH news end"] {
-                        ask(client, line);
+                        call(client, line);
                     }
-                    assert_eq!(ask(client, "EXEC"), Reply::Array(vec![all.clone(); 2]));
+                    assert_eq!(
+                        call(client, "EXEC"),
+                        Reply::Array(vec![receivers.clone(); 2])
+                    );
                 }
             });
         }
     });
-    let drain =
-        |subscriber: &mut Client| Vec::from_iter((0..4 * ROUNDS * NODES).map(|_| hear(subscriber)));
-    let heard: Vec<_> = subscribers.iter_mut().map(drain).collect();
-    assert!(heard.iter().all(|messages| *messages == heard[0]));
-    let numbers = heard[0].iter().filter_map(|it| it.strip_prefix('n'));
+    let drain = |subscriber: &mut Client| {
+        Vec::from_iter((0..4 * ROUNDS * NODES).map(|_| next_message(subscriber)))
+    };
+    let received: Vec<_> = subscribers.iter_mut().map(drain).collect();
+    assert!(received.iter().all(|messages| *messages == received[0]));
+    let numbers = received[0].iter().filter_map(|text| text.strip_prefix('n'));
     assert!(numbers.eq((1..=ROUNDS * NODES).map(|number| number.to_string())));
-    let is_whole = |pair: &[String]| (pair[0] == "begin") == (pair[1] == "end");
-    assert!(heard[0].windows(2).all(is_whole));
+    let is_atomic = |pair: &[String]| (pair[0] == "begin") == (pair[1] == "end");
+    assert!(received[0].windows(2).all(is_atomic));
 
     let client = &mut cluster.connect(1).unwrap();
     for line in ["WATCH count", "INCR count", "MULTI", "PUBLISH news aborted"] {
-        ask(client, line);
+        call(client, line);
     }
-    ask(client, "EXEC");
+    call(client, "EXEC");
     let only_publishes = "return redis.call('PUBLISH', 'news', 'last')";
     client.call(&["EVAL", only_publishes, "0"]).unwrap();
     for subscriber in &mut subscribers {
-        assert_eq!(hear(subscriber), "last");
+        assert_eq!(next_message(subscriber), "last");
     }
 }
 
 #[test]
-fn a_restarted_node_replays_no_message_and_counts_again() {
+fn a_restarted_node_replays_no_message_and_recounts_subscribers() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = start(directory.path(), 3);
-    let _stays = subscribe(&cluster, 1, "SUBSCRIBE news");
+    let _surviving = subscribe(&cluster, 1, "SUBSCRIBE news");
     let _lost = subscribe(&cluster, 2, "SUBSCRIBE news");
     let publisher = &mut cluster.connect(0).unwrap();
-    assert_eq!(ask(publisher, "PUBLISH news old"), Reply::Integer(2));
+    assert_eq!(call(publisher, "PUBLISH news old"), Reply::Integer(2));
     cluster.kill(2).unwrap();
     await_receivers(publisher, 1);
     cluster.restart(2).unwrap();
     let subscriber = &mut subscribe(&cluster, 2, "SUBSCRIBE news");
-    ask(publisher, "PUBLISH news new");
-    assert_eq!(hear(subscriber), "new");
+    call(publisher, "PUBLISH news new");
+    assert_eq!(next_message(subscriber), "new");
     await_receivers(publisher, 2);
     await_receivers(&mut cluster.connect(2).unwrap(), 2);
 }
@@ -159,19 +167,19 @@ fn a_drained_node_disconnects_its_subscribers_and_still_publishes_and_counts_key
     let other = &mut subscribe(&cluster, 1, "SUBSCRIBE news");
     let client = &mut cluster.connect(3).unwrap();
     for line in ["SET a 1", "SELECT 2", "SET b 1 EX 1000", "SET c 1"] {
-        ask(client, line);
+        call(client, line);
     }
     let drained = cluster.trilith(0, &["drain", cluster.id(3)]).unwrap();
     assert!(drained.status.success(), "{drained:?}");
-    subscriber.set_limit(LIMIT).unwrap();
-    let ended = subscriber.receive().unwrap_err();
-    assert_eq!(ended.kind(), std::io::ErrorKind::UnexpectedEof);
+    subscriber.set_timeout(TIMEOUT).unwrap();
+    let error = subscriber.receive().unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof);
 
     await_receivers(client, 1);
-    assert_eq!(hear(other), "probe");
-    let rejected = ask(client, "SUBSCRIBE news");
+    assert_eq!(next_message(other), "probe");
+    let rejected = call(client, "SUBSCRIBE news");
     assert!(matches!(rejected, Reply::Error(text) if text.starts_with("TRYAGAIN")));
-    let keyspace = text(ask(client, "INFO keyspace"));
+    let keyspace = text(call(client, "INFO keyspace"));
     assert!(
         keyspace.contains("db0:keys=1,expires=0,") && keyspace.contains("db2:keys=2,expires=1,"),
         "{keyspace}"

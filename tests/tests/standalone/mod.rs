@@ -1,10 +1,10 @@
-//! Standalone mode, with real processes: what clients see at every node, and how data gets into and out of the mode.
+//! Standalone mode with real processes: the behaviour for clients on every node, and migration to and from the mode.
 
 mod backups;
 mod catch_up;
-mod choosing;
 mod clients;
 mod messages;
+mod mode_selection;
 mod restarts;
 mod sentinel;
 mod sentinel_access;
@@ -20,7 +20,7 @@ fn standalone() -> ServerOptions {
     ServerOptions::default().arguments(["--mode", "standalone"])
 }
 
-/// A cluster of which only the first node is told the mode.
+/// Starts a cluster in which only the first node has `--mode standalone`.
 fn start(directory: &Path, nodes: usize) -> Cluster {
     let options = ClusterOptions::default().nodes(1).server(standalone());
     let mut cluster = options.start(directory).unwrap();
@@ -29,12 +29,12 @@ fn start(directory: &Path, nodes: usize) -> Cluster {
         cluster.add().unwrap();
     }
     cluster
-        .await_settled(std::time::Duration::from_secs(60))
+        .await_converged(std::time::Duration::from_secs(60))
         .unwrap();
     cluster
 }
 
-fn ask(client: &mut Client, line: &str) -> Reply {
+fn call(client: &mut Client, line: &str) -> Reply {
     client.call(&line.split(' ').collect::<Vec<_>>()).unwrap()
 }
 
@@ -46,14 +46,14 @@ fn text(reply: Reply) -> String {
 }
 
 fn mode_of(client: &mut Client) -> String {
-    let info = text(ask(client, "INFO server"));
+    let info = text(call(client, "INFO server"));
     let mode = info
         .lines()
         .find_map(|line| line.strip_prefix("redis_mode:"));
     mode.unwrap().to_owned()
 }
 
-/// The command line of a tool that runs in `directory`.
+/// Builds a `trilith` command that runs in `directory`.
 fn tool(directory: &Path, line: &str) -> Command {
     let mut command = Command::new(binary().unwrap());
     command
@@ -63,7 +63,7 @@ fn tool(directory: &Path, line: &str) -> Command {
     command
 }
 
-/// The output of a tool that has to succeed.
+/// Runs a `trilith` command, asserts that it succeeds, and returns its standard output.
 fn run(directory: &Path, line: &str) -> String {
     let output = tool(directory, line).output().unwrap();
     assert!(output.status.success(), "{line}: {output:?}");

@@ -1,12 +1,12 @@
-//! Readiness, and a rolling restart as an orchestrator does it.
+//! Readiness, and rolling restarts as an orchestrator performs them.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Cluster, Reply};
 
-use super::{ask, start};
+use super::{call, start};
 
 const WRITES: [&str; 2] = ["INCR count", "EVAL return(redis.call('incr','count')) 0"];
 
@@ -14,7 +14,7 @@ const WRITES: [&str; 2] = ["INCR count", "EVAL return(redis.call('incr','count')
 fn write_until(is_done: &AtomicBool, mut client: Client, line: &str) -> u64 {
     let mut count = 0;
     while !is_done.load(SeqCst) {
-        let reply = ask(&mut client, line);
+        let reply = call(&mut client, line);
         assert!(matches!(reply, Reply::Integer(_)), "{line}: {reply:?}");
         count += 1;
     }
@@ -36,7 +36,7 @@ fn a_rolling_restart_that_waits_only_for_readiness_fails_no_write_at_the_other_n
                 .collect();
             let restarted =
                 (cluster.stop(node).and_then(|()| cluster.restart(node))).and_then(|()| {
-                    await_some("readiness", Duration::from_secs(30), || {
+                    poll_for("readiness", Duration::from_secs(30), || {
                         (cluster.readiness(node).ok()?.trim() == "ready").then_some(())
                     })
                 });
@@ -49,7 +49,7 @@ fn a_rolling_restart_that_waits_only_for_readiness_fails_no_write_at_the_other_n
             }
         });
     }
-    let stored = ask(&mut cluster.connect(0).unwrap(), "GET count");
+    let stored = call(&mut cluster.connect(0).unwrap(), "GET count");
     assert_eq!(stored, Reply::bulk(acknowledged.to_string()));
 }
 
@@ -62,7 +62,7 @@ fn readiness_counts_voters_and_not_learners() {
     assert_eq!(voters.len(), 3);
     let await_readiness = |cluster: &Cluster, node, body: &str| {
         let has_body = || (cluster.readiness(node).ok()? == body).then_some(());
-        await_some(body, Duration::from_secs(30), has_body).unwrap();
+        poll_for(body, Duration::from_secs(30), has_body).unwrap();
     };
     let no_majority = "no majority: 1 of 3 voters are reachable";
 

@@ -1,4 +1,4 @@
-//! Who may use the Sentinel port, and what it keeps from them.
+//! Access control on the Sentinel port, and its isolation from the client port.
 
 use std::io::{Read, Write};
 use std::process::Stdio;
@@ -8,8 +8,8 @@ use trilith_tests::ports::cluster_port;
 use trilith_tests::{Reply, Server};
 
 use super::sentinel::{connect, is_error, with_sentinel};
-use super::{ask, tool};
-use crate::connections::private::{Authority, tls_stream};
+use super::{call, tool};
+use crate::connections::tls::{TestCa, tls_stream};
 
 const DISCOVER: &str = "SENTINEL get-master-addr-by-name jobs";
 
@@ -34,7 +34,7 @@ fn the_two_ports_share_neither_commands_nor_channels() {
         "CLIENT PAUSE 1000",
         "SHUTDOWN",
     ] {
-        let reply = ask(&mut sentinel, line);
+        let reply = call(&mut sentinel, line);
         assert!(is_error(&reply, "ERR unknown command"), "{line}: {reply:?}");
     }
     for line in [
@@ -44,25 +44,31 @@ fn the_two_ports_share_neither_commands_nor_channels() {
         "SUBSCRIBE",
         "CLIENT",
     ] {
-        let reply = ask(&mut sentinel, line);
+        let reply = call(&mut sentinel, line);
         assert!(is_error(&reply, "ERR wrong number"), "{line}: {reply:?}");
     }
-    assert!(is_error(&ask(&mut client, DISCOVER), "ERR unknown command"));
-    let failover = ask(&mut sentinel, "SENTINEL FAILOVER jobs");
+    assert!(is_error(
+        &call(&mut client, DISCOVER),
+        "ERR unknown command"
+    ));
+    let failover = call(&mut sentinel, "SENTINEL FAILOVER jobs");
     assert!(is_error(&failover, "NOGOODSLAVE"), "{failover:?}");
 
-    ask(&mut sentinel, "PSUBSCRIBE *");
-    let published = ask(&mut client, "PUBLISH +switch-master text");
+    call(&mut sentinel, "PSUBSCRIBE *");
+    let published = call(&mut client, "PUBLISH +switch-master text");
     assert_eq!(published, Reply::Integer(0));
     let pong = Reply::Array(vec![Reply::bulk("pong"), Reply::bulk("")]);
-    assert_eq!(ask(&mut sentinel, "PING"), pong);
+    assert_eq!(call(&mut sentinel, "PING"), pong);
 
-    assert_eq!(ask(&mut client, "CLIENT PAUSE 600000"), Reply::ok());
-    assert!(matches!(ask(&mut connect(port), DISCOVER), Reply::Array(_)));
+    assert_eq!(call(&mut client, "CLIENT PAUSE 600000"), Reply::ok());
+    assert!(matches!(
+        call(&mut connect(port), DISCOVER),
+        Reply::Array(_)
+    ));
 }
 
 #[test]
-fn the_sentinel_port_has_the_users_of_the_cluster() {
+fn the_sentinel_port_enforces_the_clusters_acls() {
     let directory = tempfile::tempdir().unwrap();
     let (server, port) = start(&directory);
     let mut admin = server.connect().unwrap();
@@ -71,23 +77,23 @@ fn the_sentinel_port_has_the_users_of_the_cluster() {
         "ACL SETUSER other on >secret +@all -sentinel",
         "CONFIG SET requirepass secret",
     ] {
-        assert_eq!(ask(&mut admin, line), Reply::ok());
+        assert_eq!(call(&mut admin, line), Reply::ok());
     }
     let mut client = connect(port);
     for line in [DISCOVER, "INFO", "ROLE", "SUBSCRIBE +switch-master"] {
-        assert!(is_error(&ask(&mut client, line), "NOAUTH"), "{line}");
+        assert!(is_error(&call(&mut client, line), "NOAUTH"), "{line}");
     }
-    assert!(is_error(&ask(&mut client, "AUTH wrong"), "WRONGPASS"));
-    assert_eq!(ask(&mut client, "AUTH other secret"), Reply::ok());
-    assert!(is_error(&ask(&mut client, DISCOVER), "NOPERM"));
-    assert_eq!(ask(&mut client, "AUTH app secret"), Reply::ok());
-    assert!(matches!(ask(&mut client, DISCOVER), Reply::Array(_)));
-    let failover = ask(&mut client, "SENTINEL FAILOVER jobs");
+    assert!(is_error(&call(&mut client, "AUTH wrong"), "WRONGPASS"));
+    assert_eq!(call(&mut client, "AUTH other secret"), Reply::ok());
+    assert!(is_error(&call(&mut client, DISCOVER), "NOPERM"));
+    assert_eq!(call(&mut client, "AUTH app secret"), Reply::ok());
+    assert!(matches!(call(&mut client, DISCOVER), Reply::Array(_)));
+    let failover = call(&mut client, "SENTINEL FAILOVER jobs");
     assert!(is_error(&failover, "NOPERM"), "{failover:?}");
 
-    ask(&mut client, "SUBSCRIBE +switch-master");
+    call(&mut client, "SUBSCRIBE +switch-master");
     assert_eq!(
-        ask(&mut admin, "ACL SETUSER app resetchannels"),
+        call(&mut admin, "ACL SETUSER app resetchannels"),
         Reply::ok()
     );
     assert!(client.call(&["PING"]).is_err());
@@ -96,7 +102,7 @@ fn the_sentinel_port_has_the_users_of_the_cluster() {
 #[test]
 fn the_sentinel_port_requires_tls_if_the_client_port_does() {
     let directory = tempfile::tempdir().unwrap();
-    Authority::new(directory.path(), "ours").sign(directory.path(), "node");
+    TestCa::new(directory.path(), "ours").sign(directory.path(), "node");
     let [port, sentinel] = [(); 2].map(|()| cluster_port().unwrap());
     let line = format!(
         "serve --mode standalone --http-port 0 --port {port} --tls-port {port} --sentinel-port {sentinel} \
@@ -104,9 +110,9 @@ fn the_sentinel_port_requires_tls_if_the_client_port_does() {
     );
     let mut command = tool(directory.path(), &line);
     let mut node = command.stdout(Stdio::null()).spawn().unwrap();
-    let asked = std::panic::catch_unwind(|| {
-        let listens = || std::net::TcpStream::connect(("127.0.0.1", sentinel)).ok();
-        trilith_tests::cluster::await_some("the port", Duration::from_secs(30), listens).unwrap();
+    let outcome = std::panic::catch_unwind(|| {
+        let try_connect = || std::net::TcpStream::connect(("127.0.0.1", sentinel)).ok();
+        trilith_tests::cluster::poll_for("the port", Duration::from_secs(30), try_connect).unwrap();
         let authority = directory.path().join("ours.ca");
         let mut stream = tls_stream(sentinel, authority.to_str().unwrap());
         write!(stream, "{DISCOVER}\r\n").unwrap();
@@ -118,7 +124,7 @@ fn the_sentinel_port_requires_tls_if_the_client_port_does() {
     });
     node.kill().unwrap();
     node.wait().unwrap();
-    asked.unwrap();
+    outcome.unwrap();
 }
 
 #[test]
@@ -126,15 +132,18 @@ fn a_node_does_not_start_if_sentinel_would_mislead_its_clients() {
     let directory = tempfile::tempdir().unwrap();
     let [port, tls, sentinel] = [(); 3].map(|()| cluster_port().unwrap());
     let serve = format!("serve --data data --http-port 0 --port {port} --sentinel-port {sentinel}");
-    for (options, why) in [
+    for (options, reason) in [
         ("--n 3".to_owned(), "in cluster mode"),
         (format!("--mode standalone --tls-port {tls}"), "plaintext"),
     ] {
         let output = tool(directory.path(), &format!("{serve} {options}")).output();
         let output = output.unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains(why), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && stderr.contains(reason),
+            "{stderr}"
+        );
     }
-    // The remedy works: the failed start has not fixed the mode of the store.
+    // The suggested fix works: the failed start has not persisted a mode in the store.
     start(&directory);
 }

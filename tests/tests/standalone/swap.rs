@@ -2,19 +2,19 @@
 
 use super::*;
 
-fn ask_all(client: &mut Client, lines: &[&str]) -> Vec<Reply> {
-    lines.iter().map(|line| ask(client, line)).collect()
+fn run_all(client: &mut Client, lines: &[&str]) -> Vec<Reply> {
+    lines.iter().map(|line| call(client, line)).collect()
 }
 
-/// Both databases get a large collection under the same key, and keys of their own.
+/// Gives databases 0 and 5 each a large collection under the same key, and some distinct keys.
 fn fill(client: &mut Client) {
     let elements = Vec::from_iter((0..3_000).map(|number| number.to_string())).join(" ");
     let (push, add) = (
         format!("RPUSH both {elements}"),
         format!("SADD both {elements}"),
     );
-    ask_all(client, &["SELECT 5", &add, "HSET hash f v", "SET five 5"]);
-    ask_all(
+    run_all(client, &["SELECT 5", &add, "HSET hash f v", "SET five 5"]);
+    run_all(
         client,
         &["SELECT 0", &push, "SET zero 0 PXAT 99999999999999"],
     );
@@ -29,12 +29,12 @@ fn assert_swapped(client: &mut Client) {
         "HLEN hash",
     ];
     assert_eq!(
-        ask_all(client, &lines)[1..],
+        run_all(client, &lines)[1..],
         [3, 3_000, 1, 1].map(Reply::Integer)
     );
     let lines = ["SELECT 5", "DBSIZE", "LPOS both 2999", "PEXPIRETIME zero"];
     let expected = [2, 2_999, 99_999_999_999_999].map(Reply::Integer);
-    assert_eq!(ask_all(client, &lines)[1..], expected);
+    assert_eq!(run_all(client, &lines)[1..], expected);
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn swapped_databases_keep_their_values_and_expiry_times_across_a_crash() {
         let mut cluster = start(directory.path(), nodes);
         let client = &mut cluster.connect(nodes - 1).unwrap();
         fill(client);
-        assert_eq!(ask(client, "SWAPDB 0 5"), Reply::ok());
+        assert_eq!(call(client, "SWAPDB 0 5"), Reply::ok());
         assert_swapped(client);
         cluster.kill_all().unwrap();
         cluster.restart_all().unwrap();
@@ -60,7 +60,7 @@ fn a_swap_sees_the_writes_of_its_transaction_or_script_and_is_archived() {
     fill(client);
     let lines = ["MULTI", "SET new 1", "SWAPDB 0 9", "DBSIZE", "EXEC"];
     let replies = vec![Reply::ok(), Reply::ok(), Reply::Integer(0)];
-    assert_eq!(ask_all(client, &lines)[4], Reply::Array(replies));
+    assert_eq!(run_all(client, &lines)[4], Reply::Array(replies));
     let script = "redis.call('SWAPDB', 9, 0) redis.call('SWAPDB', 0, 5) redis.call('SELECT', 5)
         return redis.call('DEL', 'new')";
     assert_eq!(
@@ -71,7 +71,7 @@ fn a_swap_sees_the_writes_of_its_transaction_or_script_and_is_archived() {
 
     cluster.stop_all().unwrap();
     let restored = directory.path().join("restored");
-    let (from, into) = (cluster.data(2), restored.display());
+    let (from, into) = (cluster.data_dir(2), restored.display());
     run(
         directory.path(),
         &format!("restore --from {} --into {into}", from.display()),
@@ -87,12 +87,12 @@ fn a_swap_beyond_the_memory_limit_of_a_request_changes_nothing() {
     let server = options.start(directory.path()).unwrap();
     let client = &mut server.connect().unwrap();
     for number in 0..400 {
-        ask(client, &format!("SETRANGE key{number} 100000 x"));
+        call(client, &format!("SETRANGE key{number} 100000 x"));
     }
-    let rejected = ask(client, "SWAPDB 0 1");
+    let rejected = call(client, "SWAPDB 0 1");
     assert!(
         matches!(&rejected, Reply::Error(text) if text.contains("nothing was written")),
         "{rejected:?}"
     );
-    assert_eq!(ask(client, "DBSIZE"), Reply::Integer(400));
+    assert_eq!(call(client, "DBSIZE"), Reply::Integer(400));
 }

@@ -8,7 +8,7 @@ use rustix::io::Errno;
 use trilith_tests::server::binary;
 use trilith_tests::{Reply, ServerOptions, skip};
 
-use crate::archive::files::text;
+use crate::archive::files::to_str;
 
 const WARNING: &str = "cannot sync directories";
 
@@ -34,34 +34,34 @@ int fsync(int file) {
 "#;
 
 /// Builds the library and returns its path, or skips the test.
-fn library(root: &Path, error: Option<Errno>) -> Option<String> {
+fn build_library(root: &Path, error: Option<Errno>) -> Option<String> {
     let (source, library) = (root.join("fsync.c"), root.join("fsync.so"));
     fs::write(&source, LIBRARY).unwrap();
     let error = format!("-DERROR={}", error.map_or(0, Errno::raw_os_error));
-    let arguments = ["-shared", "-fPIC", &error, text(&source), "-o"];
+    let arguments = ["-shared", "-fPIC", &error, to_str(&source), "-o"];
     let Ok(status) = Command::new("cc").args(arguments).arg(&library).status() else {
         skip("cc is not installed");
         return None;
     };
     assert!(status.success());
-    Some(text(&library).to_owned())
+    Some(to_str(&library).to_owned())
 }
 
-fn preloading(library: &str) -> ServerOptions {
-    ServerOptions::default().variable("LD_PRELOAD", library)
+fn with_preload(library: &str) -> ServerOptions {
+    ServerOptions::default().env("LD_PRELOAD", library)
 }
 
 #[test]
 fn acl_save_and_config_rewrite_sync_their_directory() {
     let root = tempfile::tempdir().unwrap();
-    let Some(library) = library(root.path(), None) else {
+    let Some(library) = build_library(root.path(), None) else {
         return;
     };
     let (config, users) = (root.path().join("config"), root.path().join("users"));
     fs::write(&config, "timeout = 1000\n").unwrap();
     fs::write(&users, "").unwrap();
-    let files = ["--config", text(&config), "--aclfile", text(&users)];
-    let options = preloading(&library).arguments(files);
+    let files = ["--config", to_str(&config), "--aclfile", to_str(&users)];
+    let options = with_preload(&library).arguments(files);
     let server = options.start(&root.path().join("data")).unwrap();
     let inode = rustix::fs::stat(root.path()).unwrap().st_ino;
     let line = format!("[directory {inode}]");
@@ -79,10 +79,10 @@ fn acl_save_and_config_rewrite_sync_their_directory() {
 fn an_unsupported_sync_causes_one_warning() {
     for error in [Errno::INVAL, Errno::NOTSUP] {
         let root = tempfile::tempdir().unwrap();
-        let Some(library) = library(root.path(), Some(error)) else {
+        let Some(library) = build_library(root.path(), Some(error)) else {
             return;
         };
-        let server = preloading(&library).start(&root.path().join("data"));
+        let server = with_preload(&library).start(&root.path().join("data"));
         let server = server.unwrap();
         let reply = server.connect().unwrap().call(&["SET", "key", "value"]);
         assert_eq!(reply.unwrap(), Reply::ok());
@@ -99,12 +99,12 @@ fn an_unsupported_sync_causes_one_warning() {
 }
 
 #[test]
-fn an_io_error_in_a_sync_prevents_the_start() {
+fn an_io_error_in_a_sync_prevents_startup() {
     let root = tempfile::tempdir().unwrap();
-    let Some(library) = library(root.path(), Some(Errno::IO)) else {
+    let Some(library) = build_library(root.path(), Some(Errno::IO)) else {
         return;
     };
-    let started = preloading(&library).start(&root.path().join("data"));
+    let started = with_preload(&library).start(&root.path().join("data"));
     let error = started.err().unwrap().to_string();
     assert!(error.contains("Input/output error"), "{error}");
 }

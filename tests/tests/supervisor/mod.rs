@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use trilith_tests::skip;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `unshare` with these flags, in a user namespace. Skips the test if that is not permitted.
 fn unshare(flags: &[&str]) -> Option<Command> {

@@ -7,15 +7,15 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{Pid, Signal, kill_process};
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 use trilith_tests::server::binary;
 use trilith_tests::{Reply, Server};
 
-use super::{LIMIT, unshare};
-use crate::archive::files::text;
+use super::{TIMEOUT, unshare};
+use crate::archive::files::to_str;
 
-/// A running program, which is killed when this is dropped.
+/// A child process that is killed on drop.
 struct Process {
     child: Child,
     is_pid_1: bool,
@@ -24,9 +24,9 @@ struct Process {
 impl Process {
     /// Starts the program, as PID 1 unless that part of the test is skipped.
     fn start(arguments: &[&str]) -> Self {
-        let within = unshare(&["--pid", "--fork", "--kill-child"]);
-        let is_pid_1 = within.is_some();
-        let mut command = within.unwrap_or_else(|| Command::new("env"));
+        let namespace = unshare(&["--pid", "--fork", "--kill-child"]);
+        let is_pid_1 = namespace.is_some();
+        let mut command = namespace.unwrap_or_else(|| Command::new("env"));
         command.arg(binary().unwrap()).args(arguments);
         let child = command.stdin(Stdio::null()).spawn().unwrap();
         Self { child, is_pid_1 }
@@ -34,7 +34,7 @@ impl Process {
 
     fn serve(data: &Path, arguments: &[&str]) -> Self {
         let port = cluster_port().unwrap().to_string();
-        let common = ["--data", text(data), "--port", &port, "--http-port", "0"];
+        let common = ["--data", to_str(data), "--port", &port, "--http-port", "0"];
         Self::start(&[&["serve"], &common[..], arguments].concat())
     }
 
@@ -48,7 +48,7 @@ impl Process {
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        let status = await_some("the exit", LIMIT, || self.child.try_wait().unwrap());
+        let status = poll_for("the exit", TIMEOUT, || self.child.try_wait().unwrap());
         status.unwrap().code()
     }
 }
@@ -72,9 +72,9 @@ fn a_server_that_is_reading_its_configuration_ignores_sighup_and_stops() {
         let root = tempfile::tempdir().unwrap();
         let fifo = root.path().join("config");
         rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, Mode::RWXU).unwrap();
-        let mut server = Process::serve(&root.path().join("data"), &["--config", text(&fifo)]);
+        let mut server = Process::serve(&root.path().join("data"), &["--config", to_str(&fifo)]);
         let open = || rustix::fs::open(&fifo, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty());
-        let _writer = File::from(await_some("a reader", LIMIT, || open().ok()).unwrap());
+        let _writer = File::from(poll_for("a reader", TIMEOUT, || open().ok()).unwrap());
         server.signal(Signal::HUP);
         server.signal(signal);
         assert_eq!(server.exit_code(), Some(0));
@@ -87,7 +87,7 @@ fn a_server_that_waits_for_other_nodes_stops_and_can_start_again() {
     let (data, port) = (root.path().join("data"), cluster_port().unwrap());
     let (bus, peer) = (listen(port + BUS_OFFSET), format!("127.0.0.1:{port}"));
     let mut server = Process::serve(&data, &["--founder", "yes", "--join", &peer]);
-    await_some("the attempt to join", LIMIT, || bus.accept().ok()).unwrap();
+    poll_for("the attempt to join", TIMEOUT, || bus.accept().ok()).unwrap();
     server.signal(Signal::TERM);
     assert_eq!(server.exit_code(), Some(0));
 
@@ -102,22 +102,22 @@ fn a_running_server_logs_sighup_and_still_stops_gracefully() {
     let mut server = Server::start(&root.path().join("data")).unwrap();
     server.signal("HUP").unwrap();
     let is_logged = || server.output().contains("ignoring SIGHUP").then_some(());
-    await_some("the log message", LIMIT, is_logged).unwrap();
+    poll_for("the log message", TIMEOUT, is_logged).unwrap();
     assert_eq!(server.readiness().unwrap(), "ready");
     server.signal("TERM").unwrap();
-    assert!(server.await_exit(LIMIT).unwrap().success());
+    assert!(server.await_exit(TIMEOUT).unwrap().success());
     assert!(server.output().contains("no longer accepting connections"));
 }
 
 #[test]
 fn a_tool_that_is_stopped_does_not_report_success() {
     let root = tempfile::tempdir().unwrap();
-    let backup = ["backup", "--to", text(root.path())];
+    let backup = ["backup", "--to", to_str(root.path())];
     for tool in [backup, ["cluster", "status", "--watch"]] {
         let node = listen(0);
         let address = node.local_addr().unwrap().to_string();
         let mut tool = Process::start(&[&tool[..], &["--at", &address]].concat());
-        let _unanswered = await_some("a connection", LIMIT, || node.accept().ok()).unwrap();
+        let _connection = poll_for("a connection", TIMEOUT, || node.accept().ok()).unwrap();
         tool.signal(Signal::TERM);
         assert_eq!(tool.exit_code(), tool.is_pid_1.then_some(143));
     }

@@ -1,18 +1,18 @@
-//! Kubernetes's service variables do not prevent a start.
+//! Kubernetes's service variables do not prevent startup.
 
 use std::process::Command;
 
 use trilith_tests::ServerOptions;
 use trilith_tests::server::binary;
 
-const LINK: &str = "tcp://127.0.0.9:6379";
+const SERVICE_URL: &str = "tcp://127.0.0.9:6379";
 const VARIABLES: [(&str, &str); 8] = [
-    ("TRILITH_PORT", LINK),
-    ("TRILITH_HTTP_PORT", LINK),
-    ("TRILITH_SENTINEL_PORT", LINK),
-    ("TRILITH_TLS_PORT", LINK),
-    ("TRILITH_CLIENTS_PORT", LINK),
-    ("TRILITH_PORT_6379_TCP", LINK),
+    ("TRILITH_PORT", SERVICE_URL),
+    ("TRILITH_HTTP_PORT", SERVICE_URL),
+    ("TRILITH_SENTINEL_PORT", SERVICE_URL),
+    ("TRILITH_TLS_PORT", SERVICE_URL),
+    ("TRILITH_CLIENTS_PORT", SERVICE_URL),
+    ("TRILITH_PORT_6379_TCP", SERVICE_URL),
     ("TRILITH_SERVICE_HOST", "127.0.0.9"),
     ("TRILITH_SERVICE_PORT", "6379"),
 ];
@@ -20,7 +20,7 @@ const VARIABLES: [(&str, &str); 8] = [
 #[test]
 fn the_server_and_the_tools_ignore_service_variables() {
     let root = tempfile::tempdir().unwrap();
-    let add = |options: ServerOptions, &(name, value): &(&str, &str)| options.variable(name, value);
+    let add = |options: ServerOptions, &(name, value): &(&str, &str)| options.env(name, value);
     let options = VARIABLES.iter().fold(ServerOptions::default(), add);
     let server = options.start(&root.path().join("data")).unwrap();
     let log = server.output();
@@ -36,7 +36,7 @@ fn the_server_and_the_tools_ignore_service_variables() {
 #[test]
 fn another_invalid_port_is_rejected() {
     let root = tempfile::tempdir().unwrap();
-    let options = ServerOptions::default().variable("TRILITH_SENTINEL_PORT", "tcp://26379");
+    let options = ServerOptions::default().env("TRILITH_SENTINEL_PORT", "tcp://26379");
     let error = options.start(&root.path().join("data")).err().unwrap();
     assert!(error.to_string().contains("invalid value"), "{error}");
 }

@@ -8,8 +8,8 @@ use std::process::Command;
 use trilith_tests::server::binary;
 use trilith_tests::{Reply, Server};
 
-use super::{LIMIT, unshare};
-use crate::archive::files::{fails, succeeds, text};
+use super::{TIMEOUT, unshare};
+use crate::archive::files::{run_err, run_ok, to_str};
 
 /// Creates a link to a directory that contains only `lost+found`.
 fn volume(root: &Path, name: &str) -> PathBuf {
@@ -25,17 +25,17 @@ fn backup(root: &Path) -> PathBuf {
     let mut client = server.connect().unwrap();
     client.call(&["SET", "key", "value"]).unwrap();
     let (to, address) = (volume(root, "backup"), server.address().to_string());
-    succeeds(&["backup", "--at", &address, "--to", text(&to)]);
+    run_ok(&["backup", "--at", &address, "--to", to_str(&to)]);
     to
 }
 
-fn assert_is_complete(data: &Path) {
+fn assert_restored(data: &Path) {
     assert!(data.join("cluster.json").exists() && data.join("lost+found").exists());
     assert!(!data.join("trilith.unfinished").exists());
     let server = Server::start(data).unwrap();
     let reply = server.connect().unwrap().call(&["GET", "key"]);
     assert_eq!(reply.unwrap(), Reply::bulk("value"));
-    assert!(server.terminate(LIMIT).unwrap().success());
+    assert!(server.terminate(TIMEOUT).unwrap().success());
 }
 
 #[test]
@@ -43,14 +43,14 @@ fn every_tool_writes_through_a_link_and_beside_lost_and_found() {
     let root = tempfile::tempdir().unwrap();
     let backup = backup(root.path());
     let volumes = ["restored", "copy", "export", "imported"].map(|name| volume(root.path(), name));
-    let [restored, copy, export, imported] = volumes.each_ref().map(|path| text(path));
-    succeeds(&["restore", "--from", text(&backup), "--into", restored]);
-    succeeds(&["checkpoint", "--data", restored, "--to", copy]);
-    succeeds(&["export", "--from", copy, "--to", export]);
-    succeeds(&["import", export, "--into", imported]);
+    let [restored, copy, export, imported] = volumes.each_ref().map(|path| to_str(path));
+    run_ok(&["restore", "--from", to_str(&backup), "--into", restored]);
+    run_ok(&["checkpoint", "--data", restored, "--to", copy]);
+    run_ok(&["export", "--from", copy, "--to", export]);
+    run_ok(&["import", export, "--into", imported]);
     assert!(volumes.iter().all(|path| path.is_symlink()));
-    assert_is_complete(imported.as_ref());
-    let error = fails(&["import", export, "--into", imported]);
+    assert_restored(imported.as_ref());
+    let error = run_err(&["import", export, "--into", imported]);
     assert!(error.contains("not an empty directory"), "{error}");
 }
 
@@ -68,14 +68,20 @@ fn a_restore_fills_a_mount_point_whose_parent_is_read_only() {
     command.args(["sh", "-c", script]).arg(binary().unwrap());
     let output = command.args([&parent, &volume, &backup]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    assert_is_complete(&volume);
+    assert_restored(&volume);
 }
 
 #[test]
 fn an_interrupted_restore_does_not_start_and_can_be_repeated() {
     let root = tempfile::tempdir().unwrap();
     let (backup, data) = (backup(root.path()), volume(root.path(), "data"));
-    let restore = ["restore", "--from", text(&backup), "--into", text(&data)];
+    let restore = [
+        "restore",
+        "--from",
+        to_str(&backup),
+        "--into",
+        to_str(&data),
+    ];
     for point in ["exchange:3", "commit:1", "exchange:1"] {
         let mut command = Command::new(binary().unwrap());
         command.args(restore).env("TRILITH_KILL_AT", point);
@@ -85,6 +91,6 @@ fn an_interrupted_restore_does_not_start_and_can_be_repeated() {
         let error = Server::start(&data).err().unwrap();
         assert!(error.to_string().contains("was interrupted"), "{error}");
     }
-    succeeds(&restore);
-    assert_is_complete(&data);
+    run_ok(&restore);
+    assert_restored(&data);
 }

@@ -1,36 +1,36 @@
-//! The control flow of a function, from one operator to the next.
+//! The control flow graph of a function, at the level of single operators.
 
 use wasmparser::Operator;
 
 use crate::Result;
 
-/// For each operator, the positions of those that can run directly before it.
+/// Returns the positions of each operator's direct predecessors.
 ///
 /// # Errors
 /// If the function handles exceptions, whose edges are not modelled.
 pub fn predecessors(operators: &[Operator<'_>]) -> Result<Vec<Vec<usize>>> {
     let mut predecessors = vec![Vec::new(); operators.len()];
     // The outermost block is the function's body.
-    let mut open = vec![Block::default()];
+    let mut open_blocks = vec![Block::default()];
     for (at, operator) in operators.iter().enumerate() {
-        let innermost = open.len() - 1;
+        let innermost = open_blocks.len() - 1;
         let mut depths = Vec::new();
         match operator {
-            Operator::Block { .. } => open.push(Block::default()),
-            Operator::Loop { .. } => open.push(Block {
+            Operator::Block { .. } => open_blocks.push(Block::default()),
+            Operator::Loop { .. } => open_blocks.push(Block {
                 loop_start: Some(at),
                 ..Block::default()
             }),
-            Operator::If { .. } => open.push(Block {
+            Operator::If { .. } => open_blocks.push(Block {
                 condition: Some(at),
                 ..Block::default()
             }),
             Operator::Else => {
-                predecessors[at + 1].extend(open[innermost].condition.take());
+                predecessors[at + 1].extend(open_blocks[innermost].condition.take());
                 depths.push(0);
             }
             Operator::End => {
-                let block = open.remove(innermost);
+                let block = open_blocks.remove(innermost);
                 predecessors[block.loop_start.unwrap_or(at)].extend(block.branches);
                 predecessors[at].extend(block.condition);
             }
@@ -47,9 +47,9 @@ pub fn predecessors(operators: &[Operator<'_>]) -> Result<Vec<Vec<usize>>> {
             _ => {}
         }
         for depth in depths {
-            open[innermost - depth as usize].branches.push(at);
+            open_blocks[innermost - depth as usize].branches.push(at);
         }
-        if falls_through(operator) && !open.is_empty() {
+        if falls_through(operator) && !open_blocks.is_empty() {
             predecessors[at + 1].push(at);
         }
     }
@@ -64,7 +64,7 @@ fn falls_through(operator: &Operator<'_>) -> bool {
     )
 }
 
-/// A `block`, `loop` or `if` whose `end` is still to come.
+/// A `block`, `loop` or `if` whose `end` has not been reached yet.
 #[derive(Default)]
 struct Block {
     loop_start: Option<usize>,

@@ -9,7 +9,7 @@ use crate::Result;
 use crate::functions::{Code, Functions};
 use crate::live_ranges::LiveRange;
 
-/// Returns the module with functions that keep the caller's stack pointer on the operand stack, and restore it from there.
+/// Rewrites functions to keep the caller's stack pointer on the operand stack, and to restore it from there.
 pub fn shorten_epilogues(wasm: &[u8]) -> Result<Vec<u8>> {
     Functions::parse(wasm)?.edit(|function, code| {
         shorten_epilogue(&mut code.operators, function.signature.results().len());

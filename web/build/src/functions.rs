@@ -26,7 +26,7 @@ pub struct Function<'a> {
 /// A decoded function body.
 pub struct Code<'a> {
     pub parameters: usize,
-    /// By index, starting with the parameters.
+    /// The types of the locals by index, starting with the parameters.
     pub locals: Vec<ValType>,
     pub operators: Vec<Operator<'a>>,
 }
@@ -36,8 +36,8 @@ impl<'a> Function<'a> {
         let mut locals = self.signature.params().to_vec();
         let parameters = locals.len();
         for group in self.body.get_locals_reader()? {
-            let (count, of) = group?;
-            locals.extend((0..count).map(|_| of));
+            let (count, ty) = group?;
+            locals.extend((0..count).map(|_| ty));
         }
         let operators = self.body.get_operators_reader()?.into_iter();
         Ok(Code {
@@ -61,7 +61,7 @@ impl Code<'_> {
 
 /// Converts an operator for encoding, without its alignment: that is only a hint, and makes similar code differ.
 pub fn instruction<'a>(operator: &Operator<'a>) -> Result<wasm_encoder::Instruction<'a>> {
-    Ok(Unaligned.instruction(operator.clone())?)
+    Ok(StripAlignment.instruction(operator.clone())?)
 }
 
 /// The index of the local that an operator reads or writes.
@@ -111,14 +111,14 @@ impl<'a> Functions<'a> {
         })
     }
 
-    /// The whole module after `pass`.
+    /// Re-encodes the whole module through `pass`.
     pub fn reencode(&self, mut pass: impl Reencode<Error = Infallible>) -> Result<Vec<u8>> {
         let mut module = wasm_encoder::Module::new();
         pass.parse_core_module(&mut module, Parser::new(0), self.wasm)?;
         Ok(module.finish())
     }
 
-    /// The whole module after `edit` has changed each function, in the order of their indexes.
+    /// Applies `edit` to each function in index order, and returns the re-encoded module.
     pub fn edit(
         &self,
         mut edit: impl FnMut(&Function<'a>, &mut Code<'a>) -> Result<()>,
@@ -129,13 +129,13 @@ impl<'a> Functions<'a> {
             edit(function, &mut code)?;
             section.function(&code.encode()?);
         }
-        self.reencode(NewCode(section))
+        self.reencode(ReplaceCodeSection(section))
     }
 }
 
-struct NewCode(CodeSection);
+struct ReplaceCodeSection(CodeSection);
 
-impl Reencode for NewCode {
+impl Reencode for ReplaceCodeSection {
     type Error = Infallible;
 
     fn parse_code_section(
@@ -148,9 +148,9 @@ impl Reencode for NewCode {
     }
 }
 
-struct Unaligned;
+struct StripAlignment;
 
-impl Reencode for Unaligned {
+impl Reencode for StripAlignment {
     type Error = Infallible;
 
     fn mem_arg(&mut self, arg: wasmparser::MemArg) -> Result<wasm_encoder::MemArg, Error> {

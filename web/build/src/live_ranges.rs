@@ -1,5 +1,5 @@
-//! Splits a function's locals into live ranges: the writes and reads that values connect. Each range may move to any local
-//! of its type that no interfering range has.
+//! Splits a function's locals into live ranges: sets of writes and reads connected by data flow. A range may move to any
+//! local of its type that no interfering range occupies.
 
 use wasmparser::{Operator, ValType};
 
@@ -7,9 +7,9 @@ use crate::functions::{Code, local_of};
 use crate::{Result, flow};
 
 pub struct LiveRange {
-    pub of: ValType,
+    pub ty: ValType,
     pub start: Start,
-    /// The positions of its reads and writes, ascending. There is at least one.
+    /// The positions of the range's reads and writes, ascending. Never empty.
     pub accesses: Vec<usize>,
     /// The indexes of the ranges that are live at the same time. May have duplicates.
     pub interfering: Vec<usize>,
@@ -130,7 +130,7 @@ impl<'a> Analysis<'a> {
             if first == at {
                 range_at[at] = ranges.len();
                 ranges.push(LiveRange {
-                    of: self.code.locals[local as usize],
+                    ty: self.code.locals[local as usize],
                     start: Start::Write,
                     accesses: Vec::new(),
                     interfering: Vec::new(),

@@ -18,10 +18,11 @@ const FRAME_POINTER: usize = 8;
 /// Every function has `i32` locals from its parameters up to this index, and then `i64` locals up to `COMMON_LOCALS`.
 const FIRST_I64: usize = 36;
 const COMMON_LOCALS: usize = 44;
-/// The first choices where no match decides. These bytes are also frequent opcodes and offsets, so their codes are short.
+/// Preferred local indexes when scores tie. These bytes are also frequent opcodes and offsets, so their Huffman codes are
+/// short.
 const PREFERRED: [usize; 12] = [16, 32, 11, 12, 24, 33, 34, 20, 28, 40, 36, 41];
 
-/// Returns the module with the same values in other locals.
+/// Reassigns the locals of every function, and returns the re-encoded module.
 pub fn allocate_locals(wasm: &[u8]) -> Result<Vec<u8>> {
     let mut history = History::default();
     Functions::parse(wasm)?.edit(|_, code| {
@@ -54,7 +55,7 @@ fn allocate(code: &mut Code<'_>, ranges: &[LiveRange], history: &mut History) {
     });
     let mut chosen = vec![None; ranges.len()];
     for (index, range) in order {
-        let mut is_free: Vec<_> = code.locals.iter().map(|&of| of == range.of).collect();
+        let mut is_free: Vec<_> = code.locals.iter().map(|&ty| ty == range.ty).collect();
         for taken in range.interfering.iter().filter_map(|&other| chosen[other]) {
             is_free[taken] = false;
         }
@@ -62,7 +63,7 @@ fn allocate(code: &mut Code<'_>, ranges: &[LiveRange], history: &mut History) {
             is_free[..code.parameters].fill(false);
         }
         let local = best_local(code, range, &is_free, history).unwrap_or_else(|| {
-            code.locals.push(range.of);
+            code.locals.push(range.ty);
             code.locals.len() - 1
         });
         chosen[index] = Some(local);
@@ -114,7 +115,7 @@ mod tests {
         Operator::LocalSet { local_index }
     }
 
-    /// A function with one parameter.
+    /// Builds a function with one parameter.
     fn function(locals: usize, operators: &[Operator<'static>]) -> Code<'static> {
         Code {
             parameters: 1,
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn locals_are_added_when_the_common_ones_are_taken() -> Result<()> {
+    fn locals_are_added_when_the_common_ones_are_exhausted() -> Result<()> {
         let writes = (1..100).flat_map(|local| [get(0), set(local)]);
         let reads = (1..100).flat_map(|local| [get(local), Drop]);
         let code = allocated(function(100, &Vec::from_iter(writes.chain(reads))))?;

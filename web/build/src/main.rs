@@ -1,16 +1,16 @@
-//! Makes of the compiled crate `trilith-web` what a page loads.
+//! Builds the WebAssembly module and JavaScript bindings of `trilith-web`.
 //!
 //! ```text
 //! trilith-web-build OUT [--name NAME] [--features FEATURE,..] [--package PACKAGE] [--small] [--quick]
 //! ```
 //!
-//! Compiles the crate, or another that is made like it, for wasm32 in the profile `web`, with these features instead of
-//! the default ones, has wasm-bindgen write the glue and the types, has npm's `binaryen` make the module smaller, and
-//! tells what it all weighs. That wasm-opt ran, and that it made the module smaller, is checked: it is easily passed over.
-//! `--quick` takes the profile `web-quick` and leaves the module as it is.
+//! Compiles the crate (or a similar one, with `--package`) for wasm32 in the profile `web`; `--features` replaces the
+//! default features. Then generates the glue and types with wasm-bindgen, optimises the module with npm's `binaryen`, and
+//! prints the sizes. Checks that wasm-opt ran and shrank the module, because a skipped run easily goes unnoticed. `--quick`
+//! uses the profile `web-quick` and skips optimisation.
 //!
-//! `--small` gives up some speed for a smaller download, which suits the simulated cluster. Its settings are chosen for the
-//! size after gzip: code that repeats costs little there, so a longer module can be the smaller download.
+//! `--small` trades some speed for a smaller download, which suits the simulated cluster. Its settings minimise the gzipped
+//! size: repeated code compresses well, so a longer module can be the smaller download.
 
 mod flow;
 mod frames;
@@ -32,13 +32,13 @@ use wasm_bindgen_cli_support::Bindgen;
 
 type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 
-/// What wasm-opt is told. The features are those that rustc's wasm32 has by default, and every browser of ours.
-/// It reads from a module with Lua that it also uses exceptions.
-const WASM_OPT: [&str; 11] = [
+/// Flags for wasm-opt. The features are rustc's wasm32 defaults, which all supported browsers have. wasm-opt detects by
+/// itself that a module with Lua also uses exceptions.
+const WASM_OPT_FLAGS: [&str; 11] = [
     "-Oz",
     // Inlining saves a few bytes, but makes instances of one generic function differ: gzip then needs 8% more.
     "--one-caller-inline-max-function-size=30",
-    // Instances of one generic function then lie side by side, and compress better.
+    // Makes instances of one generic function adjacent, so that they compress better.
     "--reorder-functions-by-name",
     "--enable-bulk-memory",
     "--enable-bulk-memory-opt",
@@ -50,8 +50,8 @@ const WASM_OPT: [&str; 11] = [
     "--strip-producers",
 ];
 
-/// More of them for `--small`.
-const SMALL_WASM_OPT: [&str; 9] = [
+/// Additional wasm-opt flags for `--small`.
+const SMALL_OPT_FLAGS: [&str; 9] = [
     // The first kilobyte is the far end of the stack. Small additions can then become the offsets of loads and stores.
     "--low-memory-unused",
     // Finds constants across functions and rebuilds the control flow, for two more rounds.
@@ -60,7 +60,7 @@ const SMALL_WASM_OPT: [&str; 9] = [
     "--rereloop",
     "-Oz",
     "-Oz",
-    // These remove repetitions, at a higher price than gzip does.
+    // These passes remove repetition that gzip encodes more cheaply.
     "--skip-pass=merge-similar-functions",
     "--skip-pass=local-cse",
     "--skip-pass=memory-packing",
@@ -92,7 +92,7 @@ struct Args {
 }
 
 fn main() -> Result<()> {
-    let args = args()?;
+    let args = parse_args()?;
     let web = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .ok_or("CARGO_MANIFEST_DIR has no parent directory")?;
@@ -112,7 +112,11 @@ fn main() -> Result<()> {
         .generate(&args.out)?;
     let module = args.out.join(format!("{}_bg.wasm", args.name));
     if !args.quick {
-        optimise(&module, web, if args.small { &SMALL_WASM_OPT } else { &[] })?;
+        optimise(
+            &module,
+            web,
+            if args.small { &SMALL_OPT_FLAGS } else { &[] },
+        )?;
     }
     if args.small {
         let wasm = frames::shorten_epilogues(&fs::read(&module)?)?;
@@ -123,9 +127,9 @@ fn main() -> Result<()> {
     report(&args, &module)
 }
 
-fn args() -> Result<Args> {
+fn parse_args() -> Result<Args> {
     let mut args = std::env::args().skip(1);
-    let mut found = Args {
+    let mut parsed = Args {
         out: args.next().ok_or(USAGE)?.into(),
         name: "trilith".into(),
         features: None,
@@ -136,19 +140,19 @@ fn args() -> Result<Args> {
     while let Some(arg) = args.next() {
         let mut value = || args.next().ok_or(format!("{arg} requires a value"));
         match arg.as_str() {
-            "--name" => found.name = value()?,
-            "--features" => found.features = Some(value()?),
-            "--package" => found.package = value()?,
-            "--small" => found.small = true,
-            "--quick" => found.quick = true,
+            "--name" => parsed.name = value()?,
+            "--features" => parsed.features = Some(value()?),
+            "--package" => parsed.package = value()?,
+            "--small" => parsed.small = true,
+            "--quick" => parsed.quick = true,
             other => return Err(format!("unknown flag {other}").into()),
         }
     }
-    found.small &= !found.quick;
-    Ok(found)
+    parsed.small &= !parsed.quick;
+    Ok(parsed)
 }
 
-/// Compiles the crate and tells where the module is.
+/// Compiles the crate and returns the path of the module.
 fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let profile = if args.quick { "web-quick" } else { "web" };
@@ -166,10 +170,10 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
     if args.small {
         // Cargo skips LTO for a crate that is also an rlib.
         command.arg("--crate-type=cdylib");
-        let given = std::env::var("RUSTFLAGS").unwrap_or_default();
+        let rustflags = std::env::var("RUSTFLAGS").unwrap_or_default();
         command.env(
             "RUSTFLAGS",
-            format!("{given} {}", SMALL_RUSTFLAGS.join(" ")),
+            format!("{rustflags} {}", SMALL_RUSTFLAGS.join(" ")),
         );
     }
     if let Some(features) = &args.features {
@@ -209,7 +213,7 @@ fn load(compiled: &Path) -> Result<walrus::Module> {
     Ok(module)
 }
 
-fn optimise(module: &Path, web: &Path, more_flags: &[&str]) -> Result<()> {
+fn optimise(module: &Path, web: &Path, extra_flags: &[&str]) -> Result<()> {
     let before = fs::metadata(module)?.len();
     // Not the link in `.bin`, which Windows cannot start and `--no-bin-links` leaves out.
     let tool = web.join("node_modules/binaryen/bin/wasm-opt");
@@ -217,29 +221,29 @@ fn optimise(module: &Path, web: &Path, more_flags: &[&str]) -> Result<()> {
         return Err(format!("{} is missing; run npm ci in web first", tool.display()).into());
     }
     println!("optimising {} with wasm-opt", module.display());
-    let smaller = module.with_extension("opt");
+    let optimised = module.with_extension("opt");
     let status = Command::new("node")
         .arg(&tool)
-        .args(WASM_OPT)
-        .args(more_flags)
+        .args(WASM_OPT_FLAGS)
+        .args(extra_flags)
         .arg(module)
         .arg("-o")
-        .arg(&smaller)
+        .arg(&optimised)
         .status()
         .map_err(|error| format!("cannot start node: {error}"))?;
     if !status.success() {
         return Err("wasm-opt failed".into());
     }
-    let after = fs::metadata(&smaller)?.len();
+    let after = fs::metadata(&optimised)?.len();
     if after >= before {
         return Err(format!("wasm-opt saved nothing: {before} -> {after} bytes").into());
     }
-    fs::rename(smaller, module)?;
+    fs::rename(optimised, module)?;
     println!("wasm-opt: {before} -> {after} bytes");
     Ok(())
 }
 
-/// Sizes as they are transferred. Left out on a machine without gzip, which must still be able to build.
+/// Prints the raw and gzipped sizes. Skipped if gzip is not installed, so that the build still succeeds.
 fn report(args: &Args, module: &Path) -> Result<()> {
     let glue = args.out.join(format!("{}.js", args.name));
     let mut total = 0;

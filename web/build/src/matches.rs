@@ -14,7 +14,7 @@ const MAX_CANDIDATES: usize = 64;
 /// The number of operators that are compared in each direction.
 const MAX_EXTENT: usize = 8;
 
-/// The operators of the functions so far, the last of which is being allocated.
+/// The operators of all functions processed so far. The last function is the one being allocated.
 #[derive(Default)]
 pub struct History {
     tokens: Vec<Token>,
@@ -25,9 +25,9 @@ pub struct History {
     by_context: HashMap<Context, Vec<usize>>,
 }
 
-/// An operator.
+/// An operator, reduced to what match estimation needs.
 struct Token {
-    /// Identifies its encoding, except for the index of a local.
+    /// Identifies the operator's encoding, ignoring any local index.
     shape: usize,
     bytes: Range<usize>,
     local: Local,
@@ -36,9 +36,9 @@ struct Token {
 /// The local that an operator accesses.
 #[derive(Clone, Copy)]
 enum Local {
-    /// There is none, or its turn has not come.
+    /// The operator accesses no local, or its local is not allocated yet.
     Unknown,
-    /// It is being chosen.
+    /// The local is currently being allocated.
     Scored,
     Chosen(u32),
 }
@@ -90,8 +90,8 @@ impl History {
         }
     }
 
-    /// The score of `local` for these accesses of the last function, for each `local` in `0..locals`. It grows with the
-    /// length of the longest match around each access.
+    /// Scores each local in `0..locals` for these accesses of the last function. The score grows with the length of the
+    /// longest match around each access.
     pub fn scores(&mut self, accesses: &[usize], locals: usize) -> Vec<usize> {
         self.mark(accesses, Local::Scored);
         let mut scores = vec![0; locals];

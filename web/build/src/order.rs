@@ -11,14 +11,14 @@ use crate::functions::{Function, Functions};
 use crate::live_ranges::{Start, live_ranges};
 use crate::{Result, frames, similarity};
 
-/// So many indexes take one byte. The most called functions get them.
-const SHORT_INDEXES: usize = 128;
+/// The number of function indexes that encode in one byte. The most frequently called functions get them.
+const ONE_BYTE_INDEXES: usize = 128;
 
-/// Returns the module with the same functions under other indexes.
+/// Renumbers the functions, and returns the re-encoded module.
 pub fn reorder_functions(wasm: &[u8]) -> Result<Vec<u8>> {
     let functions = Functions::parse(wasm)?;
     let (by_calls, mut order) = (most_called_first(&functions)?, Vec::new());
-    let short = SHORT_INDEXES.saturating_sub(functions.imported);
+    let short = ONE_BYTE_INDEXES.saturating_sub(functions.imported);
     let (frequent, others) = by_calls.split_at(short.min(by_calls.len()));
     for tier in [frequent, others] {
         let body = |&function: &usize| masked_body(&functions.defined[function]);
@@ -53,7 +53,7 @@ fn masked_body(function: &Function<'_>) -> Result<Vec<u8>> {
     Ok(code.encode()?.into_raw_body())
 }
 
-/// Positions in `functions.defined`.
+/// Returns positions in `functions.defined`, by descending number of call sites.
 fn most_called_first(functions: &Functions<'_>) -> Result<Vec<usize>> {
     let mut calls = vec![0_usize; functions.imported + functions.defined.len()];
     for function in &functions.defined {
@@ -70,9 +70,9 @@ fn most_called_first(functions: &Functions<'_>) -> Result<Vec<usize>> {
 
 struct Reordering<'a> {
     functions: &'a Functions<'a>,
-    /// Positions in `functions.defined`.
+    /// The new order, as positions in `functions.defined`.
     order: Vec<usize>,
-    /// By old index.
+    /// Maps each old function index to its new one.
     new_indexes: Vec<u32>,
 }
 

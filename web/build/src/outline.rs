@@ -25,7 +25,7 @@ pub fn outline_copies(module: &mut Module) -> Result<()> {
     Ok(())
 }
 
-/// Adds a function `(to, from)` that copies `len` bytes. It loads all before it stores any, so the two may overlap.
+/// Adds a function `(to, from)` that copies `len` bytes. All loads precede the stores, so the regions may overlap.
 fn add_copy(module: &mut Module, memory: MemoryId, len: u64) -> FunctionId {
     let [to, from] = [(); 2].map(|()| module.locals.add(ValType::I32));
     let mut builder = FunctionBuilder::new(&mut module.types, &[ValType::I32; 2], &[]);

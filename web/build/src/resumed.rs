@@ -1,22 +1,24 @@
-//! Removes the panic that each `async` block has for being polled after its completion. No executor here does that, and a
-//! trap serves as well. Their source locations do not compress.
+//! Removes the panic that each `async` block has for being polled after completion. No executor here does that, so a trap
+//! is enough. The panics' source locations do not compress.
 
 use walrus::ir::{Const, Instr, InstrSeq, Unreachable, Value, VisitorMut, dfs_pre_order_mut};
 use walrus::{ConstExpr, DataKind, FunctionId, Module};
 
 use crate::Result;
 
-const PANIC: &str = "panic_const_async_fn_resumed";
+const PANIC_SYMBOL: &str = "panic_const_async_fn_resumed";
 /// The size of `core::panic::Location`.
 const LOCATION_BYTES: usize = 16;
 
-/// Replaces those panics with traps, and clears their locations.
+/// Replaces "resumed after completion" panics with traps, and zeroes their source locations.
 pub fn remove_panics(module: &mut Module) -> Result<()> {
-    let is_panic = |name: &str| name.ends_with(PANIC);
+    let is_panic = |name: &str| name.ends_with(PANIC_SYMBOL);
     let mut functions = module.funcs.iter();
     let panic = functions.find(|function| function.name.as_deref().is_some_and(is_panic));
     let mut calls = PanicCalls {
-        panic: panic.ok_or(format!("the module has no {PANIC}"))?.id(),
+        panic: panic
+            .ok_or(format!("the module has no {PANIC_SYMBOL}"))?
+            .id(),
         locations: Vec::new(),
     };
     drop(functions);
@@ -44,7 +46,7 @@ pub fn remove_panics(module: &mut Module) -> Result<()> {
 
 struct PanicCalls {
     panic: FunctionId,
-    /// The addresses that the removed calls have passed.
+    /// The addresses of the source locations that the removed calls passed.
     locations: Vec<i32>,
 }
 

@@ -1,15 +1,15 @@
-//! Orders function bodies so that each follows those that it resembles: gzip finds repetitions only within 32 kB.
+//! Orders function bodies so that similar ones are close together: gzip finds repetitions only within 32 kB.
 
 use std::collections::VecDeque;
 
 /// Functions are compared by their substrings of these lengths.
 const GRAM_BYTES: [usize; 2] = [4, 8];
-/// A substring of more functions than this is in every window anyway.
-const MAX_SHARERS: usize = 300;
+/// Substrings shared by more functions than this are ignored: they occur in every window anyway.
+const MAX_FUNCTIONS_PER_GRAM: usize = 300;
 /// Somewhat less than gzip's window, because near matches take fewer bits.
 const WINDOW_BYTES: usize = 28_000;
 
-/// The indexes of `bodies`, chosen greedily.
+/// Returns the indexes of `bodies`, greedily ordered by similarity.
 pub fn order(bodies: &[Vec<u8>]) -> Vec<usize> {
     let (mut window, mut order) = (Window::new(bodies), Vec::new());
     while let Some(next) = window.most_similar() {
@@ -22,7 +22,7 @@ pub fn order(bodies: &[Vec<u8>]) -> Vec<usize> {
 /// A substring that several functions share.
 struct Gram {
     functions: Vec<usize>,
-    /// How many of them are in the window.
+    /// The number of `functions` that are in the window.
     in_window: usize,
     weight: i64,
 }
@@ -54,7 +54,9 @@ impl Window {
         let (mut grams, mut grams_of) = (Vec::new(), vec![Vec::new(); bodies.len()]);
         let mut max_scores = vec![1; bodies.len()];
         let shared = occurrences.chunk_by(|a, b| a.0 == b.0);
-        for sharers in shared.filter(|sharers| (2..=MAX_SHARERS).contains(&sharers.len())) {
+        for sharers in
+            shared.filter(|sharers| (2..=MAX_FUNCTIONS_PER_GRAM).contains(&sharers.len()))
+        {
             let functions: Vec<_> = sharers.iter().map(|&(_, function)| function).collect();
             // A rare substring is less likely to get another chance of a match.
             let weight = (1_000_000 / functions.len() as i64).isqrt();
@@ -82,7 +84,7 @@ impl Window {
 
     /// The unplaced function that is closest to its highest possible score.
     fn most_similar(&self) -> Option<usize> {
-        let scaled = |of: usize, by: usize| self.scores[of] * self.max_scores[by];
+        let scaled = |function: usize, other: usize| self.scores[function] * self.max_scores[other];
         let unplaced = self.unplaced.iter().copied();
         unplaced.max_by(|&a, &b| scaled(a, b).cmp(&scaled(b, a)))
     }

@@ -1,4 +1,4 @@
-//! A slot for a single value from a callback.
+//! A one-shot channel that passes a value from a JavaScript callback to a future.
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -12,10 +12,10 @@ struct Shared<T> {
     waker: Option<task::Waker>,
 }
 
-/// A future of the slot's value.
+/// The receiving end: a future that resolves to the value.
 pub(crate) struct Slot<T>(Rc<RefCell<Shared<T>>>);
 
-/// Fills the slot. Only the first value counts.
+/// The sending end. Only the first value is kept.
 pub(crate) struct Waker<T>(Rc<RefCell<Shared<T>>>);
 
 impl<T> Clone for Waker<T> {
@@ -24,7 +24,7 @@ impl<T> Clone for Waker<T> {
     }
 }
 
-/// An empty slot, and the waker that fills it.
+/// Creates an empty slot and its sending end.
 pub(crate) fn slot<T>() -> (Slot<T>, Waker<T>) {
     let shared = Rc::new(RefCell::new(Shared {
         value: None,

@@ -1,5 +1,5 @@
-//! Node exits when it knows of no pending work, and it does not know of the engine's: timers are not counted, so that
-//! an idle store keeps no process alive, but a call that has not been answered must.
+//! Keeps Node.js from exiting while calls are in flight. Node.js cannot see the engine's pending work: the engine's timers
+//! are unreferenced, so that an idle store does not keep the process alive.
 
 use std::cell::{Cell, RefCell};
 
@@ -14,20 +14,20 @@ extern "C" {
 }
 
 thread_local! {
-    static UNDER_WAY: Cell<u32> = const { Cell::new(0) };
+    static IN_FLIGHT: Cell<u32> = const { Cell::new(0) };
     static TIMER: RefCell<Option<JsValue>> = const { RefCell::new(None) };
-    static NOTHING: JsValue = Closure::<dyn FnMut()>::new(|| ()).into_js_value();
+    static NOOP: JsValue = Closure::<dyn FnMut()>::new(|| ()).into_js_value();
     static IS_NODE: bool = !super::global("process").is_undefined();
 }
 
-/// While one exists, Node does not exit. Costs nothing elsewhere.
+/// A guard that keeps Node.js from exiting. A no-op in other environments.
 pub(crate) struct KeepAlive;
 
 impl KeepAlive {
     pub(crate) fn new() -> Self {
-        let before = UNDER_WAY.with(|count| count.replace(count.get() + 1));
+        let before = IN_FLIGHT.with(|count| count.replace(count.get() + 1));
         if before == 0 && IS_NODE.with(|is_node| *is_node) {
-            let timer = NOTHING.with(|nothing| set_interval(nothing, f64::from(i32::MAX)));
+            let timer = NOOP.with(|noop| set_interval(noop, f64::from(i32::MAX)));
             TIMER.with(|slot| *slot.borrow_mut() = Some(timer));
         }
         Self
@@ -36,11 +36,11 @@ impl KeepAlive {
 
 impl Drop for KeepAlive {
     fn drop(&mut self) {
-        let left = UNDER_WAY.with(|count| {
+        let remaining = IN_FLIGHT.with(|count| {
             count.set(count.get() - 1);
             count.get()
         });
-        if left == 0
+        if remaining == 0
             && let Some(timer) = TIMER.with(|slot| slot.borrow_mut().take())
         {
             clear_interval(&timer);

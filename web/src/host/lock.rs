@@ -1,4 +1,4 @@
-//! One owner of a store at a time, by a Web Lock. The browser releases it with the tab or the worker that held it.
+//! Exclusive ownership of a store through a Web Lock. The browser releases the lock when its tab or worker ends.
 
 use std::time::Duration;
 
@@ -21,79 +21,79 @@ extern "C" {
     ) -> std::result::Result<Promise, JsValue>;
 }
 
-const DOING: &str = "locking the store";
-const ATTEMPTS: u32 = 5;
-const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(40);
+const OPERATION: &str = "locking the store";
+const MAX_RETRIES: u32 = 5;
+const RETRY_INTERVAL: Duration = Duration::from_millis(40);
 
-/// The lock, until it is dropped. The function that releases it is plain JavaScript, so that it can be called after the
-/// instance has panicked.
-pub(crate) struct Hold(Option<Function>);
+/// Holds a Web Lock until dropped. The release function is plain JavaScript, so that it can be called after the instance
+/// has panicked.
+pub(crate) struct WebLock(Option<Function>);
 
-impl Hold {
-    /// Takes the lock of this name, if it is free. Without Web Locks nothing is locked.
-    pub(crate) async fn take(name: &str, releases: &Array) -> Result<Self> {
+impl WebLock {
+    /// Acquires the named lock, or fails if it is held elsewhere. Without Web Locks, succeeds and locks nothing.
+    pub(crate) async fn acquire(name: &str, releases: &Array) -> Result<Self> {
         let locks = property(&global("navigator"), "locks");
         if locks.is_undefined() {
             return Ok(Self(None));
         }
-        let mut attempts = 0;
+        let mut retries = 0;
         loop {
             match request(locks.unchecked_ref(), name).await {
-                Asked::Held(release) => {
+                LockOutcome::Acquired(release) => {
                     releases.push(&release);
                     return Ok(Self(Some(release)));
                 }
-                Asked::Refused => return Ok(Self(None)),
-                // A release by the last owner may still be on its way.
-                Asked::Taken if attempts < ATTEMPTS => attempts += 1,
-                Asked::Taken => {
+                LockOutcome::Unavailable => return Ok(Self(None)),
+                // The previous owner's release may still be in flight.
+                LockOutcome::Busy if retries < MAX_RETRIES => retries += 1,
+                LockOutcome::Busy => {
                     return Err(Error::new(
                         ErrorKind::Locked,
-                        DOING,
+                        OPERATION,
                         "the store is already open in another tab or worker, or elsewhere in this one",
                     ));
                 }
             }
-            Sleep::new(BETWEEN_ATTEMPTS).await;
+            Sleep::new(RETRY_INTERVAL).await;
         }
     }
 }
 
-enum Asked {
-    /// The lock is held until this is called.
-    Held(Function),
-    Taken,
-    /// There are no locks where there is no storage, as in an opaque origin.
-    Refused,
+enum LockOutcome {
+    /// The lock is held until this function is called.
+    Acquired(Function),
+    Busy,
+    /// Web Locks are unavailable wherever storage is, as in an opaque origin.
+    Unavailable,
 }
 
-async fn request(locks: &LockManager, name: &str) -> Asked {
-    let (asked, waker) = slot();
-    let refused = waker.clone();
+async fn request(locks: &LockManager, name: &str) -> LockOutcome {
+    let (outcome, waker) = slot();
+    let on_error = waker.clone();
     let on_lock = Closure::once_into_js(move |lock: JsValue| -> JsValue {
         if lock.is_null() {
-            waker.set(Asked::Taken);
+            waker.set(LockOutcome::Busy);
             return JsValue::UNDEFINED;
         }
         let mut release = None;
         let promise = Promise::new(&mut |resolve, _| release = Some(resolve));
-        waker.set(release.map_or(Asked::Refused, Asked::Held));
+        waker.set(release.map_or(LockOutcome::Unavailable, LockOutcome::Acquired));
         promise.into()
     });
     let options = Object::new();
     let _ = Reflect::set(&options, &"ifAvailable".into(), &JsValue::TRUE);
     let Ok(promise) = locks.request(name, &options, &on_lock) else {
-        return Asked::Refused;
+        return LockOutcome::Unavailable;
     };
     wasm_bindgen_futures::spawn_local(async move {
         if wasm_bindgen_futures::JsFuture::from(promise).await.is_err() {
-            refused.set(Asked::Refused);
+            on_error.set(LockOutcome::Unavailable);
         }
     });
-    asked.await
+    outcome.await
 }
 
-impl Drop for Hold {
+impl Drop for WebLock {
     fn drop(&mut self) {
         if let Some(release) = &self.0 {
             let _ = release.call0(&JsValue::UNDEFINED);

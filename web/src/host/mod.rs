@@ -1,23 +1,23 @@
-//! What the crate needs from the JavaScript around it: a page, a worker or Node. Nothing is accessed before it is
-//! needed, so that the module can be loaded anywhere.
+//! Bindings to the JavaScript environment: a page, a worker or Node.js. All access is lazy, so that the module can be
+//! loaded anywhere.
 
 mod event;
 mod keep_alive;
 mod lock;
-mod room;
+mod quota;
 pub(crate) mod runtime;
 
 use wasm_bindgen::prelude::*;
 
 pub(crate) use event::{Slot, Waker as SlotWaker, slot};
 pub(crate) use keep_alive::KeepAlive;
-pub(crate) use lock::Hold;
-pub(crate) use room::room;
+pub(crate) use lock::WebLock;
+pub(crate) use quota::free_bytes;
 pub use runtime::WebRuntime;
 
-/// A property of an object; `undefined` if it does not exist.
-pub(crate) fn property(of: &JsValue, name: &str) -> JsValue {
-    js_sys::Reflect::get(of, &JsValue::from_str(name)).unwrap_or(JsValue::UNDEFINED)
+/// Returns an object's property, or `undefined` if it does not exist.
+pub(crate) fn property(object: &JsValue, name: &str) -> JsValue {
+    js_sys::Reflect::get(object, &JsValue::from_str(name)).unwrap_or(JsValue::UNDEFINED)
 }
 
 /// The value of `globalThis.name`.

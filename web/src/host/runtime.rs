@@ -1,4 +1,4 @@
-//! The engine's host in JavaScript: clocks, random numbers, timers and the queue of tasks.
+//! The engine's `Runtime` on JavaScript: clocks, random numbers, timers and task scheduling.
 
 use std::cell::{Cell, RefCell};
 
@@ -38,7 +38,7 @@ extern "C" {
     fn set_onmessage(this: &MessagePort, callback: &JsValue);
     #[wasm_bindgen(method)]
     fn close(this: &MessagePort);
-    /// A timer in Node.
+    /// A Node.js timer.
     type Timer;
     #[wasm_bindgen(method)]
     fn unref(this: &Timer);
@@ -53,9 +53,8 @@ thread_local! {
 
 /// The runtime of a page, a worker or Node. See [`trilith::Runtime`].
 ///
-/// There is one thread: work of every kind takes turns on the event loop, and yields to it in
-/// [`breathe`](Runtime::breathe). Timers do not keep Node from exiting: calls without an answer do
-/// ([`KeepAlive`](super::KeepAlive)).
+/// Single-threaded: all tasks share the event loop, and yield to it in [`breathe`](Runtime::breathe). Timers do not keep
+/// Node from exiting, but in-flight calls do ([`KeepAlive`](super::KeepAlive)).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WebRuntime;
 
@@ -88,7 +87,7 @@ impl Runtime for WebRuntime {
     }
 
     fn breathe(&self) -> impl Future<Output = ()> {
-        breathe()
+        yield_now()
     }
 
     fn spawn<F: Future<Output = ()> + 'static>(&self, _work: Work, task: F) {
@@ -107,7 +106,7 @@ impl Sleep {
     pub(crate) fn new(time: Duration) -> Self {
         let (done, waker) = slot();
         let callback = Closure::<dyn FnMut()>::new(move || waker.set(()));
-        // Longer times are cut to the longest that a timer can take, some 24 days.
+        // Clamped to the maximum timer delay, about 24 days.
         let ms = (time.as_secs_f64() * 1000.0)
             .ceil()
             .min(f64::from(i32::MAX));
@@ -140,32 +139,31 @@ impl Drop for Sleep {
     }
 }
 
-/// The tasks that wait for the next turn of the event loop, and the means to request one.
-struct Turns {
+/// Tasks that have yielded until the next iteration of the event loop.
+struct YieldQueue {
     callback: JsValue,
-    /// Whether there is Node's `setImmediate`.
+    /// Whether Node's `setImmediate` is available.
     has_immediate: bool,
-    /// The port of a message that causes the next turn. Timers of a page take at least four milliseconds; messages do
-    /// not.
+    /// The port whose pending message triggers the wake-up. Unlike a page's timers, messages have no minimum delay of 4 ms.
     port: RefCell<Option<MessagePort>>,
     waiting: RefCell<Vec<SlotWaker<()>>>,
-    asked: Cell<bool>,
+    is_scheduled: Cell<bool>,
 }
 
 thread_local! {
-    static TURNS: Turns = Turns::new();
+    static YIELD_QUEUE: YieldQueue = YieldQueue::new();
 }
 
-impl Turns {
+impl YieldQueue {
     fn new() -> Self {
         let callback = Closure::<dyn FnMut()>::new(|| {
-            let waiting = TURNS.with(|turns| {
-                if let Some(port) = turns.port.take() {
-                    // An open port is never collected, nor is the instance that it would call.
+            let waiting = YIELD_QUEUE.with(|queue| {
+                if let Some(port) = queue.port.take() {
+                    // An open port is never garbage-collected, and would keep the instance alive too.
                     port.close();
                 }
-                turns.asked.set(false);
-                turns.waiting.take()
+                queue.is_scheduled.set(false);
+                queue.waiting.take()
             });
             waiting.into_iter().for_each(|waker| waker.set(()));
         });
@@ -174,12 +172,12 @@ impl Turns {
             has_immediate: global("setImmediate").is_function(),
             port: RefCell::default(),
             waiting: RefCell::default(),
-            asked: Cell::new(false),
+            is_scheduled: Cell::new(false),
         }
     }
 
-    fn ask(&self) {
-        if self.asked.replace(true) {
+    fn schedule(&self) {
+        if self.is_scheduled.replace(true) {
             return;
         }
         if self.has_immediate {
@@ -194,12 +192,12 @@ impl Turns {
     }
 }
 
-/// Ready at the next turn of the event loop.
-fn breathe() -> Slot<()> {
+/// Returns a future that completes in the next iteration of the event loop.
+fn yield_now() -> Slot<()> {
     let (done, waker) = slot();
-    TURNS.with(|turns| {
-        turns.waiting.borrow_mut().push(waker);
-        turns.ask();
+    YIELD_QUEUE.with(|queue| {
+        queue.waiting.borrow_mut().push(waker);
+        queue.schedule();
     });
     done
 }

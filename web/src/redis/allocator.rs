@@ -1,4 +1,4 @@
-//! Grows the module's memory in large steps, and leaves new pages untouched.
+//! A global allocator that grows the module's memory in large increments, and leaves new pages untouched.
 //!
 //! The standard allocator adds 64 KiB at a time, and in Node 20 every growth of a large memory starts a major collection.
 
@@ -6,44 +6,45 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::hint::black_box;
 
 const PAGE_BYTES: usize = 64 << 10;
-const MAX_STEP_BYTES: u64 = 16 << 20;
+const MAX_HEADROOM_BYTES: u64 = 16 << 20;
 
 #[global_allocator]
-static ALLOCATOR: Stepwise = Stepwise;
+static ALLOCATOR: HeadroomAllocator = HeadroomAllocator;
 
-struct Stepwise;
+struct HeadroomAllocator;
 
 /// The size of the module's memory.
 pub(super) fn memory_bytes() -> u64 {
     core::arch::wasm32::memory_size(0) as u64 * PAGE_BYTES as u64
 }
 
-/// If `allocate` has had to grow the memory, grows it by a quarter of its previous size.
+/// Calls `allocate` and, if that grew the memory, adds headroom of a quarter of the previous size.
 fn with_headroom(allocate: impl FnOnce() -> *mut u8) -> *mut u8 {
     let before = memory_bytes();
     let block = allocate();
     if memory_bytes() != before
-        && let Ok(step) = Layout::array::<u8>((before / 4).min(MAX_STEP_BYTES) as usize)
+        && let Ok(layout) = Layout::array::<u8>((before / 4).min(MAX_HEADROOM_BYTES) as usize)
     {
         // SAFETY: the layout is not empty, and the block is freed with the same one.
         unsafe {
-            let headroom = black_box(System.alloc(step));
+            let headroom = black_box(System.alloc(layout));
             if !headroom.is_null() {
-                System.dealloc(headroom, step);
+                System.dealloc(headroom, layout);
             }
         }
     }
     block
 }
 
-// SAFETY: all blocks come from `System`. New pages are zero, and it writes only at the edges of blocks.
-unsafe impl GlobalAlloc for Stepwise {
+// SAFETY: all blocks come from `System`. New pages are zero, and `System` writes only at the edges of blocks.
+unsafe impl GlobalAlloc for HeadroomAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's guarantees.
         with_headroom(|| unsafe { System.alloc(layout) })
     }
 
-    /// Clearing the store's arena would take longer than the rest of a start, and make all of it resident.
+    /// Skips fresh pages: zeroing the store's arena would take longer than the rest of startup, and make all of it
+    /// resident.
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let old_end = memory_bytes();
         // SAFETY: the caller's guarantees.

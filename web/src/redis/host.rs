@@ -1,4 +1,4 @@
-//! JavaScript as a host of the front end.
+//! The front end's `Host` implementation for JavaScript.
 
 use std::cell::Cell;
 use std::fmt;
@@ -22,7 +22,7 @@ use crate::host::{global, property};
 #[derive(Clone)]
 pub(super) struct WebHost(pub(super) Driver<WebStorage, ServerRuntime>);
 
-/// What CONFIG GET reports about how the server was started.
+/// Startup settings that CONFIG GET reports.
 #[derive(Debug)]
 pub(super) struct Extension {
     pub(super) name: String,
@@ -49,7 +49,7 @@ impl Platform for WebHost {
     type Runtime = ServerRuntime;
     type Extension = Extension;
 
-    /// As for the option `memoryBytes`.
+    /// The same limit as for the `memoryBytes` option.
     const MAX_MEMORY_BYTES: u64 = 1 << 30;
     const RESTART_ADVICE: &'static str = "use the native server";
 

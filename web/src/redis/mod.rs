@@ -31,8 +31,8 @@ use host::WebHost;
 use pipe::{Pipe, PipeEvents};
 
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A client that does not read must not delay `close` by more than a test's teardown may take.
-const CLOSE_STUCK_S: u64 = 3;
+/// Limits how long a client that does not read can delay `close`, which must fit in a test's teardown timeout.
+const STUCK_CLIENT_TIMEOUT_SECS: u64 = 3;
 
 /// A running server.
 #[wasm_bindgen]
@@ -45,7 +45,7 @@ pub struct Server {
 impl Server {
     /// Opens a server's store, or creates one. `name` is what CONFIG GET reports as `dir`.
     pub async fn open(name: String, options: StoreOptions) -> Result<Server, JsValue> {
-        let _opening = KeepAlive::new();
+        let _keep_alive = KeepAlive::new();
         let (host, shared) = open::open(name, &options)
             .await
             .map_err(|error| to_js(&error))?;
@@ -64,11 +64,12 @@ impl Server {
     pub fn set_password(&self, password: String) -> Promise {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
         future_to_promise(async move {
-            let (_waiting, edit) = (KeepAlive::new(), UserEdit::DefaultPassword(password.into()));
+            let (_keep_alive, edit) =
+                (KeepAlive::new(), UserEdit::DefaultPassword(password.into()));
             match access::change_all(&shared, &host, &edit).await {
                 Ok(_) => Ok(JsValue::UNDEFINED),
-                Err(Reply::Error(why)) => {
-                    Err(JsError::new(&format!("cannot set the password: {why}")).into())
+                Err(Reply::Error(reason)) => {
+                    Err(JsError::new(&format!("cannot set the password: {reason}")).into())
                 }
                 Err(_) => Err(JsError::new("cannot set the password").into()),
             }
@@ -112,12 +113,12 @@ impl Server {
     #[wasm_bindgen(unchecked_return_type = "Promise<void>")]
     pub fn run(&self) -> Promise {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
-        spawn_local(leave_on_failure(host.clone(), Arc::clone(&shared)));
+        spawn_local(shut_down_on_failure(host.clone(), Arc::clone(&shared)));
         future_to_promise(async move {
             shared.await_shutdown_request().await;
-            let _closing = KeepAlive::new();
+            let _keep_alive = KeepAlive::new();
             shared.stop();
-            shared.drain(&host, Some(CLOSE_STUCK_S)).await;
+            shared.drain(&host, Some(STUCK_CLIENT_TIMEOUT_SECS)).await;
             let (failure, closed) = (host.failure(), host.close().await);
             failure.map_or(closed, Err).map_err(|error| to_js(&error))?;
             Ok(JsValue::UNDEFINED)
@@ -130,8 +131,9 @@ impl Server {
     }
 }
 
-/// A node that has failed only redirects clients to other nodes. This one has none, and another tab may be able to take over.
-async fn leave_on_failure(host: WebHost, shared: Arc<Shared<WebHost>>) {
+/// Shuts down after a node failure. A failed node can only redirect clients, and there are no peers; another tab may be
+/// able to take over.
+async fn shut_down_on_failure(host: WebHost, shared: Arc<Shared<WebHost>>) {
     while shared.sleep(&host, FAILURE_POLL_INTERVAL).await {
         if host.failure().is_some() {
             return shared.request_shutdown();

@@ -14,25 +14,33 @@ use wasm_bindgen::JsValue;
 
 use super::host::{Extension, WebHost};
 use super::runtime::ServerRuntime;
-use crate::options::{options_of, storage_of};
+use crate::options::{create_storage, parse_options};
 
-/// The node's address in its map. The native server replaces it with its own.
+/// The node's address in its cluster map. The native server replaces it with its own.
 const ADDRESS: &str = "127.0.0.1:6379";
 
-pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<Shared<WebHost>>)> {
+pub(super) async fn open(
+    name: String,
+    js_options: &JsValue,
+) -> Result<(WebHost, Arc<Shared<WebHost>>)> {
     trilith_lua::set_clock(|| ServerRuntime.monotonic());
     // The native server's default, which applies if nodes join it later.
-    let quorum =
-        Quorum::new(3, 2, 2).map_err(|error| failure(ErrorKind::Invalid, &error.to_string()))?;
+    let quorum = Quorum::new(3, 2, 2)
+        .map_err(|error| startup_error(ErrorKind::Invalid, &error.to_string()))?;
     let options = DriverOptions {
-        store: options_of(given)?,
+        store: parse_options(js_options)?,
         mode: Mode::Standalone,
         ..DriverOptions::new(ADDRESS, StartMode::Bootstrap { quorum })
     };
-    let store = OpenedStore::open(storage_of(given)?, ServerRuntime, options.store.clone()).await?;
+    let store = OpenedStore::open(
+        create_storage(js_options)?,
+        ServerRuntime,
+        options.store.clone(),
+    )
+    .await?;
     if store.mode() == Some(Mode::Cluster) {
         store.close().await?;
-        return Err(failure(
+        return Err(startup_error(
             ErrorKind::Invalid,
             "its data is in cluster mode, which only the native server can open; data for both needs `trilith serve --mode standalone`",
         ));
@@ -40,7 +48,7 @@ pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<
     let shared = Arc::new(new_shared(name, &options.store));
     let host = WebHost(Driver::start(store, Arc::new(NoPeers), options).await?);
     host.catch_up().await;
-    if let Err(error) = check_alone(&host) {
+    if let Err(error) = check_single_node(&host) {
         let _closed = host.close().await;
         return Err(error);
     }
@@ -68,21 +76,22 @@ fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
     )
 }
 
-/// The map of a single node that has caught up is the newest, and so are its users and function libraries.
-fn check_alone(host: &WebHost) -> Result<()> {
+/// Checks that this node is healthy and the only member. Once it has caught up, its cluster map, users and function
+/// libraries are then current.
+fn check_single_node(host: &WebHost) -> Result<()> {
     if let Some(error) = host.failure() {
         return Err(error);
     }
     match (&host.view().map, host.transient_error()) {
         (Some(map), _) if map.members.len() == 1 && map.members.contains_key(&host.id()) => Ok(()),
         (None, Some(error)) => Err(error),
-        _ => Err(failure(
+        _ => Err(startup_error(
             ErrorKind::Invalid,
             "its data belongs to a cluster of several nodes, which only the native server can join",
         )),
     }
 }
 
-fn failure(kind: ErrorKind, detail: &str) -> Error {
+fn startup_error(kind: ErrorKind, detail: &str) -> Error {
     Error::new(kind, "starting the server", detail)
 }

@@ -11,7 +11,7 @@ use js_sys::Uint8Array;
 use trilith_frontend::Stream;
 use wasm_bindgen::prelude::*;
 
-/// The most that is passed to JavaScript at once.
+/// The largest slice of output that is passed to JavaScript in one call.
 const MAX_CHUNK_BYTES: usize = 256 << 10;
 
 #[wasm_bindgen(typescript_custom_section)]
@@ -47,7 +47,7 @@ struct State {
     has_ended: bool,
     is_paused: bool,
     is_destroyed: bool,
-    /// That of the connection's task, which both reads and writes.
+    /// The waker of the connection's task, which both reads and writes.
     waker: Option<Waker>,
 }
 
@@ -55,7 +55,7 @@ struct State {
 #[wasm_bindgen]
 pub struct Pipe(Rc<RefCell<State>>);
 
-/// The server's end.
+/// The server's end of a pipe.
 pub(super) struct PipeStream {
     state: Rc<RefCell<State>>,
     events: PipeEvents,

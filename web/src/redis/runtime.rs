@@ -1,4 +1,4 @@
-//! The runtime of a server: the event loop, to which it must not yield from within a script.
+//! The server's runtime: the JavaScript event loop, with yielding disabled inside scripts.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -13,7 +13,7 @@ thread_local! {
     static MAY_YIELD: Cell<bool> = const { Cell::new(true) };
 }
 
-/// Completes a future without yielding. `None` if it has to wait for storage or another task.
+/// Polls a future once, with yielding disabled. Returns `None` if it has to wait for storage or another task.
 pub(super) fn run_now<T>(future: impl Future<Output = T>) -> Option<T> {
     let before = MAY_YIELD.replace(false);
     let polled = pin!(future).poll(&mut Context::from_waker(Waker::noop()));

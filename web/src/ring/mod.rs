@@ -149,24 +149,24 @@ struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        let usual = RingOptions::default();
+        let defaults = RingOptions::default();
         Self {
-            nodes: usual.nodes,
-            n: usual.quorum.replicas(),
-            w: usual.quorum.acknowledge(),
-            r: usual.quorum.read(),
-            seed: usual.seed,
+            nodes: defaults.nodes,
+            n: defaults.quorum.replicas(),
+            w: defaults.quorum.acknowledge(),
+            r: defaults.quorum.read(),
+            seed: defaults.seed,
             sync: "always".to_owned(),
-            memory_bytes: usual.memory_bytes,
-            memtable_bytes: usual.memtable_bytes,
-            archive: usual.archive,
+            memory_bytes: defaults.memory_bytes,
+            memtable_bytes: defaults.memtable_bytes,
+            archive: defaults.archive,
         }
     }
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct How {
+struct ConsistencyOptions {
     w: u8,
     r: u8,
     weak: bool,
@@ -174,7 +174,7 @@ struct How {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-struct Asked {
+struct LoadOptions {
     per_s: u32,
     keys: u32,
     pattern: String,
@@ -182,7 +182,7 @@ struct Asked {
     value_bytes: u32,
 }
 
-impl Default for Asked {
+impl Default for LoadOptions {
     fn default() -> Self {
         Self {
             per_s: 20,
@@ -194,8 +194,8 @@ impl Default for Asked {
     }
 }
 
-/// An error as a JavaScript `Error`.
-fn thrown(error: Error) -> JsValue {
+/// Converts an engine error to a JavaScript `Error` with a `code`.
+fn to_js_error(error: Error) -> JsValue {
     let js = js_sys::Error::new(&error.to_string());
     let code = match error.kind() {
         ErrorKind::Invalid => "INVALID",
@@ -207,32 +207,32 @@ fn thrown(error: Error) -> JsValue {
 }
 
 fn invalid(detail: impl ToString) -> JsValue {
-    thrown(Error::new(
+    to_js_error(Error::new(
         ErrorKind::Invalid,
         "calling the ring",
         detail.to_string(),
     ))
 }
 
-fn given<T: for<'a> Deserialize<'a> + Default>(value: JsValue) -> Result<T, JsValue> {
+fn from_js<T: for<'a> Deserialize<'a> + Default>(value: JsValue) -> Result<T, JsValue> {
     match value.is_undefined() || value.is_null() {
         true => Ok(T::default()),
         false => serde_wasm_bindgen::from_value(value).map_err(invalid),
     }
 }
 
-fn shown<T: Serialize>(value: &T) -> Result<JsValue, JsValue> {
+fn to_js<T: Serialize>(value: &T) -> Result<JsValue, JsValue> {
     let serializer = serde_wasm_bindgen::Serializer::json_compatible();
     value.serialize(&serializer).map_err(invalid)
 }
 
-fn words_of(words: &Array) -> Result<Vec<Bytes>, JsValue> {
-    let word = |word: JsValue| match (word.as_string(), word.dyn_ref::<Uint8Array>()) {
+fn parse_args(args: &Array) -> Result<Vec<Bytes>, JsValue> {
+    let arg = |arg: JsValue| match (arg.as_string(), arg.dyn_ref::<Uint8Array>()) {
         (Some(text), _) => Ok(Bytes::from(text)),
         (None, Some(bytes)) => Ok(Bytes::from(bytes.to_vec())),
         (None, None) => Err(invalid("arguments must be strings or Uint8Arrays")),
     };
-    words.iter().map(word).collect()
+    args.iter().map(arg).collect()
 }
 
 fn micros(ms: f64) -> Result<u64, JsValue> {
@@ -247,43 +247,43 @@ fn micros(ms: f64) -> Result<u64, JsValue> {
 impl Ring {
     /// Opens a ring.
     pub fn open(options: JsValue) -> Result<Ring, JsValue> {
-        let given: Options = given(options)?;
-        let sync = parse_sync_policy(&given.sync).ok_or_else(|| {
+        let parsed: Options = from_js(options)?;
+        let sync = parse_sync_policy(&parsed.sync).ok_or_else(|| {
             invalid(format!(
                 "sync must be \"always\", \"everysec\" or \"no\", got {:?}",
-                given.sync
+                parsed.sync
             ))
         })?;
         let options = RingOptions {
-            nodes: given.nodes,
-            quorum: Quorum::new(given.n, given.w, given.r).map_err(thrown)?,
-            seed: given.seed,
+            nodes: parsed.nodes,
+            quorum: Quorum::new(parsed.n, parsed.w, parsed.r).map_err(to_js_error)?,
+            seed: parsed.seed,
             sync,
-            memory_bytes: given.memory_bytes,
-            memtable_bytes: given.memtable_bytes,
-            archive: given.archive,
+            memory_bytes: parsed.memory_bytes,
+            memtable_bytes: parsed.memtable_bytes,
+            archive: parsed.archive,
         };
-        let inner = Inner::open(options).map_err(thrown)?;
+        let inner = Inner::open(options).map_err(to_js_error)?;
         Ok(Self { inner, dropped: 0 })
     }
 
     /// Opens a ring and replays a script.
     pub fn replay(script: &str) -> Result<Ring, JsValue> {
-        let script = script.parse().map_err(thrown)?;
-        let inner = Inner::replay(&script).map_err(thrown)?;
+        let script = script.parse().map_err(to_js_error)?;
+        let inner = Inner::replay(&script).map_err(to_js_error)?;
         Ok(Self { inner, dropped: 0 })
     }
 
     /// `[code, name]` of each kind of row in the trace.
     #[wasm_bindgen(js_name = eventKinds)]
     pub fn event_kinds() -> Result<JsValue, JsValue> {
-        shown(&kinds().collect::<Vec<_>>())
+        to_js(&kinds().collect::<Vec<_>>())
     }
 
     /// The names of message kinds, by code.
     #[wasm_bindgen(js_name = messageKinds)]
     pub fn message_kinds() -> Result<JsValue, JsValue> {
-        shown(&message_kinds())
+        to_js(&message_kinds())
     }
 
     /// The number of columns of the trace.
@@ -317,19 +317,19 @@ impl Ring {
 
     /// Sends a command to a node and returns the request ID.
     pub fn ask(&mut self, node: u32, words: &Array, how: JsValue) -> Result<f64, JsValue> {
-        let words = words_of(words)?;
-        let How { w, r, weak } = given(how)?;
-        let how = trilith::ring::driver::Consistency {
+        let args = parse_args(words)?;
+        let ConsistencyOptions { w, r, weak } = from_js(how)?;
+        let consistency = trilith::ring::driver::Consistency {
             w,
             r,
             weak,
             accepts_streaming: false,
             author: None,
         };
-        self.do_one(Action::Request {
+        self.perform(Action::Request {
             node,
-            consistency: how,
-            args: words,
+            consistency,
+            args,
         })
         .map(|id| id.unwrap_or(0.0))
     }
@@ -342,66 +342,66 @@ impl Ring {
 
     /// Sets the generated workload.
     pub fn load(&mut self, load: JsValue) -> Result<(), JsValue> {
-        let asked: Asked = given(load)?;
-        let pattern = Pattern::from_name(&asked.pattern).ok_or_else(|| {
+        let options: LoadOptions = from_js(load)?;
+        let pattern = Pattern::from_name(&options.pattern).ok_or_else(|| {
             invalid(format!(
                 "pattern must be \"uniform\", \"hot\" or \"sequence\", got {:?}",
-                asked.pattern
+                options.pattern
             ))
         })?;
-        let load = match asked.per_s {
+        let load = match options.per_s {
             0 => Load::default(),
             per_s => Load {
                 per_s,
-                keys: asked.keys,
+                keys: options.keys,
                 pattern,
-                reads_percent: asked.reads,
-                value_bytes: asked.value_bytes,
+                reads_percent: options.reads,
+                value_bytes: options.value_bytes,
             },
         };
-        self.do_one(Action::Load(load)).map(|_| ())
+        self.perform(Action::Load(load)).map(|_| ())
     }
 
     /// Kills a node's process.
     pub fn kill(&mut self, node: u32, power: Option<bool>) -> Result<(), JsValue> {
         let power = power.unwrap_or(false);
-        self.do_one(Action::Kill { node, power }).map(|_| ())
+        self.perform(Action::Kill { node, power }).map(|_| ())
     }
 
     /// Starts a node's process; a running one is killed first.
     pub fn restart(&mut self, node: u32) -> Result<(), JsValue> {
-        self.do_one(Action::Restart(node)).map(|_| ())
+        self.perform(Action::Restart(node)).map(|_| ())
     }
 
     /// Pauses a node's process.
     pub fn pause(&mut self, node: u32) -> Result<(), JsValue> {
-        self.do_one(Action::Pause(node)).map(|_| ())
+        self.perform(Action::Pause(node)).map(|_| ())
     }
 
     /// Resumes a paused node.
     pub fn resume(&mut self, node: u32) -> Result<(), JsValue> {
-        self.do_one(Action::Resume(node)).map(|_| ())
+        self.perform(Action::Resume(node)).map(|_| ())
     }
 
     /// Replaces a node's disk by an empty one.
     pub fn wipe(&mut self, node: u32) -> Result<(), JsValue> {
-        self.do_one(Action::Wipe(node)).map(|_| ())
+        self.perform(Action::Wipe(node)).map(|_| ())
     }
 
     /// Partitions the network.
     pub fn partition(&mut self, groups: JsValue) -> Result<(), JsValue> {
         let groups = serde_wasm_bindgen::from_value(groups).map_err(invalid)?;
-        self.do_one(Action::Partition(groups)).map(|_| ())
+        self.perform(Action::Partition(groups)).map(|_| ())
     }
 
     /// Ends the partition.
     pub fn heal(&mut self) -> Result<(), JsValue> {
-        self.do_one(Action::Heal).map(|_| ())
+        self.perform(Action::Heal).map(|_| ())
     }
 
     /// Delays packets.
     pub fn delay(&mut self, ms: u32, node: Option<u32>) -> Result<(), JsValue> {
-        self.do_one(Action::Delay { ms, node }).map(|_| ())
+        self.perform(Action::Delay { ms, node }).map(|_| ())
     }
 
     /// Drops a fraction of packets.
@@ -410,53 +410,53 @@ impl Ring {
             return Err(invalid(format!("drop rate must be 0 to 1, got {share}")));
         }
         let permille = (share * 1_000.0).round() as u32;
-        self.do_one(Action::Drop { permille, node }).map(|_| ())
+        self.perform(Action::Drop { permille, node }).map(|_| ())
     }
 
     /// Sets the offset of a node's wall clock.
     pub fn skew(&mut self, node: u32, ms: f64) -> Result<(), JsValue> {
         let ms = ms as i64;
-        self.do_one(Action::Skew { node, ms }).map(|_| ())
+        self.perform(Action::Skew { node, ms }).map(|_| ())
     }
 
     /// Adds a node.
     #[wasm_bindgen(js_name = addNode)]
     pub fn add_node(&mut self) -> Result<(), JsValue> {
-        self.do_one(Action::Add).map(|_| ())
+        self.perform(Action::Add).map(|_| ())
     }
 
     /// Moves a node's ranges to other nodes, then removes it.
     #[wasm_bindgen(js_name = drainNode)]
     pub fn drain_node(&mut self, node: u32) -> Result<(), JsValue> {
-        self.do_one(Action::Drain(node)).map(|_| ())
+        self.perform(Action::Drain(node)).map(|_| ())
     }
 
     /// Sets N, W and R.
     #[wasm_bindgen(js_name = setQuorum)]
     pub fn set_quorum(&mut self, n: u8, w: u8, r: u8) -> Result<(), JsValue> {
-        let quorum = Quorum::new(n, w, r).map_err(thrown)?;
-        self.do_one(Action::Quorum(quorum)).map(|_| ())
+        let quorum = Quorum::new(n, w, r).map_err(to_js_error)?;
+        self.perform(Action::Quorum(quorum)).map(|_| ())
     }
 
     /// Performs an action in script syntax. Returns the request ID if the action is a request.
     pub fn act(&mut self, action: &str) -> Result<Option<f64>, JsValue> {
-        self.do_one(action.parse().map_err(thrown)?)
+        self.perform(action.parse().map_err(to_js_error)?)
     }
 
     /// Returns a warning if an action could lose data despite N, W and R.
     pub fn price(&self, action: &str) -> Result<Option<String>, JsValue> {
-        Ok(self.inner.risk_of(&action.parse().map_err(thrown)?))
+        Ok(self.inner.risk_of(&action.parse().map_err(to_js_error)?))
     }
 
-    fn do_one(&mut self, action: Action) -> Result<Option<f64>, JsValue> {
-        let done = self.inner.act(action).map_err(thrown)?;
-        Ok(done.map(|id| id as f64))
+    fn perform(&mut self, action: Action) -> Result<Option<f64>, JsValue> {
+        let request_id = self.inner.act(action).map_err(to_js_error)?;
+        Ok(request_id.map(|id| id as f64))
     }
 
     /// Returns the replies since the last call.
     pub fn answers(&mut self) -> Array {
-        let answers = self.inner.take_replies();
-        answers.iter().map(replies::answer).collect()
+        let completed = self.inner.take_replies();
+        completed.iter().map(replies::completed_to_js).collect()
     }
 
     /// The trace since the last call.
@@ -481,24 +481,24 @@ impl Ring {
     /// A packet, decoded.
     pub fn packet(&self, id: f64) -> Result<JsValue, JsValue> {
         match self.inner.packet(id as u64) {
-            Some(packet) => shown(&packet),
+            Some(packet) => to_js(&packet),
             None => Ok(JsValue::UNDEFINED),
         }
     }
 
     /// Returns the internal state of a node.
     pub fn inspect(&self, node: u32) -> Result<JsValue, JsValue> {
-        shown(&self.inner.inspect(node).map_err(thrown)?)
+        to_js(&self.inner.inspect(node).map_err(to_js_error)?)
     }
 
     /// Returns the current configuration and injected faults.
     pub fn setting(&self) -> Result<JsValue, JsValue> {
-        shown(&self.inner.settings())
+        to_js(&self.inner.settings())
     }
 
     /// Checks the run so far for consistency violations.
     pub fn check(&mut self) -> Result<JsValue, JsValue> {
-        shown(&self.inner.check())
+        to_js(&self.inner.check())
     }
 
     /// Returns a script that reproduces the run.

@@ -5,34 +5,34 @@ use trilith::command::Reply;
 use trilith::sim::live::ClientReply;
 use wasm_bindgen::JsValue;
 
-/// The largest integer that a JavaScript number represents exactly, with all below it.
-const EXACT_MOST: u64 = (1 << 53) - 1;
+/// JavaScript's `Number.MAX_SAFE_INTEGER`.
+const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
 fn set(object: &Object, name: &str, value: &JsValue) {
     // Setting a property of a new object cannot fail.
     let _ = Reflect::set(object, &name.into(), value);
 }
 
-/// An answer to a request.
-pub(super) fn answer(answer: &ClientReply) -> JsValue {
+/// Converts a completed request and its reply to a JavaScript object.
+pub(super) fn completed_to_js(completed: &ClientReply) -> JsValue {
     let object = Object::new();
-    set(&object, "id", &(answer.id as f64).into());
-    set(&object, "node", &answer.node.into());
-    set(&object, "askedMs", &(answer.sent_us as f64 / 1e3).into());
-    let answered_ms = answer.replied_us as f64 / 1e3;
-    set(&object, "answeredMs", &answered_ms.into());
-    match &answer.reply {
+    set(&object, "id", &(completed.id as f64).into());
+    set(&object, "node", &completed.node.into());
+    set(&object, "askedMs", &(completed.sent_us as f64 / 1e3).into());
+    let replied_ms = completed.replied_us as f64 / 1e3;
+    set(&object, "answeredMs", &replied_ms.into());
+    match &completed.reply {
         Reply::Error(text) => set(&object, "error", &text.as_ref().into()),
-        reply => set(&object, "value", &value(reply)),
+        reply => set(&object, "value", &reply_to_js(reply)),
     }
     object.into()
 }
 
-/// A reply as a value: integers that are too large for a number become a bigint.
-fn value(reply: &Reply) -> JsValue {
+/// Converts a reply to a JavaScript value. Integers that are too large for a number become bigints.
+fn reply_to_js(reply: &Reply) -> JsValue {
     match reply {
         Reply::Simple(text) | Reply::Error(text) => text.as_ref().into(),
-        Reply::Int(number) if number.unsigned_abs() <= EXACT_MOST => (*number as f64).into(),
+        Reply::Int(number) if number.unsigned_abs() <= MAX_SAFE_INTEGER => (*number as f64).into(),
         Reply::Int(number) => (*number).into(),
         Reply::Bool(value) => (*value).into(),
         Reply::Bulk(bytes) | Reply::BigNumber(bytes) | Reply::Formatted(bytes) => {
@@ -41,13 +41,14 @@ fn value(reply: &Reply) -> JsValue {
         Reply::Null | Reply::NullArray => JsValue::NULL,
         Reply::Verbatim(text) => Uint8Array::from(text.as_bytes()).into(),
         Reply::Array(replies) | Reply::Set(replies) => {
-            replies.iter().map(value).collect::<Array>().into()
+            replies.iter().map(reply_to_js).collect::<Array>().into()
         }
         Reply::Double(text) => trilith::double::parse(text).unwrap_or(f64::NAN).into(),
-        // A ring's requests never ask for a reply in pages.
+        // Simulated requests never enable paged replies.
         Reply::Long(_) | Reply::Paged(_) | Reply::Encoded(..) => JsValue::UNDEFINED,
         Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Keyed(pairs) => {
-            let pair = |(key, of): &(Reply, Reply)| Array::of2(&value(key), &value(of));
+            let pair =
+                |(key, value): &(Reply, Reply)| Array::of2(&reply_to_js(key), &reply_to_js(value));
             pairs.iter().map(pair).collect::<Array>().into()
         }
     }

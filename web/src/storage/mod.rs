@@ -1,11 +1,11 @@
-//! The storage of a store, chosen when it is opened.
+//! The storage backends, selected when a store is opened.
 //!
-//! There is one type for all of them, because the engine is compiled once for each storage type, and a page should load
-//! it only once.
+//! One enum covers all backends, because the engine is monomorphised for each storage type, and a page should download only
+//! one copy.
 
 mod files;
 mod indexed_db;
-mod table;
+mod vec_map;
 
 use std::pin::Pin;
 
@@ -15,16 +15,16 @@ use trilith::{Contents, Durability, MemoryStorage, Object, Reader, Result, Stora
 
 pub use files::{FileHost, HostFiles};
 pub use indexed_db::IndexedDb;
-pub(crate) use indexed_db::doing;
+pub(crate) use indexed_db::operation;
 
-/// A storage of this host. See [`trilith::Storage`]; clones share it.
+/// The [`trilith::Storage`] of a JavaScript host. Clones share the same state.
 #[derive(Clone)]
 pub enum WebStorage {
-    /// Lost with the instance.
+    /// In memory; lost when the instance ends.
     Memory(MemoryStorage),
     /// An IndexedDB database of the browser.
     IndexedDb(IndexedDb),
-    /// Files: of Node, or of the origin (OPFS).
+    /// Files in Node.js, or in the origin private file system (OPFS).
     Files(HostFiles),
 }
 
@@ -90,13 +90,13 @@ impl Storage for WebStorage {
         })
     }
 
-    async fn resume(&self, object: Object, cut_at: u64) -> Result<WebWriter> {
+    async fn resume(&self, object: Object, truncate_at: u64) -> Result<WebWriter> {
         Ok(match self {
-            Self::Memory(memory) => WebWriter::Memory(memory.resume(object, cut_at).await?),
+            Self::Memory(memory) => WebWriter::Memory(memory.resume(object, truncate_at).await?),
             Self::IndexedDb(database) => {
-                WebWriter::IndexedDb(database.resume(object, cut_at).await?)
+                WebWriter::IndexedDb(database.resume(object, truncate_at).await?)
             }
-            Self::Files(files) => WebWriter::Files(files.resume(object, cut_at).await?),
+            Self::Files(files) => WebWriter::Files(files.resume(object, truncate_at).await?),
         })
     }
 
@@ -150,8 +150,8 @@ impl Storage for WebStorage {
     async fn room(&self) -> Result<Option<u64>> {
         match self {
             Self::Memory(memory) => memory.room().await,
-            Self::IndexedDb(database) => database.room().await,
-            Self::Files(files) => files.room().await,
+            Self::IndexedDb(database) => database.free_space().await,
+            Self::Files(files) => files.free_space().await,
         }
     }
 }
@@ -165,13 +165,17 @@ impl Writer for WebWriter {
         }
     }
 
-    fn settle(&self, upto: u64, to: Durability) -> impl Future<Output = Result<()>> + use<> {
-        enum Settle {
+    fn settle(
+        &self,
+        offset: u64,
+        durability: Durability,
+    ) -> impl Future<Output = Result<()>> + use<> {
+        enum DurabilityFuture {
             Ready(Option<Result<()>>),
-            IndexedDb(indexed_db::Settle),
-            Files(files::Settle),
+            IndexedDb(indexed_db::DurabilityFuture),
+            Files(files::DurabilityFuture),
         }
-        impl Future for Settle {
+        impl Future for DurabilityFuture {
             type Output = Result<()>;
             fn poll(
                 mut self: Pin<&mut Self>,
@@ -179,23 +183,25 @@ impl Writer for WebWriter {
             ) -> std::task::Poll<Result<()>> {
                 match &mut *self {
                     Self::Ready(result) => std::task::Poll::Ready(result.take().unwrap_or(Ok(()))),
-                    Self::IndexedDb(settle) => Pin::new(settle).poll(context),
-                    Self::Files(settle) => Pin::new(settle).poll(context),
+                    Self::IndexedDb(future) => Pin::new(future).poll(context),
+                    Self::Files(future) => Pin::new(future).poll(context),
                 }
             }
         }
         match self {
             Self::Memory(writer) => {
-                // This is always ready at once.
-                let mut settle = std::pin::pin!(writer.settle(upto, to));
+                // The in-memory writer's future is always ready on the first poll.
+                let mut future = std::pin::pin!(writer.settle(offset, durability));
                 let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-                Settle::Ready(match settle.as_mut().poll(&mut context) {
+                DurabilityFuture::Ready(match future.as_mut().poll(&mut context) {
                     std::task::Poll::Ready(result) => Some(result),
                     std::task::Poll::Pending => None,
                 })
             }
-            Self::IndexedDb(writer) => Settle::IndexedDb(writer.settle(upto, to)),
-            Self::Files(writer) => Settle::Files(writer.settle(upto, to)),
+            Self::IndexedDb(writer) => {
+                DurabilityFuture::IndexedDb(writer.settle(offset, durability))
+            }
+            Self::Files(writer) => DurabilityFuture::Files(writer.settle(offset, durability)),
         }
     }
 }

@@ -6,32 +6,32 @@ use trilith::db::BatchesOnly;
 use trilith::{Db, Range, Result, Runtime as _};
 use wasm_bindgen::prelude::*;
 
-use super::answer::{Answer, answer, bytes};
+use super::call::{CallResult, bytes, value_or_promise};
+use super::change_feed::ChangeFeed;
 use super::cursor::Cursor;
-use super::encoding::{batch_of, deadline_of, keys_of, put_pair, put_value};
-use super::feed::Feed;
+use super::encoding::{deadline_of, decode_batch, decode_keys, put_pair, put_value};
 use super::transfer::{Exporter, Importer};
-use super::{WebDb, describe};
+use super::{WebDb, reports};
 use crate::host::KeepAlive;
-use crate::options::{StoreOptions, options_of, storage_of};
+use crate::options::{StoreOptions, create_storage, parse_options};
 use crate::panic::is_poisoned;
 use crate::{WebRuntime, WebStorage, error};
 
 thread_local! {
-    /// The buffer for values on their way to JavaScript.
+    /// A reusable buffer for values that are returned to JavaScript.
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A buffer that one huge value has made larger than this is freed.
-const SCRATCH_KEPT: usize = 64 << 10;
-/// Keys that are counted between two turns of the event loop.
-const COUNTED_AT_ONCE: u64 = 10_000;
+/// The capacity to which the scratch buffer shrinks after a larger value.
+const MAX_SCRATCH_BYTES: usize = 64 << 10;
+/// The number of keys that `count` scans between yields to the event loop.
+const KEYS_PER_YIELD: u64 = 10_000;
 
-fn thrown(error: trilith::Error) -> JsValue {
+fn to_js_error(error: trilith::Error) -> JsValue {
     error::to_js(&error)
 }
 
-fn check_sound() -> std::result::Result<(), JsValue> {
+fn check_not_poisoned() -> std::result::Result<(), JsValue> {
     match is_poisoned() {
         true => Err(error::poisoned()),
         false => Ok(()),
@@ -56,23 +56,23 @@ fn prefix_range(prefix: &[u8], reverse: bool) -> Range {
 pub struct Store {
     db: WebDb,
     storage: WebStorage,
-    feed: Feed,
+    feed: ChangeFeed,
 }
 
 #[wasm_bindgen]
 impl Store {
     /// Opens a store, or creates one.
     pub async fn open(options: StoreOptions) -> std::result::Result<Store, JsValue> {
-        check_sound()?;
-        let _under_way = KeepAlive::new();
-        let given = JsValue::from(options);
-        let engine_options = options_of(&given).map_err(thrown)?;
-        let storage = storage_of(&given).map_err(thrown)?;
+        check_not_poisoned()?;
+        let _keep_alive = KeepAlive::new();
+        let js_options = JsValue::from(options);
+        let engine_options = parse_options(&js_options).map_err(to_js_error)?;
+        let storage = create_storage(&js_options).map_err(to_js_error)?;
         let opened = Db::open(storage.clone(), WebRuntime, engine_options).await;
         Ok(Self {
-            db: opened.map_err(thrown)?,
+            db: opened.map_err(to_js_error)?,
             storage,
-            feed: Feed::default(),
+            feed: ChangeFeed::default(),
         })
     }
 
@@ -80,24 +80,24 @@ impl Store {
     #[wasm_bindgen(
         unchecked_return_type = "Uint8Array | undefined | Promise<Uint8Array | undefined>"
     )]
-    pub fn get(&self, key: &[u8]) -> Answer {
-        check_sound()?;
-        let now = SCRATCH.with(|scratch| -> Result<Option<JsValue>> {
+    pub fn get(&self, key: &[u8]) -> CallResult {
+        check_not_poisoned()?;
+        let cached = SCRATCH.with(|scratch| -> Result<Option<JsValue>> {
             let value = &mut *scratch.borrow_mut();
             value.clear();
             let found = self.db.get_now(key, value)?;
-            let found = found.map(|is_there| match is_there {
+            let found = found.map(|exists| match exists {
                 true => bytes(value),
                 false => JsValue::UNDEFINED,
             });
-            value.shrink_to(SCRATCH_KEPT);
+            value.shrink_to(MAX_SCRATCH_BYTES);
             Ok(found)
         });
-        if let Some(now) = now.map_err(thrown)? {
-            return Ok(now);
+        if let Some(cached) = cached.map_err(to_js_error)? {
+            return Ok(cached);
         }
         let (db, key) = (self.db.clone(), key.to_vec());
-        answer(async move {
+        value_or_promise(async move {
             let value = db.get(&key).await?;
             Ok(value.map_or(JsValue::UNDEFINED, |value| bytes(&value)))
         })
@@ -105,16 +105,16 @@ impl Store {
 
     /// Returns whether a key exists.
     #[wasm_bindgen(unchecked_return_type = "boolean | Promise<boolean>")]
-    pub fn has(&self, key: Vec<u8>) -> Answer {
+    pub fn has(&self, key: Vec<u8>) -> CallResult {
         let db = self.db.clone();
-        answer(async move { Ok(db.deadline(&key).await?.is_some().into()) })
+        value_or_promise(async move { Ok(db.deadline(&key).await?.is_some().into()) })
     }
 
     /// Returns a key's expiry time in Unix milliseconds, 0 if it has no TTL, or `undefined` if it does not exist.
     #[wasm_bindgen(unchecked_return_type = "number | undefined | Promise<number | undefined>")]
-    pub fn deadline(&self, key: Vec<u8>) -> Answer {
+    pub fn deadline(&self, key: Vec<u8>) -> CallResult {
         let db = self.db.clone();
-        answer(async move {
+        value_or_promise(async move {
             let deadline = db.deadline(&key).await?;
             Ok(deadline.map_or(JsValue::UNDEFINED, |ms| (ms as f64).into()))
         })
@@ -122,10 +122,10 @@ impl Store {
 
     /// Returns the values of several keys. See INTERFACE.md for the encoding.
     #[wasm_bindgen(js_name = getMany, unchecked_return_type = "Uint8Array | Promise<Uint8Array>")]
-    pub fn get_many(&self, keys: Vec<u8>) -> Answer {
+    pub fn get_many(&self, keys: Vec<u8>) -> CallResult {
         let db = self.db.clone();
-        answer(async move {
-            let keys = keys_of(&keys)?;
+        value_or_promise(async move {
+            let keys = decode_keys(&keys)?;
             let values = db.get_many(&keys).await?;
             let len = values
                 .iter()
@@ -147,9 +147,9 @@ impl Store {
         key: Vec<u8>,
         value: Vec<u8>,
         #[wasm_bindgen(js_name = ttlMs)] ttl_ms: Option<f64>,
-    ) -> Answer {
+    ) -> CallResult {
         let deadline_ms = deadline_of(ttl_ms, WebRuntime.wall_ms());
-        if deadline_ms != 0 || self.feed.is_on() {
+        if deadline_ms != 0 || self.feed.is_enabled() {
             let mut operations = vec![if deadline_ms == 0 { 1 } else { 2 }];
             if deadline_ms != 0 {
                 operations.extend_from_slice(&ttl_ms.unwrap_or_default().to_le_bytes());
@@ -158,7 +158,7 @@ impl Store {
             return self.write(operations);
         }
         let db = self.db.clone();
-        answer(async move {
+        value_or_promise(async move {
             db.put(&key, &value).await?;
             Ok(JsValue::UNDEFINED)
         })
@@ -166,7 +166,7 @@ impl Store {
 
     /// Removes a key.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
-    pub fn delete(&self, key: Vec<u8>) -> Answer {
+    pub fn delete(&self, key: Vec<u8>) -> CallResult {
         let mut operations = vec![3];
         put_value(&mut operations, Some(&key));
         self.write(operations)
@@ -174,12 +174,12 @@ impl Store {
 
     /// Applies operations atomically. See INTERFACE.md for the encoding.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
-    pub fn write(&self, operations: Vec<u8>) -> Answer {
+    pub fn write(&self, operations: Vec<u8>) -> CallResult {
         let (db, feed) = (self.db.clone(), self.feed.clone());
-        answer(async move {
-            db.write(batch_of(&operations, WebRuntime.wall_ms())?)
+        value_or_promise(async move {
+            db.write(decode_batch(&operations, WebRuntime.wall_ms())?)
                 .await?;
-            feed.tell(&operations);
+            feed.notify(&operations);
             Ok(JsValue::UNDEFINED)
         })
     }
@@ -193,23 +193,23 @@ impl Store {
         expected: Option<Vec<u8>>,
         value: Option<Vec<u8>>,
         #[wasm_bindgen(js_name = ttlMs)] ttl_ms: Option<f64>,
-    ) -> Answer {
+    ) -> CallResult {
         let (db, feed) = (self.db.clone(), self.feed.clone());
-        answer(async move {
+        value_or_promise(async move {
             let deadline_ms = deadline_of(ttl_ms, WebRuntime.wall_ms());
             let (expected, value) = (expected.as_deref(), value.as_deref());
-            let held = db
+            let swapped = db
                 .compare_and_set(&key, expected, value, deadline_ms)
                 .await?;
-            if held && feed.is_on() {
+            if swapped && feed.is_enabled() {
                 let mut operations = vec![if value.is_some() { 1 } else { 3 }];
                 match value {
                     Some(value) => put_pair(&mut operations, &key, value),
                     None => put_value(&mut operations, Some(&key)),
                 }
-                feed.tell(&operations);
+                feed.notify(&operations);
             }
-            Ok(held.into())
+            Ok(swapped.into())
         })
     }
 
@@ -221,11 +221,11 @@ impl Store {
         reverse: bool,
         fields: u8,
     ) -> std::result::Result<Cursor, JsValue> {
-        check_sound()?;
+        check_not_poisoned()?;
         let scan = self
             .db
             .scan(range_of(start, end, reverse))
-            .map_err(thrown)?;
+            .map_err(to_js_error)?;
         Ok(Cursor::new(scan, fields))
     }
 
@@ -237,30 +237,30 @@ impl Store {
         reverse: bool,
         fields: u8,
     ) -> std::result::Result<Cursor, JsValue> {
-        check_sound()?;
+        check_not_poisoned()?;
         let scan = self
             .db
             .scan(prefix_range(prefix, reverse))
-            .map_err(thrown)?;
+            .map_err(to_js_error)?;
         Ok(Cursor::new(scan, fields))
     }
 
     /// Creates a point-in-time view of the store.
     pub fn snapshot(&self) -> std::result::Result<Snapshot, JsValue> {
-        check_sound()?;
+        check_not_poisoned()?;
         Ok(Snapshot(self.db.snapshot()))
     }
 
     /// Counts the keys from `start` (inclusive) to `end` (exclusive) by scanning them.
     #[wasm_bindgen(unchecked_return_type = "number | Promise<number>")]
-    pub fn count(&self, start: Option<Vec<u8>>, end: Option<Vec<u8>>) -> Answer {
+    pub fn count(&self, start: Option<Vec<u8>>, end: Option<Vec<u8>>) -> CallResult {
         let db = self.db.clone();
-        answer(async move {
+        value_or_promise(async move {
             let mut scan = db.scan(range_of(start, end, false))?;
             let mut count = 0;
             while scan.next().await?.is_some() {
                 count += 1;
-                if count % COUNTED_AT_ONCE == 0 {
+                if count % KEYS_PER_YIELD == 0 {
                     WebRuntime.breathe().await;
                 }
             }
@@ -270,13 +270,13 @@ impl Store {
 
     /// Returns storage engine statistics.
     #[wasm_bindgen(unchecked_return_type = "StoreStats")]
-    pub fn stats(&self) -> Answer {
-        check_sound()?;
+    pub fn stats(&self) -> CallResult {
+        check_not_poisoned()?;
         let transactions = match &self.storage {
             WebStorage::IndexedDb(database) => Some(database.committed()),
             _ => None,
         };
-        Ok(describe::stats(
+        Ok(reports::stats(
             &self.db.stats(),
             self.db.access(),
             transactions,
@@ -285,59 +285,59 @@ impl Store {
 
     /// Reads a key and returns the path of the read.
     #[wasm_bindgen(unchecked_return_type = "Explanation | Promise<Explanation>")]
-    pub fn explain(&self, key: Vec<u8>) -> Answer {
+    pub fn explain(&self, key: Vec<u8>) -> CallResult {
         let db = self.db.clone();
-        answer(async move { Ok(describe::explanation(&db.explain(&key).await?)) })
+        value_or_promise(async move { Ok(reports::explanation(&db.explain(&key).await?)) })
     }
 
     /// Reads everything and checks every checksum and invariant.
     #[wasm_bindgen(unchecked_return_type = "Verified | Promise<Verified>")]
-    pub fn verify(&self) -> Answer {
+    pub fn verify(&self) -> CallResult {
         let db = self.db.clone();
-        answer(async move { Ok(describe::verified(&db.verify().await?)) })
+        value_or_promise(async move { Ok(reports::verified(&db.verify().await?)) })
     }
 
     /// Fsyncs all acknowledged writes.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
-    pub fn sync(&self) -> Answer {
+    pub fn sync(&self) -> CallResult {
         let db = self.db.clone();
-        answer(async move { db.sync().await.map(|()| JsValue::UNDEFINED) })
+        value_or_promise(async move { db.sync().await.map(|()| JsValue::UNDEFINED) })
     }
 
     /// Flushes all memtables to SSTables.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
-    pub fn flush(&self) -> Answer {
+    pub fn flush(&self) -> CallResult {
         let db = self.db.clone();
-        answer(async move { db.flush().await.map(|()| JsValue::UNDEFINED) })
+        value_or_promise(async move { db.flush().await.map(|()| JsValue::UNDEFINED) })
     }
 
     /// Compacts all SSTables into one level.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
-    pub fn compact(&self) -> Answer {
+    pub fn compact(&self) -> CallResult {
         let db = self.db.clone();
-        answer(async move { db.compact().await.map(|()| JsValue::UNDEFINED) })
+        value_or_promise(async move { db.compact().await.map(|()| JsValue::UNDEFINED) })
     }
 
     /// Copies the store to another database or directory, without stopping writers.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
-    pub fn checkpoint(&self, to: String) -> Answer {
+    pub fn checkpoint(&self, to: String) -> CallResult {
         let db = self.db.clone();
-        answer(async move { db.checkpoint(to).await.map(|()| JsValue::UNDEFINED) })
+        value_or_promise(async move { db.checkpoint(to).await.map(|()| JsValue::UNDEFINED) })
     }
 
     /// Starts exporting the store's current state as an RDB snapshot.
     #[wasm_bindgen(js_name = exportRdb)]
     pub fn export_rdb(&self) -> std::result::Result<Exporter, JsValue> {
-        check_sound()?;
-        Exporter::begin(&self.db).map_err(thrown)
+        check_not_poisoned()?;
+        Exporter::begin(&self.db).map_err(to_js_error)
     }
 
     /// Starts importing an RDB snapshot.
     #[wasm_bindgen(js_name = importRdb)]
     pub async fn import_rdb(&self) -> std::result::Result<Importer, JsValue> {
-        check_sound()?;
+        check_not_poisoned()?;
         let db = self.db.clone();
-        Importer::begin(db).await.map_err(thrown)
+        Importer::begin(db).await.map_err(to_js_error)
     }
 
     /// `callback(operations)` is called after each write that has taken effect, in order, with the operations in the
@@ -353,9 +353,9 @@ impl Store {
 
     /// Closes the store. Later calls fail with "closed".
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
-    pub fn close(&self) -> Answer {
+    pub fn close(&self) -> CallResult {
         let (db, storage) = (self.db.clone(), self.storage.clone());
-        answer(async move {
+        value_or_promise(async move {
             let closed = db.close().await;
             storage.abandon();
             closed.map(|()| JsValue::UNDEFINED)
@@ -378,9 +378,9 @@ impl Snapshot {
     #[wasm_bindgen(
         unchecked_return_type = "Uint8Array | undefined | Promise<Uint8Array | undefined>"
     )]
-    pub fn get(&self, key: Vec<u8>) -> Answer {
+    pub fn get(&self, key: Vec<u8>) -> CallResult {
         let snapshot = self.0.clone();
-        answer(async move {
+        value_or_promise(async move {
             let value = snapshot.get(&key).await?;
             Ok(value.map_or(JsValue::UNDEFINED, |value| bytes(&value)))
         })
@@ -394,8 +394,11 @@ impl Snapshot {
         reverse: bool,
         fields: u8,
     ) -> std::result::Result<Cursor, JsValue> {
-        check_sound()?;
-        let scan = self.0.scan(range_of(start, end, reverse)).map_err(thrown)?;
+        check_not_poisoned()?;
+        let scan = self
+            .0
+            .scan(range_of(start, end, reverse))
+            .map_err(to_js_error)?;
         Ok(Cursor::new(scan, fields))
     }
 
@@ -407,8 +410,11 @@ impl Snapshot {
         reverse: bool,
         fields: u8,
     ) -> std::result::Result<Cursor, JsValue> {
-        check_sound()?;
-        let scan = self.0.scan(prefix_range(prefix, reverse)).map_err(thrown)?;
+        check_not_poisoned()?;
+        let scan = self
+            .0
+            .scan(prefix_range(prefix, reverse))
+            .map_err(to_js_error)?;
         Ok(Cursor::new(scan, fields))
     }
 

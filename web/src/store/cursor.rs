@@ -7,36 +7,36 @@ use trilith::db::BatchesOnly;
 use trilith::{Error, ErrorKind, Result, Scan};
 use wasm_bindgen::prelude::*;
 
-use super::answer::{Answer, answer, bytes};
+use super::call::{CallResult, bytes, value_or_promise};
 use super::encoding::put_pair;
 use crate::{WebRuntime, WebStorage};
 
 type WebScan = Scan<WebStorage, WebRuntime, BatchesOnly>;
 
-/// Bits of `fields`: whether keys and values are wanted.
+/// Bits of `fields` that select keys and values.
 const KEYS: u8 = 1;
 const VALUES: u8 = 2;
 
 /// An iterator over an implicit snapshot. Pins memory and files until it is exhausted, closed or freed.
 #[wasm_bindgen]
 pub struct Cursor {
-    /// Taken out while a page is made, as nothing may be borrowed across an await.
-    scan: Rc<RefCell<Place>>,
+    /// The scan is moved out while a page is read, because no borrow may be held across an await.
+    scan: Rc<RefCell<CursorState>>,
     fields: u8,
 }
 
-enum Place {
+enum CursorState {
     Idle(Box<WebScan>),
-    /// A page is being made.
+    /// A page is being read.
     Busy,
-    /// It has reached its end, was closed, or has failed.
+    /// The cursor is exhausted, closed or failed.
     Done,
 }
 
 impl Cursor {
     pub(super) fn new(scan: WebScan, fields: u8) -> Self {
         Self {
-            scan: Rc::new(RefCell::new(Place::Idle(Box::new(scan)))),
+            scan: Rc::new(RefCell::new(CursorState::Idle(Box::new(scan)))),
             fields,
         }
     }
@@ -47,30 +47,34 @@ impl Cursor {
     /// Returns the next page, which ends after `limit` entries or once it reaches `maxBytes`. An empty page marks the
     /// end. Fails if a previous call is still pending.
     #[wasm_bindgen(unchecked_return_type = "Uint8Array | Promise<Uint8Array>")]
-    pub fn next(&self, limit: u32, #[wasm_bindgen(js_name = maxBytes)] max_bytes: u32) -> Answer {
-        let (place, fields) = (self.scan.clone(), self.fields);
-        answer(async move {
-            let before = std::mem::replace(&mut *place.borrow_mut(), Place::Busy);
-            let mut scan = match before {
-                Place::Idle(scan) => scan,
-                Place::Busy => {
+    pub fn next(
+        &self,
+        limit: u32,
+        #[wasm_bindgen(js_name = maxBytes)] max_bytes: u32,
+    ) -> CallResult {
+        let (state, fields) = (self.scan.clone(), self.fields);
+        value_or_promise(async move {
+            let previous = std::mem::replace(&mut *state.borrow_mut(), CursorState::Busy);
+            let mut scan = match previous {
+                CursorState::Idle(scan) => scan,
+                CursorState::Busy => {
                     let detail = "the previous call to next() is still pending";
                     return Err(Error::new(ErrorKind::Invalid, "scanning", detail));
                 }
-                Place::Done => {
-                    *place.borrow_mut() = Place::Done;
+                CursorState::Done => {
+                    *state.borrow_mut() = CursorState::Done;
                     return Ok(bytes(&[]));
                 }
             };
-            let page = page(&mut scan, limit, max_bytes as usize, fields).await;
-            let is_over = page.as_ref().map_or(true, |(_, is_over)| *is_over);
-            let mut place = place.borrow_mut();
-            // It may have been closed meanwhile.
-            if matches!(*place, Place::Busy) {
-                *place = if is_over {
-                    Place::Done
+            let page = read_page(&mut scan, limit, max_bytes as usize, fields).await;
+            let is_done = page.as_ref().map_or(true, |(_, is_done)| *is_done);
+            let mut state = state.borrow_mut();
+            // The cursor may have been closed meanwhile.
+            if matches!(*state, CursorState::Busy) {
+                *state = if is_done {
+                    CursorState::Done
                 } else {
-                    Place::Idle(scan)
+                    CursorState::Idle(scan)
                 };
             }
             page.map(|(page, _)| bytes(&page))
@@ -79,12 +83,12 @@ impl Cursor {
 
     /// Releases the snapshot. Later pages are empty.
     pub fn close(&self) {
-        *self.scan.borrow_mut() = Place::Done;
+        *self.scan.borrow_mut() = CursorState::Done;
     }
 }
 
-/// A page, and whether the keys have ended with it.
-async fn page(
+/// Reads and encodes one page. Also returns whether the scan is exhausted.
+async fn read_page(
     scan: &mut WebScan,
     limit: u32,
     max_bytes: usize,

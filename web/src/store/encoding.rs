@@ -1,12 +1,12 @@
-//! The flat arrays in which many operations, keys and values cross the boundary: see INTERFACE.md.
+//! The flat arrays in which batches of operations, keys and values cross the WebAssembly boundary: see INTERFACE.md.
 
 use trilith::{Batch, Error, ErrorKind, Result};
 
-/// The length that stands for a missing value.
+/// The sentinel length of a missing value.
 pub(crate) const NONE: u32 = u32::MAX;
 
 const PUT: u8 = 1;
-const PUT_FOR: u8 = 2;
+const PUT_WITH_TTL: u8 = 2;
 const DELETE: u8 = 3;
 const DELETE_RANGE: u8 = 4;
 
@@ -19,12 +19,12 @@ fn invalid(at: usize) -> Error {
 }
 
 /// Decodes a flat array from JavaScript.
-pub(crate) struct Flat<'a> {
+pub(crate) struct FlatDecoder<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Flat<'a> {
+impl<'a> FlatDecoder<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }
@@ -50,47 +50,47 @@ impl<'a> Flat<'a> {
         self.array().map(u32::from_le_bytes)
     }
 
-    fn ms(&mut self) -> Result<f64> {
+    fn f64(&mut self) -> Result<f64> {
         self.array().map(f64::from_le_bytes)
     }
 
-    /// A length, and that many bytes.
+    /// Reads a length-prefixed byte string.
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8]> {
         let len = self.u32()?;
         self.take(len as usize)
     }
 
     fn pair(&mut self) -> Result<(&'a [u8], &'a [u8])> {
-        let (key, value) = (self.u32()?, self.u32()?);
-        Ok((self.take(key as usize)?, self.take(value as usize)?))
+        let (key_len, value_len) = (self.u32()?, self.u32()?);
+        Ok((self.take(key_len as usize)?, self.take(value_len as usize)?))
     }
 }
 
-/// The operations of a flat array, as a batch made at `now_ms`.
-pub(crate) fn batch_of(operations: &[u8], now_ms: u64) -> Result<Batch> {
-    let mut flat = Flat::new(operations);
+/// Decodes operations into a write batch. TTLs are relative to `now_ms`.
+pub(crate) fn decode_batch(operations: &[u8], now_ms: u64) -> Result<Batch> {
+    let mut decoder = FlatDecoder::new(operations);
     let mut batch = Batch::new();
-    while !flat.is_empty() {
-        let at = flat.at;
-        match flat.array::<1>()? {
+    while !decoder.is_empty() {
+        let at = decoder.at;
+        match decoder.array::<1>()? {
             [PUT] => {
-                let (key, value) = flat.pair()?;
+                let (key, value) = decoder.pair()?;
                 batch.put(key, value);
             }
-            [PUT_FOR] => {
-                let deadline_ms = deadline_of(Some(flat.ms()?), now_ms);
-                let (key, value) = flat.pair()?;
+            [PUT_WITH_TTL] => {
+                let deadline_ms = deadline_of(Some(decoder.f64()?), now_ms);
+                let (key, value) = decoder.pair()?;
                 batch.put_until(key, value, deadline_ms);
             }
             [DELETE] => {
-                batch.delete(flat.bytes()?);
+                batch.delete(decoder.bytes()?);
             }
             [DELETE_RANGE] => {
-                let (start, end) = (flat.u32()?, flat.u32()?);
-                let start = flat.take(start as usize)?;
+                let (start, end) = (decoder.u32()?, decoder.u32()?);
+                let start = decoder.take(start as usize)?;
                 let end = match end {
                     NONE => None,
-                    len => Some(flat.take(len as usize)?),
+                    len => Some(decoder.take(len as usize)?),
                 };
                 batch.delete_range(start, end);
             }
@@ -100,7 +100,7 @@ pub(crate) fn batch_of(operations: &[u8], now_ms: u64) -> Result<Batch> {
     Ok(batch)
 }
 
-/// The deadline after `ttl_ms` from now; 0 is never. At least a millisecond.
+/// Converts a TTL, raised to at least 1 ms, to a deadline. Returns 0 (no expiry) if the TTL is absent or not finite.
 pub(crate) fn deadline_of(ttl_ms: Option<f64>, now_ms: u64) -> u64 {
     match ttl_ms {
         Some(ttl_ms) if ttl_ms.is_finite() => now_ms.saturating_add(ttl_ms.max(1.0) as u64),
@@ -108,17 +108,17 @@ pub(crate) fn deadline_of(ttl_ms: Option<f64>, now_ms: u64) -> u64 {
     }
 }
 
-/// The keys of a flat array.
-pub(crate) fn keys_of(keys: &[u8]) -> Result<Vec<&[u8]>> {
-    let mut flat = Flat::new(keys);
-    let mut found = Vec::new();
-    while !flat.is_empty() {
-        found.push(flat.bytes()?);
+/// Decodes a flat array of keys.
+pub(crate) fn decode_keys(keys: &[u8]) -> Result<Vec<&[u8]>> {
+    let mut decoder = FlatDecoder::new(keys);
+    let mut decoded = Vec::new();
+    while !decoder.is_empty() {
+        decoded.push(decoder.bytes()?);
     }
-    Ok(found)
+    Ok(decoded)
 }
 
-/// Appends a value, or the mark of a missing one.
+/// Appends a length-prefixed value, or `NONE` for a missing one.
 pub(crate) fn put_value(out: &mut Vec<u8>, value: Option<&[u8]>) {
     match value {
         Some(value) => {
@@ -139,14 +139,14 @@ pub(crate) fn put_pair(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#[allow(clippy::unwrap_used, reason = "a panic is a test failure")]
 mod tests {
     use super::*;
 
     fn operations() -> Vec<u8> {
         let mut flat = vec![PUT];
         put_pair(&mut flat, b"a", b"1");
-        flat.push(PUT_FOR);
+        flat.push(PUT_WITH_TTL);
         flat.extend_from_slice(&500f64.to_le_bytes());
         put_pair(&mut flat, b"b", b"");
         flat.push(DELETE);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_make_the_batch_that_they_say() {
+    fn operations_decode_to_the_expected_batch() {
         let mut expected = Batch::new();
         expected
             .put(b"a", b"1")
@@ -170,22 +170,29 @@ mod tests {
             .delete(b"c")
             .delete_range(b"d", Some(b"f"))
             .delete_range(b"d", None);
-        assert_eq!(batch_of(&operations(), 1000).unwrap(), expected);
+        assert_eq!(decode_batch(&operations(), 1000).unwrap(), expected);
     }
 
     #[test]
-    fn what_is_cut_short_is_refused_and_nothing_panics() {
+    fn malformed_input_is_rejected_without_panicking() {
         let flat = operations();
-        let whole: Vec<_> = (0..=flat.len())
-            .filter(|&len| batch_of(&flat[..len], 0).is_ok())
+        let valid_lengths: Vec<_> = (0..=flat.len())
+            .filter(|&len| decode_batch(&flat[..len], 0).is_ok())
             .collect();
-        assert_eq!(whole.len(), 6, "the array ends behind an operation");
+        assert_eq!(
+            valid_lengths.len(),
+            6,
+            "only prefixes that end at an operation boundary are valid"
+        );
         for at in 0..flat.len() {
             let mut flat = flat.clone();
             flat[at] ^= 0xff;
-            let _ = batch_of(&flat, 0);
+            let _ = decode_batch(&flat, 0);
         }
-        assert_eq!(batch_of(&[9], 0).unwrap_err().kind(), ErrorKind::Invalid);
+        assert_eq!(
+            decode_batch(&[9], 0).unwrap_err().kind(),
+            ErrorKind::Invalid
+        );
     }
 
     #[test]
@@ -193,13 +200,13 @@ mod tests {
         let mut flat = Vec::new();
         put_value(&mut flat, Some(b"one"));
         put_value(&mut flat, Some(b""));
-        assert_eq!(keys_of(&flat).unwrap(), [&b"one"[..], b""]);
+        assert_eq!(decode_keys(&flat).unwrap(), [&b"one"[..], b""]);
         put_value(&mut flat, None);
-        assert!(keys_of(&flat).is_err());
+        assert!(decode_keys(&flat).is_err());
     }
 
     #[test]
-    fn a_time_to_live_is_a_millisecond_at_least_and_never_without_one() {
+    fn ttl_is_at_least_one_millisecond_and_absent_ttl_never_expires() {
         assert_eq!(deadline_of(None, 10), 0);
         assert_eq!(deadline_of(Some(f64::INFINITY), 10), 0);
         assert_eq!(deadline_of(Some(-4.0), 10), 11);

@@ -1,25 +1,25 @@
-//! The store for JavaScript: one class over [`trilith::Db`], with its iterators.
+//! The store's JavaScript bindings: one class over [`trilith::Db`], with its cursors.
 //!
-//! It is the base of the package's TypeScript, and not meant for direct use: keys and values are bytes, many of them
-//! cross the boundary in one flat array (INTERFACE.md), and a call is answered at once if memory has the answer.
+//! They underlie the package's TypeScript, and are not meant for direct use. Keys and values are bytes, batches of them
+//! cross the boundary in one flat array (INTERFACE.md), and a call returns synchronously if it can be served from memory.
 
 #[cfg_attr(
     not(any(test, target_arch = "wasm32")),
-    expect(dead_code, reason = "natively it is only tested")
+    expect(dead_code, reason = "only tests use it on native targets")
 )]
 mod encoding;
 
 #[cfg(target_arch = "wasm32")]
-mod answer;
-#[cfg(target_arch = "wasm32")]
 mod bindings;
+#[cfg(target_arch = "wasm32")]
+mod call;
 #[cfg(target_arch = "wasm32")]
 mod cursor;
 #[cfg(target_arch = "wasm32")]
-mod describe;
+mod reports;
 
 #[cfg(target_arch = "wasm32")]
-mod feed;
+mod change_feed;
 
 #[cfg(target_arch = "wasm32")]
 mod transfer;

@@ -1,4 +1,4 @@
-//! Exports a store to an RDB file and imports one: the format of Redis and its tools.
+//! Exports and imports a store in Redis's RDB format.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,14 +12,14 @@ use trilith::{
 use wasm_bindgen::prelude::*;
 
 use super::WebDb;
-use super::answer::{Answer, answer, bytes};
+use super::call::{CallResult, bytes, value_or_promise};
 use crate::storage::WebWriter;
 use crate::{WebRuntime, WebStorage};
 
-/// The size of a piece of the file.
-const PIECE_BYTES: usize = 256 << 10;
-/// Bytes that are written at once.
-const BATCH_BYTES: usize = 256 << 10;
+/// The target size of each exported part of the file.
+const EXPORT_PART_BYTES: usize = 256 << 10;
+/// The size at which an import commits its write batch.
+const IMPORT_BATCH_BYTES: usize = 256 << 10;
 
 /// An export in progress. It reads from a snapshot taken when it started.
 #[wasm_bindgen]
@@ -29,7 +29,7 @@ struct Export {
     scan: Scan<WebStorage, WebRuntime, BatchesOnly>,
     encoder: Encoder,
     header: Vec<u8>,
-    is_over: bool,
+    is_done: bool,
 }
 
 impl Exporter {
@@ -46,26 +46,26 @@ impl Exporter {
             scan: db.scan(Range::all())?,
             encoder,
             header,
-            is_over: false,
+            is_done: false,
         })))))
     }
 }
 
 impl Export {
-    async fn piece(&mut self) -> Result<Option<Vec<u8>>> {
-        if self.is_over {
+    async fn next_part(&mut self) -> Result<Option<Vec<u8>>> {
+        if self.is_done {
             return Ok(None);
         }
-        let mut piece = std::mem::take(&mut self.header);
-        while piece.len() < PIECE_BYTES {
+        let mut part = std::mem::take(&mut self.header);
+        while part.len() < EXPORT_PART_BYTES {
             let Some((key, value, deadline_ms)) = self.scan.next_until().await? else {
-                self.is_over = true;
-                self.encoder.end(&mut piece);
+                self.is_done = true;
+                self.encoder.end(&mut part);
                 break;
             };
-            self.encoder.entry(&mut piece, key, value, deadline_ms);
+            self.encoder.entry(&mut part, key, value, deadline_ms);
         }
-        Ok(Some(piece))
+        Ok(Some(part))
     }
 }
 
@@ -75,17 +75,17 @@ impl Exporter {
     #[wasm_bindgen(
         unchecked_return_type = "Uint8Array | undefined | Promise<Uint8Array | undefined>"
     )]
-    pub fn next(&self) -> Answer {
-        let place = self.0.clone();
-        answer(async move {
-            let export = place.borrow_mut().take();
+    pub fn next(&self) -> CallResult {
+        let slot = self.0.clone();
+        value_or_promise(async move {
+            let export = slot.borrow_mut().take();
             let mut export = export.ok_or_else(|| {
                 let detail = "the previous call to next() failed or is still pending";
                 Error::new(ErrorKind::Invalid, "exporting", detail)
             })?;
-            let piece = export.piece().await?;
-            *place.borrow_mut() = Some(export);
-            Ok(piece.map_or(JsValue::UNDEFINED, |piece| bytes(&piece)))
+            let part = export.next_part().await?;
+            *slot.borrow_mut() = Some(export);
+            Ok(part.map_or(JsValue::UNDEFINED, |part| bytes(&part)))
         })
     }
 }
@@ -94,18 +94,18 @@ impl Exporter {
 #[wasm_bindgen]
 pub struct Importer {
     db: WebDb,
-    /// `None` after it was finished.
+    /// The buffered file; `None` after `finish`.
     file: Rc<RefCell<Option<(WebStorage, WebWriter)>>>,
 }
 
-fn object() -> Object {
+fn import_object() -> Object {
     Object::Archive("import.rdb".into())
 }
 
 impl Importer {
     pub(super) async fn begin(db: WebDb) -> Result<Self> {
         let storage = WebStorage::Memory(MemoryStorage::new());
-        let writer = storage.create(object()).await?;
+        let writer = storage.create(import_object()).await?;
         Ok(Self {
             db,
             file: Rc::new(RefCell::new(Some((storage, writer)))),
@@ -127,9 +127,9 @@ impl Importer {
     /// Verifies the file and writes its string keys, overwriting existing ones. Returns the number of keys imported
     /// and the number skipped because of their type. Expired keys are ignored.
     #[wasm_bindgen(unchecked_return_type = "Promise<{ keys: number; skipped: number }>")]
-    pub fn finish(&self) -> Answer {
+    pub fn finish(&self) -> CallResult {
         let (db, file) = (self.db.clone(), self.file.clone());
-        answer(async move {
+        value_or_promise(async move {
             let file = file.borrow_mut().take();
             let (storage, writer) = file.ok_or_else(|| {
                 Error::new(
@@ -139,21 +139,21 @@ impl Importer {
                 )
             })?;
             drop(writer);
-            // The checksum comes last, so the file is read once to check it.
+            // The checksum is at the end, so a first pass only verifies the file.
             load(&storage, None).await?;
             let (keys, skipped) = load(&storage, Some(&db)).await?;
-            let told = js_sys::Object::new();
+            let counts = js_sys::Object::new();
             for (name, count) in [("keys", keys), ("skipped", skipped)] {
-                let _ = js_sys::Reflect::set(&told, &name.into(), &(count as f64).into());
+                let _ = js_sys::Reflect::set(&counts, &name.into(), &(count as f64).into());
             }
-            Ok(told.into())
+            Ok(counts.into())
         })
     }
 }
 
-/// Reads the file, and writes its keys if there is a `db`.
+/// Reads the file and, given a `db`, writes its keys. Returns the numbers of imported and skipped keys.
 async fn load(storage: &WebStorage, db: Option<&WebDb>) -> Result<(u64, u64)> {
-    let reader = Reader::open(storage.open(object()).await?, object()).await?;
+    let reader = Reader::open(storage.open(import_object()).await?, import_object()).await?;
     let mut reader = reader.with_whole_strings();
     let (mut keys, mut skipped) = (0, 0);
     let mut batch = Batch::new();
@@ -171,7 +171,7 @@ async fn load(storage: &WebStorage, db: Option<&WebDb>) -> Result<(u64, u64)> {
                 keys += 1;
                 if let Some(db) = db {
                     batch.put_until(key, value, deadline_ms);
-                    if batch.bytes() >= BATCH_BYTES {
+                    if batch.bytes() >= IMPORT_BATCH_BYTES {
                         db.write(std::mem::take(&mut batch)).await?;
                     }
                 }

@@ -11,13 +11,13 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::ledger::{Ledger, verified};
-use crate::{Client, WORKERS, checks, client, value_of};
+use crate::ledger::{Ledger, verify_report};
+use crate::{Client, WORKER_COUNT, checks, client, value_of};
 
 const NAME: &str = "redis-rs-async";
 
-/// See the module.
-pub struct Asynchronous {
+/// Client under test that uses redis-rs's asynchronous cluster connection.
+pub struct AsyncClient {
     addresses: Vec<String>,
     runtime: Runtime,
     connection: ClusterConnection,
@@ -25,17 +25,17 @@ pub struct Asynchronous {
     workers: Vec<JoinHandle<()>>,
 }
 
-impl Asynchronous {
+impl AsyncClient {
     /// Connects, or panics.
     pub fn connect(addresses: &[&str]) -> Self {
-        let runtime = Runtime::new().expect("there is a runtime");
+        let runtime = Runtime::new().expect("the runtime starts");
         let connection = runtime.block_on(client(addresses).get_async_connection());
         Self {
             addresses: addresses
                 .iter()
                 .map(|&address| address.to_owned())
                 .collect(),
-            connection: connection.expect("there is a connection"),
+            connection: connection.expect("the cluster is reachable"),
             runtime,
             ledgers: Vec::new(),
             workers: Vec::new(),
@@ -43,67 +43,67 @@ impl Asynchronous {
     }
 }
 
-fn locked(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
+fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
     ledger.lock().expect("no worker panics")
 }
 
-async fn work(
+async fn run_worker(
     mut connection: ClusterConnection,
     worker: usize,
     prefix: String,
     ledger: Arc<Mutex<Ledger>>,
 ) {
     for number in 0_u64.. {
-        if locked(&ledger).is_stopping {
+        if lock(&ledger).is_stopping {
             return;
         }
         let key = format!("{prefix}:{worker}:{number}");
-        let done = connection.set(&key, value_of(&key)).await;
-        let mut went_well = locked(&ledger).note_write(worker, &key, done);
-        if went_well {
+        let result = connection.set(&key, value_of(&key)).await;
+        let mut succeeded = lock(&ledger).record_write(worker, &key, result);
+        if succeeded {
             let read = connection.get(&key).await;
-            went_well = locked(&ledger).note_read(worker, &key, read);
+            succeeded = lock(&ledger).record_read(worker, &key, read);
         }
-        sleep(Duration::from_millis(if went_well { 10 } else { 20 })).await;
+        sleep(Duration::from_millis(if succeeded { 10 } else { 20 })).await;
     }
 }
 
-impl Client for Asynchronous {
+impl Client for AsyncClient {
     fn plain(&mut self) -> Value {
-        let mut sends = Sends {
+        let mut sender = BlockingSender {
             runtime: &self.runtime,
             connection: self.connection.clone(),
         };
-        checks::run(NAME, "{pipe}", &self.addresses, &mut sends)
+        checks::run(NAME, "{pipe}", &self.addresses, &mut sender)
     }
 
-    fn load(&mut self, phase: &str) {
+    fn start_load(&mut self, phase: &str) {
         let ledger = Arc::new(Mutex::new(Ledger::new()));
         self.ledgers.push(Arc::clone(&ledger));
-        for worker in 0..WORKERS {
+        for worker in 0..WORKER_COUNT {
             let prefix = format!("{NAME}:{phase}");
-            let work = work(self.connection.clone(), worker, prefix, Arc::clone(&ledger));
-            self.workers.push(self.runtime.spawn(work));
+            let task = run_worker(self.connection.clone(), worker, prefix, Arc::clone(&ledger));
+            self.workers.push(self.runtime.spawn(task));
         }
-        while !locked(&ledger).has_begun() {
+        while !lock(&ledger).has_started() {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
 
-    fn end(&mut self) -> Value {
+    fn stop_load(&mut self) -> Value {
         let ledger = self.ledgers.last().expect("workers were started");
-        locked(ledger).stop();
+        lock(ledger).stop();
         for worker in self.workers.drain(..) {
             self.runtime.block_on(worker).expect("no worker panics");
         }
-        locked(ledger).answer()
+        lock(ledger).report()
     }
 
     fn verify(&mut self) -> Value {
         let keys = self
             .ledgers
             .iter()
-            .flat_map(|ledger| locked(ledger).acknowledged.clone());
+            .flat_map(|ledger| lock(ledger).acknowledged.clone());
         let mut connection = self.connection.clone();
         self.runtime.block_on(async {
             let mut read = Vec::new();
@@ -111,17 +111,17 @@ impl Client for Asynchronous {
                 let value = connection.get(&key).await;
                 read.push((key, value));
             }
-            verified(read)
+            verify_report(read)
         })
     }
 }
 
-struct Sends<'a> {
+struct BlockingSender<'a> {
     runtime: &'a Runtime,
     connection: ClusterConnection,
 }
 
-impl checks::Send for Sends<'_> {
+impl checks::Sender for BlockingSender<'_> {
     fn send(&mut self, command: Cmd) -> RedisResult<Reply> {
         self.runtime
             .block_on(command.query_async(&mut self.connection))
@@ -132,7 +132,7 @@ impl checks::Send for Sends<'_> {
             .block_on(self.connection.route_command(command, routing))
     }
 
-    /// All keys of a pipeline have to be of one slot.
+    /// All keys in a pipeline must hash to one slot.
     fn pipeline(&mut self, commands: &[Cmd]) -> RedisResult<Vec<Reply>> {
         let mut pipeline = pipe();
         for command in commands {

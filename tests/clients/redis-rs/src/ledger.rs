@@ -1,4 +1,4 @@
-//! What the workers of a phase have done.
+//! Records the results of a phase's workers.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,110 +6,114 @@ use std::time::{Duration, Instant};
 use redis::RedisError;
 use serde_json::{Value, json};
 
-use crate::{WORKERS, value_of};
+use crate::{WORKER_COUNT, value_of};
 
-/// How many of the bad things are told of each kind.
-const TOLD_MOST: usize = 10;
+/// Maximum number of wrong values, or of lost keys, listed in a report.
+const MAX_REPORTED: usize = 10;
 
-/// What all workers of a phase have done.
+/// Operation counts, errors and acknowledged writes of all workers in one phase.
 pub struct Ledger {
     operations: u64,
     errors: BTreeMap<String, u64>,
-    wrong: Vec<String>,
+    mismatches: Vec<String>,
     longest_gap: Duration,
-    last: [Instant; WORKERS],
+    last_success: [Instant; WORKER_COUNT],
     /// The keys whose writes were acknowledged.
     pub acknowledged: Vec<String>,
-    /// Whether the workers are to stop.
+    /// Whether the workers should stop.
     pub is_stopping: bool,
 }
 
 impl Ledger {
-    /// Nothing yet.
     pub fn new() -> Self {
         Self {
             operations: 0,
             errors: BTreeMap::new(),
-            wrong: Vec::new(),
+            mismatches: Vec::new(),
             longest_gap: Duration::ZERO,
-            last: [Instant::now(); WORKERS],
+            last_success: [Instant::now(); WORKER_COUNT],
             acknowledged: Vec::new(),
             is_stopping: false,
         }
     }
 
-    fn success(&mut self, worker: usize) {
-        self.longest_gap = self.longest_gap.max(self.last[worker].elapsed());
-        self.last[worker] = Instant::now();
+    fn record_success(&mut self, worker: usize) {
+        self.longest_gap = self.longest_gap.max(self.last_success[worker].elapsed());
+        self.last_success[worker] = Instant::now();
         self.operations += 1;
     }
 
-    /// A write came back. Whether it is done.
-    pub fn note_write(&mut self, worker: usize, key: &str, done: Result<(), RedisError>) -> bool {
-        if let Err(error) = done {
-            self.note_error(&error);
+    /// Records the result of a write. Returns whether the write succeeded.
+    pub fn record_write(
+        &mut self,
+        worker: usize,
+        key: &str,
+        result: Result<(), RedisError>,
+    ) -> bool {
+        if let Err(error) = result {
+            self.record_error(&error);
             return false;
         }
-        self.success(worker);
+        self.record_success(worker);
         self.acknowledged.push(key.to_owned());
         true
     }
 
-    /// A read came back. Whether it was answered.
-    pub fn note_read(
+    /// Records the result of a read. Returns whether the read succeeded, even with a wrong value.
+    pub fn record_read(
         &mut self,
         worker: usize,
         key: &str,
-        read: Result<Option<String>, RedisError>,
+        result: Result<Option<String>, RedisError>,
     ) -> bool {
-        match read {
+        match result {
             Ok(value) => {
-                self.success(worker);
+                self.record_success(worker);
                 if value.as_deref() != Some(&value_of(key)) {
-                    self.wrong.push(format!("{key}: {value:?}"));
+                    self.mismatches.push(format!("{key}: {value:?}"));
                 }
                 true
             }
             Err(error) => {
-                self.note_error(&error);
+                self.record_error(&error);
                 false
             }
         }
     }
 
-    fn note_error(&mut self, error: &RedisError) {
+    fn record_error(&mut self, error: &RedisError) {
         *self.errors.entry(error.to_string()).or_default() += 1;
     }
 
-    /// Whether so much was done as one write of each worker.
-    pub fn has_begun(&self) -> bool {
-        self.operations >= WORKERS as u64
+    /// Whether the workers have completed one operation each, on average.
+    pub fn has_started(&self) -> bool {
+        self.operations >= WORKER_COUNT as u64
     }
 
-    /// Tells the workers to stop. One that had no success lately has a gap up to now.
+    /// Signals the workers to stop. The time since each worker's last success counts as a gap.
     pub fn stop(&mut self) {
-        for last in self.last {
-            self.longest_gap = self.longest_gap.max(last.elapsed());
+        for last_success in self.last_success {
+            self.longest_gap = self.longest_gap.max(last_success.elapsed());
         }
         self.is_stopping = true;
     }
 
-    /// The answer to `end`.
-    pub fn answer(&self) -> Value {
+    /// Builds the reply to the runner's `end` command.
+    pub fn report(&self) -> Value {
         json!({
             "operations": self.operations,
             "errors": self.errors,
-            "wrong": self.wrong[..self.wrong.len().min(TOLD_MOST)],
+            "wrong": self.mismatches[..self.mismatches.len().min(MAX_REPORTED)],
             "gap_ms": self.longest_gap.as_millis() as u64,
         })
     }
 }
 
-/// The answer to `verify`.
-pub fn verified(read: Vec<(String, Result<Option<String>, RedisError>)>) -> Value {
-    let operations = read.len();
+/// Builds the reply to the runner's `verify` command from the values read back.
+pub fn verify_report(reads: Vec<(String, Result<Option<String>, RedisError>)>) -> Value {
+    let operations = reads.len();
     let is_lost = |(key, value): &(String, Result<Option<String>, RedisError>)| !matches!(value, Ok(Some(value)) if *value == value_of(key));
-    let lost = read.iter().filter(|read| is_lost(read)).take(TOLD_MOST);
+    let lost = reads.iter().filter(|read| is_lost(read)).take(MAX_REPORTED);
     let lost: Vec<String> = lost
         .map(|(key, value)| format!("{key}: {value:?}"))
         .collect();

@@ -1,5 +1,5 @@
-//! redis-rs' cluster client, asynchronous or synchronous, with its default options. The README beside the runner says
-//! what it is told and what it answers: `trilith-redis-rs ADDRESSES async|sync`.
+//! Tests redis-rs's asynchronous or synchronous cluster client with its default options: `trilith-redis-rs ADDRESSES
+//! async|sync`. The test runner's README describes the commands and responses.
 
 mod asynchronous;
 mod checks;
@@ -10,34 +10,33 @@ use std::io::{BufRead, stdin};
 
 use serde_json::{Value, json};
 
-/// How many workers there are.
-const WORKERS: usize = 4;
+const WORKER_COUNT: usize = 4;
 
-/// A client that does what it is told.
+/// A client that executes the test runner's commands.
 trait Client {
-    /// The plain phase.
+    /// Runs the feature checks of the `plain` phase, and returns their results.
     fn plain(&mut self) -> Value;
-    /// Starts workers that write and read back, and waits until they do.
-    fn load(&mut self, phase: &str);
-    /// Stops them.
-    fn end(&mut self) -> Value;
-    /// Reads back all that was acknowledged.
+    /// Starts workers that write keys and read them back, and waits until they are running.
+    fn start_load(&mut self, phase: &str);
+    /// Stops the workers.
+    fn stop_load(&mut self) -> Value;
+    /// Reads back all acknowledged writes.
     fn verify(&mut self) -> Value;
 }
 
-fn obey(client: &mut dyn Client) {
+fn run_commands(client: &mut dyn Client) {
     for line in stdin().lock().lines().map_while(Result::ok) {
-        let answer = match line.split_once(' ').unwrap_or((&line, "")) {
+        let response = match line.split_once(' ').unwrap_or((&line, "")) {
             ("plain", _) => client.plain(),
             ("load", phase) => {
-                client.load(phase);
+                client.start_load(phase);
                 json!({})
             }
-            ("end", _) => client.end(),
+            ("end", _) => client.stop_load(),
             ("verify", _) => client.verify(),
-            _ => panic!("there is no order {line:?}"),
+            _ => panic!("unknown command {line:?}"),
         };
-        println!("{answer}");
+        println!("{response}");
     }
 }
 
@@ -48,9 +47,9 @@ fn main() {
     };
     let addresses: Vec<&str> = addresses.split(',').collect();
     match mode.as_str() {
-        "async" => obey(&mut asynchronous::Asynchronous::connect(&addresses)),
-        "sync" => obey(&mut synchronous::Synchronous::connect(&addresses)),
-        _ => panic!("there is no mode {mode:?}"),
+        "async" => run_commands(&mut asynchronous::AsyncClient::connect(&addresses)),
+        "sync" => run_commands(&mut synchronous::SyncClient::connect(&addresses)),
+        _ => panic!("unknown mode {mode:?}"),
     }
 }
 
@@ -67,7 +66,7 @@ fn client(addresses: &[&str]) -> redis::cluster::ClusterClient {
     builder.build().expect("the addresses are valid")
 }
 
-/// A value that no other key has.
+/// Returns a value that is unique to `key`.
 fn value_of(key: &str) -> String {
     format!("value of {key}")
 }

@@ -9,20 +9,20 @@ use redis::cluster_routing::RoutingInfo;
 use redis::{Cmd, Commands, FromRedisValue, RedisResult, Value as Reply};
 use serde_json::Value;
 
-use crate::ledger::{Ledger, verified};
-use crate::{Client, WORKERS, checks, client, value_of};
+use crate::ledger::{Ledger, verify_report};
+use crate::{Client, WORKER_COUNT, checks, client, value_of};
 
 const NAME: &str = "redis-rs-sync";
 
-/// See the module.
-pub struct Synchronous {
+/// Client under test that uses redis-rs's blocking cluster connections.
+pub struct SyncClient {
     addresses: Vec<String>,
     client: ClusterClient,
     ledgers: Vec<Arc<Mutex<Ledger>>>,
     workers: Vec<JoinHandle<()>>,
 }
 
-impl Synchronous {
+impl SyncClient {
     /// Connects, or panics.
     pub fn connect(addresses: &[&str]) -> Self {
         Self {
@@ -37,57 +37,64 @@ impl Synchronous {
     }
 
     fn connection(&self) -> ClusterConnection {
-        self.client.get_connection().expect("there is a connection")
+        self.client
+            .get_connection()
+            .expect("the cluster is reachable")
     }
 }
 
-fn locked(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
+fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
     ledger.lock().expect("no worker panics")
 }
 
-fn work(connection: &mut ClusterConnection, worker: usize, prefix: &str, ledger: &Mutex<Ledger>) {
+fn run_worker(
+    connection: &mut ClusterConnection,
+    worker: usize,
+    prefix: &str,
+    ledger: &Mutex<Ledger>,
+) {
     for number in 0_u64.. {
-        if locked(ledger).is_stopping {
+        if lock(ledger).is_stopping {
             return;
         }
         let key = format!("{prefix}:{worker}:{number}");
-        let done = connection.set(&key, value_of(&key));
-        let mut went_well = locked(ledger).note_write(worker, &key, done);
-        if went_well {
+        let result = connection.set(&key, value_of(&key));
+        let mut succeeded = lock(ledger).record_write(worker, &key, result);
+        if succeeded {
             let read = connection.get(&key);
-            went_well = locked(ledger).note_read(worker, &key, read);
+            succeeded = lock(ledger).record_read(worker, &key, read);
         }
-        sleep(Duration::from_millis(if went_well { 10 } else { 20 }));
+        sleep(Duration::from_millis(if succeeded { 10 } else { 20 }));
     }
 }
 
-impl Client for Synchronous {
+impl Client for SyncClient {
     fn plain(&mut self) -> Value {
         checks::run(NAME, "pipe", &self.addresses, &mut self.connection())
     }
 
-    fn load(&mut self, phase: &str) {
+    fn start_load(&mut self, phase: &str) {
         let ledger = Arc::new(Mutex::new(Ledger::new()));
         self.ledgers.push(Arc::clone(&ledger));
-        for worker in 0..WORKERS {
+        for worker in 0..WORKER_COUNT {
             let (mut connection, ledger) = (self.connection(), Arc::clone(&ledger));
             let prefix = format!("{NAME}:{phase}");
             self.workers.push(spawn(move || {
-                work(&mut connection, worker, &prefix, &ledger)
+                run_worker(&mut connection, worker, &prefix, &ledger)
             }));
         }
-        while !locked(&ledger).has_begun() {
+        while !lock(&ledger).has_started() {
             sleep(Duration::from_millis(10));
         }
     }
 
-    fn end(&mut self) -> Value {
+    fn stop_load(&mut self) -> Value {
         let ledger = self.ledgers.last().expect("workers were started");
-        locked(ledger).stop();
+        lock(ledger).stop();
         for worker in self.workers.drain(..) {
             worker.join().expect("no worker panics");
         }
-        locked(ledger).answer()
+        lock(ledger).report()
     }
 
     fn verify(&mut self) -> Value {
@@ -95,12 +102,12 @@ impl Client for Synchronous {
         let keys = self
             .ledgers
             .iter()
-            .flat_map(|ledger| locked(ledger).acknowledged.clone());
-        verified(keys.map(|key| (key.clone(), connection.get(key))).collect())
+            .flat_map(|ledger| lock(ledger).acknowledged.clone());
+        verify_report(keys.map(|key| (key.clone(), connection.get(key))).collect())
     }
 }
 
-impl checks::Send for ClusterConnection {
+impl checks::Sender for ClusterConnection {
     fn send(&mut self, command: Cmd) -> RedisResult<Reply> {
         command.query(self)
     }

@@ -1,4 +1,5 @@
-//! What nodes send each other: a steering byte, and first words, a connection's bytes, or frames to be sealed.
+//! Seeds for the cluster bus: a selector byte followed by a handshake, a connection's byte stream, or frames without
+//! checksums.
 
 use std::sync::Arc;
 
@@ -27,11 +28,11 @@ pub fn bus(random: &mut Random) -> Vec<u8> {
             out.extend_from_slice(&encode_frames(framed));
             out
         }
-        _ => to_be_sealed(random),
+        _ => unsealed_frames(random),
     }
 }
 
-/// What the random seeds lack: quotas, clocks, and the frames of published messages.
+/// Returns seeds for messages that the random seeds lack: quotas, clocks, and Pub/Sub frames.
 pub fn since_protocol_4() -> Vec<Vec<u8>> {
     let random = &mut Random::new(0);
     let clock = Message {
@@ -50,7 +51,7 @@ pub fn since_protocol_4() -> Vec<Vec<u8>> {
         map_version: 5,
         messages: vec![PeerMessage::Quota(32 << 20), PeerMessage::Replica(clock)],
     });
-    let others: [&[(u8, &[u8])]; 3] = [
+    let pubsub_frames: [&[(u8, &[u8])]; 3] = [
         &[(4, b"\x04\0\0\0ne"), (3, b"wsrain")],
         &[(5, &[0; 48]), (3, b"\x04\0\0\0newsrain")],
         &[(6, &[0; 16])],
@@ -62,7 +63,7 @@ pub fn since_protocol_4() -> Vec<Vec<u8>> {
         }
         out
     };
-    others.map(seed).into()
+    pubsub_frames.map(seed).into()
 }
 
 pub fn put_frame(out: &mut Vec<u8>, kind: u8, payload: &[u8]) {
@@ -84,8 +85,8 @@ fn hello(random: &mut Random) -> Vec<u8> {
     out
 }
 
-/// Some of them in several parts, with signs of life in between.
-fn to_be_sealed(random: &mut Random) -> Vec<u8> {
+/// Generates frames whose checksums the target adds. Some packets are fragmented, with a heartbeat between the fragments.
+fn unsealed_frames(random: &mut Random) -> Vec<u8> {
     let mut out = vec![2];
     let mut frame = |kind: u8, payload: &[u8]| put_frame(&mut out, kind, payload);
     for bytes in packets(random) {
@@ -107,15 +108,17 @@ fn packets(random: &mut Random) -> Vec<Vec<u8>> {
         from: node(random),
         to: node(random),
         map_version: random.below(99),
-        messages: (0..1 + random.below(4)).map(|_| said(random)).collect(),
+        messages: (0..1 + random.below(4))
+            .map(|_| peer_message(random))
+            .collect(),
     });
     packets.flat_map(encode_packet).collect()
 }
 
-fn said(random: &mut Random) -> PeerMessage {
+fn peer_message(random: &mut Random) -> PeerMessage {
     let (request, range) = (random.next(), random.below(257) as u32);
     match random.below(12) {
-        0 => PeerMessage::Map(Box::new(map(random))),
+        0 => PeerMessage::Map(Box::new(cluster_map(random))),
         1 => PeerMessage::MapGossip,
         2 => PeerMessage::Probe(range, member(random)),
         3 => PeerMessage::Request(ForwardedRequest {
@@ -132,7 +135,7 @@ fn said(random: &mut Random) -> PeerMessage {
         6 => PeerMessage::ReadRequest(ForwardedRead {
             request,
             range,
-            level: level(random),
+            level: read_level(random),
             payload: payload(random),
         }),
         7 => PeerMessage::ReadResponse {
@@ -203,7 +206,7 @@ fn body(random: &mut Random) -> Body {
 }
 
 fn append(random: &mut Random) -> Append {
-    let before = log_id(random);
+    let prev = log_id(random);
     let entries = (1..=random.below(5)).map(|number| {
         let content = match random.below(4) {
             0 => Content::Empty,
@@ -211,19 +214,19 @@ fn append(random: &mut Random) -> Append {
             _ => Content::Command(payload(random)),
         };
         Arc::new(Entry {
-            term: before.term,
-            index: before.index + number,
+            term: prev.term,
+            index: prev.index + number,
             time_ms: 1_700_000_000_000 + number,
             seed: random.next(),
             content,
         })
     });
     Append {
-        prev: before,
+        prev,
         entries: entries.collect(),
-        commit: before.index,
+        commit: prev.index,
         round: random.next(),
-        nonce: (random.below(2) == 0).then(|| (random.next(), before.index)),
+        nonce: (random.below(2) == 0).then(|| (random.next(), prev.index)),
         terms: (0..random.below(3)).map(|_| log_id(random)).collect(),
     }
 }
@@ -262,7 +265,7 @@ fn outcome(random: &mut Random) -> Outcome {
 }
 
 fn reply(random: &mut Random, depth: u64) -> Reply {
-    let some = |random: &mut Random| {
+    let children = |random: &mut Random| {
         let count = random.below(4);
         (0..count).map(|_| reply(random, depth + 1)).collect()
     };
@@ -274,15 +277,15 @@ fn reply(random: &mut Random, depth: u64) -> Reply {
         4 => Reply::Null,
         5 => Reply::NullArray,
         6 => Reply::text("text"),
-        7 => Reply::Array(some(random)),
+        7 => Reply::Array(children(random)),
         _ => {
-            let (keys, values): (Vec<_>, Vec<_>) = (some(random), some(random));
+            let (keys, values): (Vec<_>, Vec<_>) = (children(random), children(random));
             Reply::Map(keys.into_iter().zip(values).collect())
         }
     }
 }
 
-fn map(random: &mut Random) -> ClusterMap {
+fn cluster_map(random: &mut Random) -> ClusterMap {
     let address = |id: u64| format!("10.0.0.{id}:6379");
     let mut map = ClusterMap::single_node(NodeId(1), address(1), "here".into(), Quorum::SINGLE);
     for id in 2..2 + random.below(4) {
@@ -307,7 +310,7 @@ pub fn configuration(random: &mut Random) -> Configuration {
     }
 }
 
-fn level(random: &mut Random) -> ReadLevel {
+fn read_level(random: &mut Random) -> ReadLevel {
     match random.below(3) {
         0 => ReadLevel::Configured,
         1 => ReadLevel::Strong { min_replicas: 2 },

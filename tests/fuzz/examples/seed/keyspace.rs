@@ -4,10 +4,11 @@ use trilith::archive::rdb::library_items;
 use trilith::command::{Reply, command_payload, fuzz};
 use trilith_fuzz::keyspace::{COMMANDS, KEYSPACES, NOW_MS, commands, range};
 
-/// The first and the last two records of each keyspace, which include its key's and its census, and two nodes.
+/// Returns seeds of each keyspace's first two and last two records, which include the key's record and the census, and of
+/// two chunks.
 pub fn records() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
-    for (which, keyspace) in (0..).zip(&KEYSPACES[..2 * COMMANDS.len()]) {
+    for (keyspace_index, keyspace) in (0..).zip(&KEYSPACES[..2 * COMMANDS.len()]) {
         let mut keyspace = keyspace.clone();
         let records = fuzz::records(&mut keyspace);
         let last = records.len() - 1;
@@ -17,37 +18,38 @@ pub fn records() -> Vec<Vec<u8>> {
         seeds.extend(
             chosen
                 .iter()
-                .map(|&at| [&[which, at as u8], &records[at][..]].concat()),
+                .map(|&at| [&[keyspace_index, at as u8], &records[at][..]].concat()),
         );
     }
     seeds
 }
 
 pub fn dump() -> Vec<Vec<u8>> {
-    /// The version and the checksum.
+    /// The RDB version and the checksum.
     const FOOTER_BYTES: usize = 10;
     let libraries = library_items(["#!lua name=a\n", "#!lua name=b\n"]);
     let mut seeds = vec![[&[0], &libraries[..]].concat()];
-    for (how, keyspace) in [1, 2]
+    for (selector, keyspace) in [1, 2]
         .into_iter()
         .cycle()
         .zip(&KEYSPACES[..2 * COMMANDS.len()])
     {
         for command in commands("DUMP k") {
             if let Reply::Bulk(payload) = keyspace.clone().run(&command, NOW_MS) {
-                seeds.push([&[how], &payload[..payload.len() - FOOTER_BYTES]].concat());
+                seeds.push([&[selector], &payload[..payload.len() - FOOTER_BYTES]].concat());
             }
         }
     }
     seeds
 }
 
-/// Some commands of each type. The other payloads have no public encoder, and are written as docs/internals/format.md has them.
+/// Returns payloads for a sample of each data type's commands. The other payloads have no public encoder, so they are
+/// encoded as docs/internals/format.md describes.
 pub fn payload() -> Vec<Vec<u8>> {
-    let some = COMMANDS
+    let sample = COMMANDS
         .iter()
         .flat_map(|(_, lines)| commands(lines).step_by(3));
-    let mut seeds: Vec<_> = some
+    let mut seeds: Vec<_> = sample
         .map(|command| command_payload(&command).to_vec())
         .collect();
     let [high, low] = range().to_be_bytes();

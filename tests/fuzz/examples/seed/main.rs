@@ -1,4 +1,4 @@
-//! Writes the first files of every corpus with the real encoders: the same files on every machine.
+//! Generates the seed files of every corpus, deterministically and with the real encoders.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -16,9 +16,9 @@ use trilith::lsm::values::ValuesWriter;
 use trilith::random::Random;
 use trilith::record::{Kind, RangeDelete, Record};
 use trilith::{MemoryStorage, Object, Reader, Storage};
-use trilith_fuzz::{ID, STORE};
+use trilith_fuzz::{FILE_ID, STORE_ID};
 
-type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
+type SeedResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 mod aof;
 mod bus;
@@ -27,29 +27,32 @@ mod node;
 mod rdb;
 mod valid;
 
-const FILES: u64 = 110;
+const RANDOM_SEEDS: u64 = 110;
 
-/// One of each form of each command, and forms that are refused.
-const LINES: &str = include_str!("commands.txt");
+/// One example of each form of each command, including invalid forms.
+const COMMAND_LINES: &str = include_str!("commands.txt");
 
-fn main() -> Outcome {
-    let lines: Vec<&str> = LINES.lines().filter(|line| !line.is_empty()).collect();
-    for number in 0..FILES {
+fn main() -> SeedResult {
+    let lines: Vec<&str> = COMMAND_LINES
+        .lines()
+        .filter(|line| !line.is_empty())
+        .collect();
+    for number in 0..RANDOM_SEEDS {
         let mut random = Random::new(number);
         write("resp", number, &resp(&mut random, &lines))?;
-        write("log_replay", number, &log(&mut random, &lines)?)?;
+        write("log_replay", number, &wal_segment(&mut random, &lines)?)?;
         write("manifest", number, &manifest(&mut random)?)?;
         write("sstable", number, &sstable(&mut random)?)?;
-        write("values", number, &values(&mut random)?)?;
+        write("values", number, &value_file(&mut random)?)?;
         write("bus", number, &bus::bus(&mut random))?;
         write("rdb", number, &rdb::rdb(&mut random)?)?;
         write("aof", number, &aof::aof(&mut random, &lines))?;
         write("hot_keys", number, &hot_keys(&mut random))?;
     }
-    for (number, seed) in (FILES..).zip(bus::since_protocol_4()) {
+    for (number, seed) in (RANDOM_SEEDS..).zip(bus::since_protocol_4()) {
         write("bus", number, &seed)?;
     }
-    let commands = lines.iter().filter_map(|line| command(line));
+    let commands = lines.iter().filter_map(|line| parse_command(line));
     for (number, command) in commands.enumerate() {
         let mut encoded = Vec::new();
         command.encode(&mut encoded);
@@ -72,23 +75,23 @@ fn main() -> Outcome {
     valid::write_all()
 }
 
-fn write(target: &str, number: u64, bytes: &[u8]) -> Outcome {
+fn write(target: &str, number: u64, bytes: &[u8]) -> SeedResult {
     write_named(target, &format!("seed-{number:03}"), bytes)
 }
 
-fn write_named(target: &str, name: &str, bytes: &[u8]) -> Outcome {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+fn write_named(target: &str, name: &str, bytes: &[u8]) -> SeedResult {
+    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("corpus")
         .join(target);
-    std::fs::create_dir_all(&folder)?;
-    Ok(std::fs::write(folder.join(name), bytes)?)
+    std::fs::create_dir_all(&directory)?;
+    Ok(std::fs::write(directory.join(name), bytes)?)
 }
 
-/// The bytes of an object that `fill` wrote.
-fn object(
+/// Returns the bytes that `fill` writes to a new storage object.
+fn object_bytes(
     object: Object,
     fill: impl AsyncFnOnce(<MemoryStorage as Storage>::Writer) -> trilith::Result<()>,
-) -> Outcome<Bytes> {
+) -> SeedResult<Bytes> {
     let storage = MemoryStorage::new();
     Ok(block_on(async {
         storage.load().await?;
@@ -98,34 +101,34 @@ fn object(
     })?)
 }
 
-/// Keys of a node, in order, of one section and of several.
+/// Generates a hot-keys file of sorted keys, with one or several sections.
 fn hot_keys(random: &mut Random) -> Vec<u8> {
     let count = [0, 1, 7, 100, 600][random.index(5)];
-    let longest = [3, 30, 300][random.index(3)];
+    let max_len = [3, 30, 300][random.index(3)];
     let keys: BTreeSet<Vec<u8>> = (0..count)
         .map(|_| {
             let mut key = vec![0, random.below(4) as u8, 0];
-            key.extend((0..random.below(longest)).map(|_| b'a' + random.below(4) as u8));
+            key.extend((0..random.below(max_len)).map(|_| b'a' + random.below(4) as u8));
             key
         })
         .collect();
     trilith::db::warm::fuzz::write(keys.iter().map(|key| &key[..]))
 }
 
-fn words(line: &str) -> Vec<Bytes> {
+fn split_args(line: &str) -> Vec<Bytes> {
     line.split(' ')
-        .map(|word| Bytes::copy_from_slice(word.as_bytes()))
+        .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
         .collect()
 }
 
-fn command(line: &str) -> Option<Command> {
-    match parse(&mut words(line)) {
+fn parse_command(line: &str) -> Option<Command> {
+    match parse(&mut split_args(line)) {
         Ok(Parsed::Store(command)) => Some(command),
         _ => None,
     }
 }
 
-/// A cut, then a pipeline of some commands, some of them inline.
+/// Generates a split offset followed by a pipeline of commands, some of them inline.
 fn resp(random: &mut Random, lines: &[&str]) -> Vec<u8> {
     let mut out = vec![random.below(256) as u8];
     for _ in 0..=random.below(6) {
@@ -134,11 +137,11 @@ fn resp(random: &mut Random, lines: &[&str]) -> Vec<u8> {
             out.extend_from_slice(format!("{line}\r\n").as_bytes());
             continue;
         }
-        let words = words(line);
-        out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-        for word in words {
-            out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            out.extend_from_slice(&word);
+        let args = split_args(line);
+        out.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
+        for arg in args {
+            out.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+            out.extend_from_slice(&arg);
             out.extend_from_slice(b"\r\n");
         }
     }
@@ -149,9 +152,9 @@ fn pick<'a>(random: &mut Random, lines: &[&'a str]) -> &'a str {
     lines[random.below(lines.len() as u64) as usize]
 }
 
-fn log(random: &mut Random, lines: &[&str]) -> Outcome<Vec<u8>> {
+fn wal_segment(random: &mut Random, lines: &[&str]) -> SeedResult<Vec<u8>> {
     let payloads: Vec<Vec<u8>> = (0..random.below(12))
-        .filter_map(|_| command(pick(random, lines)))
+        .filter_map(|_| parse_command(pick(random, lines)))
         .map(|command| {
             let mut payload = Vec::new();
             command.encode(&mut payload);
@@ -177,8 +180,8 @@ fn log(random: &mut Random, lines: &[&str]) -> Outcome<Vec<u8>> {
             payload,
         })
         .collect();
-    let fill = async |writer| trilith::log::fuzz::write(writer, ID, STORE, &records);
-    let mut bytes = object(Object::Segment(ID), fill)?.to_vec();
+    let fill = async |writer| trilith::log::fuzz::write(writer, FILE_ID, STORE_ID, &records);
+    let mut bytes = object_bytes(Object::Segment(FILE_ID), fill)?.to_vec();
     match random.below(4) {
         0 => bytes.truncate(bytes.len() - (bytes.len() as u64).min(random.below(20)) as usize),
         1 => bytes.resize(bytes.len() + random.below(64) as usize, 0),
@@ -204,7 +207,7 @@ fn table_meta(random: &mut Random, id: u64, start: String, end: String) -> Arc<T
     })
 }
 
-fn manifest(random: &mut Random) -> Outcome<Bytes> {
+fn manifest(random: &mut Random) -> SeedResult<Bytes> {
     let mut edit = Edit::default();
     let mut id = 1;
     for level in 0..random.below(6) as usize {
@@ -226,7 +229,7 @@ fn manifest(random: &mut Random) -> Outcome<Bytes> {
         })
         .collect();
     let manifest = Manifest {
-        store_id: STORE,
+        store_id: STORE_ID,
         host_epoch: (random.below(2) == 0).then_some(7),
         next_object: id,
         applied_seq: random.below(1 << 50),
@@ -240,8 +243,8 @@ fn manifest(random: &mut Random) -> Outcome<Bytes> {
     Ok(manifest.encode())
 }
 
-/// A key to ask for, its length in front, and a table.
-fn sstable(random: &mut Random) -> Outcome<Vec<u8>> {
+/// Generates a length-prefixed lookup key followed by an SSTable.
+fn sstable(random: &mut Random) -> SeedResult<Vec<u8>> {
     let options = TableOptions {
         block_bytes: 64 << random.below(5),
         compression: if random.below(2) == 0 {
@@ -254,7 +257,7 @@ fn sstable(random: &mut Random) -> Outcome<Vec<u8>> {
     };
     let keys = random.below(60);
     let fill = async |writer| {
-        let mut table = TableWriter::new(writer, ID, options);
+        let mut table = TableWriter::new(writer, FILE_ID, options);
         for key in 0..keys {
             let (key, value) = (
                 format!("key:{:03}", key * 3),
@@ -292,33 +295,33 @@ fn sstable(random: &mut Random) -> Outcome<Vec<u8>> {
     };
     let mut out = vec![7];
     out.extend_from_slice(format!("key:{:03}", keys / 2 * 3).as_bytes());
-    out.extend_from_slice(&object(Object::Table(ID), fill)?);
+    out.extend_from_slice(&object_bytes(Object::Table(FILE_ID), fill)?);
     Ok(out)
 }
 
-/// A reference, its length in front, and the file that it refers to.
-fn values(random: &mut Random) -> Outcome<Vec<u8>> {
+/// Generates a length-prefixed value reference followed by the value file that it points into.
+fn value_file(random: &mut Random) -> SeedResult<Vec<u8>> {
     let compression = if random.below(2) == 0 {
         Compression::Lz4
     } else {
         Compression::None
     };
-    let mut place = Vec::new();
+    let mut encoded_ref = Vec::new();
     let fill = async |writer| {
-        let mut file = ValuesWriter::new(writer, ID, compression)?;
+        let mut file = ValuesWriter::new(writer, FILE_ID, compression)?;
         for value in 0..random.below(6) {
             let text = format!("a large value, number {value}; ").repeat(random.below(20) as usize);
             let reference = file.add(text.as_bytes())?;
-            if place.is_empty() || random.below(2) == 0 {
-                place.clear();
-                reference.encode(&mut place);
+            if encoded_ref.is_empty() || random.below(2) == 0 {
+                encoded_ref.clear();
+                reference.encode(&mut encoded_ref);
             }
         }
         file.finish().await.map(drop)
     };
-    let file = object(Object::Table(ID), fill)?;
-    let mut out = vec![place.len() as u8];
-    out.extend_from_slice(&place);
+    let file = object_bytes(Object::Table(FILE_ID), fill)?;
+    let mut out = vec![encoded_ref.len() as u8];
+    out.extend_from_slice(&encoded_ref);
     out.extend_from_slice(&file);
     Ok(out)
 }

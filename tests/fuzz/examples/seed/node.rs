@@ -1,19 +1,19 @@
-//! The cluster's state, settings, backups, replication streams, and input for Lua.
+//! Seeds for cluster state, settings, backups, replication streams and Lua.
 
 use trilith::random::Random;
 use trilith::ring::NodeId;
 use trilith::ring::Quorum;
 use trilith::ring::meta::{CompareAndSwap, Proposal, encode_map, encode_proposal};
 use trilith_fuzz::keyspace::COMMANDS;
-use trilith_fuzz::node::map;
+use trilith_fuzz::node::cluster_map;
 
-use super::Outcome;
+use super::SeedResult;
 
-fn seed(how: u8, bytes: impl AsRef<[u8]>) -> Vec<u8> {
-    [&[how], bytes.as_ref()].concat()
+fn seed(selector: u8, bytes: impl AsRef<[u8]>) -> Vec<u8> {
+    [&[selector], bytes.as_ref()].concat()
 }
 
-pub fn cluster() -> Outcome<Vec<Vec<u8>>> {
+pub fn cluster() -> SeedResult<Vec<Vec<u8>>> {
     let proposals = [
         Proposal::join(NodeId(4), "127.0.0.4:6379".into(), "far".into()),
         Proposal::Drain(NodeId(2)),
@@ -34,8 +34,8 @@ pub fn cluster() -> Outcome<Vec<Vec<u8>>> {
             after: Some("#!lua".into()),
         }]),
     ];
-    let mut changed = map(3);
-    let mut seeds = vec![seed(0, encode_map(&map(1)))];
+    let mut changed = cluster_map(3);
+    let mut seeds = vec![seed(0, encode_map(&cluster_map(1)))];
     for proposal in &proposals {
         seeds.push(seed(1, encode_proposal(proposal)));
         let _may_be_rejected = changed.apply(proposal);
@@ -63,10 +63,10 @@ pub fn settings() -> Vec<Vec<u8>> {
         "client-output-buffer-limit pubsub 32mb 8mb 60\nnotify-keyspace-events KEA\ntimeout 0\n",
     ];
     let values = ["256mb", "50%", "5s", "-1", "900 1 60 1000"];
-    let notes = ["12 345 token\n", "12 345 token pid:[4026]\n"];
-    let kinds = (0..).zip([&files[..], &values, &notes]);
+    let lock_files = ["12 345 token\n", "12 345 token pid:[4026]\n"];
+    let kinds = (0..).zip([&files[..], &values, &lock_files]);
     kinds
-        .flat_map(|(how, texts)| texts.iter().map(move |text| seed(how, text)))
+        .flat_map(|(selector, texts)| texts.iter().map(move |text| seed(selector, text)))
         .collect()
 }
 
@@ -84,7 +84,7 @@ pub fn follow() -> Vec<Vec<u8>> {
     let streams = streams.map(|lines| {
         let mut out = vec![1];
         for line in lines.split("; ") {
-            trilith::archive::aof::encode::command(&mut out, &super::words(line));
+            trilith::archive::aof::encode::command(&mut out, &super::split_args(line));
         }
         out
     });
@@ -97,7 +97,7 @@ pub fn follow() -> Vec<Vec<u8>> {
         (0x16, "+OK\r\n+OK\r\n+CONTINUE\r\n"),
         (0x46, "+OK\r\n+OK\r\n+CONTINUE cd\r\n"),
     ];
-    let handshakes = handshakes.map(|(how, text)| seed(how, text));
+    let handshakes = handshakes.map(|(selector, text)| seed(selector, text));
     states
         .into_iter()
         .chain(streams)
@@ -111,10 +111,10 @@ pub fn backup() -> Vec<Vec<u8>> {
     let common = format!(
         r#""trilith":"0.1.0","begun_ms":1,"ended_ms":2,"map_version":4,"n":3,"w":2,"r":2,"ranges":[{file}]"#
     );
-    let newer = r#""config":{"timeout":"5"},"users":{"file":"users.acl","users":1,"sha256":"ab"},"libraries":2"#;
+    let format_2_fields = r#""config":{"timeout":"5"},"users":{"file":"users.acl","users":1,"sha256":"ab"},"libraries":2"#;
     vec![
         seed(0, format!(r#"{{"format":1,{common}}}"#)),
-        seed(0, format!(r#"{{"format":2,{common},{newer}}}"#)),
+        seed(0, format!(r#"{{"format":2,{common},{format_2_fields}}}"#)),
         seed(1, format!("{file}\n{file}\n{{")),
         seed(2, format!(r#"{{{entry},"keys_with_deadline":1}}"#)),
         seed(
@@ -142,8 +142,8 @@ pub fn lua() -> Vec<Vec<u8>> {
         (5, "", b"#!LUA name='b'\nredis.register_function{function_name='f', callback=function() end, \
             flags={'no-writes'}, description='d'}"),
     ];
-    let seed = |(how, first, second): (u8, &str, &[u8])| {
-        [&[how, first.len() as u8], first.as_bytes(), second].concat()
+    let seed = |(selector, first, second): (u8, &str, &[u8])| {
+        [&[selector, first.len() as u8], first.as_bytes(), second].concat()
     };
     inputs.map(seed).into()
 }

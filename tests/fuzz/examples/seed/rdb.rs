@@ -1,13 +1,13 @@
-//! Snapshots as Redis writes them.
+//! Seeds in Redis's RDB format.
 
 use trilith::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 use trilith::random::Random;
 
-use super::Outcome;
+use super::SeedResult;
 
-/// A few strings, then values of other types as a list of strings, a sorted set, a stream and a module have them. Half of
-/// the files have no checksum, so that what a fuzzer changes in them is not refused for that alone.
-pub fn rdb(random: &mut Random) -> Outcome<Vec<u8>> {
+/// Generates an RDB file with a few strings. Half of the files also hold other types (such as lists, sorted sets, streams
+/// and module values) and have no checksum, which would reject every mutation.
+pub fn rdb(random: &mut Random) -> SeedResult<Vec<u8>> {
     let options = EncodeOptions {
         version: 9 + random.below(3) as u16,
         compress: random.below(2) == 0,
@@ -34,7 +34,7 @@ pub fn rdb(random: &mut Random) -> Outcome<Vec<u8>> {
         return Ok(out);
     }
     for _ in 0..random.below(5) {
-        other(random, &mut out);
+        put_other_item(random, &mut out);
     }
     out.push(255);
     out.extend_from_slice(&[0; 8]);
@@ -53,9 +53,9 @@ fn value(random: &mut Random) -> Vec<u8> {
     }
 }
 
-/// A value of another type behind its key, or what may stand between keys.
-fn other(random: &mut Random, out: &mut Vec<u8>) {
-    let some: &[&[u8]] = &[
+/// Appends a key with a non-string value, or an opcode that may occur between keys.
+fn put_other_item(random: &mut Random, out: &mut Vec<u8>) {
+    let items: &[&[u8]] = &[
         b"\x01\x01k\x03\x01a\xc0\x05\xc3\x05\x1e\x00a\xe0\x14\x00",
         b"\x03\x01k\x02\x01a\x031.5\x01b\xfe",
         b"\x04\x01k\x01\x01f\x01v",
@@ -77,5 +77,5 @@ fn other(random: &mut Random, out: &mut Vec<u8>) {
         b"\xf8\x05\xf9\x05\xfd\x05\0\0\0",
         b"\xfe\x03",
     ];
-    out.extend_from_slice(some[random.below(some.len() as u64) as usize]);
+    out.extend_from_slice(items[random.below(items.len() as u64) as usize]);
 }

@@ -7,16 +7,15 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::json;
-use trilith_tests::dead_data::{Context, Size, cases, load};
+use trilith_tests::dead_data::{Context, DataSize, cases, load};
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use crate::figures::{Outcome, milliseconds};
+use crate::metrics::{BenchOutput, format_ms};
 use crate::table::Table;
 
-/// How long any reply may take.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 /// The pause after loading, in which flushes and compactions finish.
-const SETTLE_TIME: Duration = Duration::from_secs(5);
+const QUIESCE_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub struct Options {
@@ -33,7 +32,7 @@ pub struct Options {
     server_options: Vec<String>,
 }
 
-pub fn run(options: &Options) -> io::Result<Outcome> {
+pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let directory = tempfile::tempdir()?;
     let mut server = ServerOptions::default().appendfsync("everysec");
     if let Some(program) = &options.program {
@@ -42,22 +41,22 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
     let server =
         (server.arguments(&options.server_options)).start(&directory.path().join("store"))?;
     let (mut reader, mut writer) = (connect(&server)?, connect(&server)?);
-    let size = Size {
+    let size = DataSize {
         fields: options.count,
         value_bytes: 8,
         keys: options.count,
         elements: options.count / 10,
     };
     load(&mut reader, size)?;
-    std::thread::sleep(SETTLE_TIME);
+    std::thread::sleep(QUIESCE_TIME);
 
     let mut rows = Vec::new();
     // CLUSTER is unavailable in standalone mode.
     let has_cluster = Context::Alone.run(&mut reader, "CLUSTER INFO").is_ok();
-    let is_wanted = |case: &&String| {
+    let is_selected = |case: &&String| {
         case.contains(&options.only) && (has_cluster || !case.starts_with("CLUSTER"))
     };
-    for case in cases().iter().filter(is_wanted) {
+    for case in cases().iter().filter(is_selected) {
         let mut row = Row::new(case);
         for context in Context::ALL
             .into_iter()
@@ -76,10 +75,10 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
 }
 
 fn connect(server: &Server) -> io::Result<Client> {
-    Client::connect_within(server.address(), REPLY_TIMEOUT, REPLY_TIMEOUT)
+    Client::connect_with_timeouts(server.address(), REPLY_TIMEOUT, REPLY_TIMEOUT)
 }
 
-/// Turns the sweep on, and waits until it has removed nothing for a second.
+/// Enables active expiry, and waits until it has removed nothing for a second.
 fn sweep(client: &mut Client) -> io::Result<()> {
     client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "1"])?;
     let mut before = Vec::new();
@@ -102,8 +101,8 @@ struct Row {
     request: String,
     /// The writer's longest wait in each context, in milliseconds.
     delays: [Option<f64>; Context::ALL.len()],
-    /// The request's own longest time.
-    took_ms: f64,
+    /// The request's longest duration in any context.
+    duration_ms: f64,
 }
 
 impl Row {
@@ -111,11 +110,11 @@ impl Row {
         Self {
             request: request.to_owned(),
             delays: Default::default(),
-            took_ms: 0.0,
+            duration_ms: 0.0,
         }
     }
 
-    /// Runs `work` while `writer` sends one write after the other.
+    /// Runs `work` while `writer` sends writes back to back.
     fn measure(
         &mut self,
         context: Context,
@@ -123,14 +122,14 @@ impl Row {
         work: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
         let is_done = AtomicBool::new(false);
-        let (worked, longest) = std::thread::scope(|scope| {
+        let (elapsed, longest) = std::thread::scope(|scope| {
             let writes = scope.spawn(|| write_until(writer, &is_done));
             let start = Instant::now();
-            let worked = work().map(|()| start.elapsed());
+            let elapsed = work().map(|()| start.elapsed());
             is_done.store(true, Relaxed);
-            (worked, writes.join().expect("the writer does not panic"))
+            (elapsed, writes.join().expect("the writer does not panic"))
         });
-        self.took_ms = self.took_ms.max(worked?.as_secs_f64() * 1e3);
+        self.duration_ms = self.duration_ms.max(elapsed?.as_secs_f64() * 1e3);
         self.delays[context as usize] = Some(longest?.as_secs_f64() * 1e3);
         Ok(())
     }
@@ -140,7 +139,7 @@ impl Row {
     }
 }
 
-/// Returns the longest time that a write has taken. The key is in the range of the collections.
+/// Writes until `is_done` is set, and returns the highest latency. The key is in the same range as the collections.
 fn write_until(writer: &mut Client, is_done: &AtomicBool) -> io::Result<Duration> {
     let mut longest = Duration::ZERO;
     loop {
@@ -155,7 +154,7 @@ fn write_until(writer: &mut Client, is_done: &AtomicBool) -> io::Result<Duration
     }
 }
 
-fn report(rows: &[Row]) -> Outcome {
+fn report(rows: &[Row]) -> BenchOutput {
     let mut table = Table::new(&[
         "Writer's delay",
         "alone",
@@ -165,18 +164,14 @@ fn report(rows: &[Row]) -> Outcome {
         "request took",
     ]);
     for row in rows {
-        let times = row.delays.into_iter().chain([Some(row.took_ms)]);
-        let cells = times.map(|ms| ms.map_or_else(String::new, milliseconds));
-        table.row([row.request.clone()].into_iter().chain(cells).collect());
+        let times = row.delays.into_iter().chain([Some(row.duration_ms)]);
+        let cells = times.map(|ms| ms.map_or_else(String::new, format_ms));
+        table.add_row([row.request.clone()].into_iter().chain(cells).collect());
     }
     let worst_ms = rows.iter().map(Row::worst_ms).fold(0.0, f64::max);
-    let json = |row: &Row| json!({ "request": row.request, "delays_ms": row.delays, "took_ms": row.took_ms });
-    Outcome {
-        text: format!(
-            "{}\nLongest delay: {}\n",
-            table.text(),
-            milliseconds(worst_ms)
-        ),
+    let json = |row: &Row| json!({ "request": row.request, "delays_ms": row.delays, "took_ms": row.duration_ms });
+    BenchOutput {
+        text: format!("{}\nLongest delay: {}\n", table.text(), format_ms(worst_ms)),
         json: json!({ "longest_delay_ms": worst_ms, "requests": Vec::from_iter(rows.iter().map(json)) }),
     }
 }

@@ -1,20 +1,20 @@
-//! Benchmarks servers and clusters, as real processes on this machine's loopback: `figures --help`. It needs Linux.
+//! Benchmarks servers and clusters, as real processes on this machine's loopback: `metrics --help`. It needs Linux.
 //!
 //! Set `TRILITH_BIN` to the server binary. Data is kept in the directory for temporary files (`TMPDIR`), which should
 //! be on a real disk.
 
+mod cluster_status;
 mod dead_data;
 mod failover;
-mod figures;
 mod growth;
 mod load;
+mod metrics;
 mod options;
 mod progress;
 mod quorum;
 mod restart;
 mod router;
 mod servers;
-mod survey;
 mod table;
 mod train;
 mod workloads;
@@ -24,7 +24,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use figures::Outcome;
+use metrics::BenchOutput;
 
 /// Benchmark the server binary in TRILITH_BIN, with real processes on loopback
 #[derive(Parser)]
@@ -35,11 +35,11 @@ struct Arguments {
     json: bool,
 
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Benchmark {
     /// Throughput, p99 and processor time of application workloads, compared with other servers
     Workloads(workloads::Options),
     /// Time to the first reply after kill -9, compared with other servers
@@ -59,10 +59,10 @@ enum What {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     match run(&arguments.what) {
-        Ok(outcome) => {
+        Ok(output) => {
             match arguments.json {
-                true => println!("{}", outcome.json),
-                false => print!("{}", outcome.text),
+                true => println!("{}", output.json),
+                false => print!("{}", output.text),
             }
             ExitCode::SUCCESS
         }
@@ -73,14 +73,14 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(what: &What) -> io::Result<Outcome> {
-    match what {
-        What::Workloads(options) => workloads::run(options),
-        What::Restart(options) => restart::run(options),
-        What::Quorum(options) => quorum::run(options),
-        What::Failover(options) => failover::run(options),
-        What::Growth(options) => growth::run(options),
-        What::DeadData(options) => dead_data::run(options),
-        What::Train => train::run(),
+fn run(benchmark: &Benchmark) -> io::Result<BenchOutput> {
+    match benchmark {
+        Benchmark::Workloads(options) => workloads::run(options),
+        Benchmark::Restart(options) => restart::run(options),
+        Benchmark::Quorum(options) => quorum::run(options),
+        Benchmark::Failover(options) => failover::run(options),
+        Benchmark::Growth(options) => growth::run(options),
+        Benchmark::DeadData(options) => dead_data::run(options),
+        Benchmark::Train => train::run(),
     }
 }

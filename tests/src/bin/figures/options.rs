@@ -1,4 +1,4 @@
-//! What more than one subcommand can be told.
+//! Command-line types that several subcommands share.
 
 use std::str::FromStr;
 
@@ -16,7 +16,7 @@ pub enum Appendfsync {
 }
 
 impl Appendfsync {
-    /// As servers call it.
+    /// Returns the value as servers spell it in their `appendfsync` setting.
     pub fn name(self) -> &'static str {
         match self {
             Self::Always => "always",
@@ -29,11 +29,11 @@ impl Appendfsync {
 /// N, W and R, written as `3,2,2`.
 #[derive(Clone, Copy, Debug)]
 pub struct Quorum {
-    /// Copies of each range.
+    /// Replicas of each range.
     pub n: u8,
-    /// Copies that store a write before it is acknowledged.
+    /// Replicas that store a write before it is acknowledged.
     pub w: u8,
-    /// Copies that a read hears.
+    /// Replicas that a read consults.
     pub r: u8,
 }
 

@@ -1,41 +1,41 @@
-//! How far a measurement is, on the standard error: a bar for a terminal, lines for a log.
+//! Progress reporting on standard error: a bar on a terminal, and log lines otherwise.
 
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// What is being done.
+/// A benchmark's progress bar and status message.
 pub struct Progress {
     bar: ProgressBar,
-    watched: bool,
+    is_terminal: bool,
 }
 
 impl Progress {
-    /// A measurement of so many steps.
-    pub fn new(steps: usize) -> Self {
-        let bar = ProgressBar::new(steps as u64);
+    /// Creates a bar for `total` units of work.
+    pub fn new(total: usize) -> Self {
+        let bar = ProgressBar::new(total as u64);
         bar.set_draw_target(ProgressDrawTarget::stderr());
         if let Ok(style) = ProgressStyle::with_template("{elapsed} {wide_bar} {pos} of {len} {msg}")
         {
             bar.set_style(style);
         }
         bar.enable_steady_tick(Duration::from_millis(200));
-        let watched = stderr().is_terminal();
-        Self { bar, watched }
+        let is_terminal = stderr().is_terminal();
+        Self { bar, is_terminal }
     }
 
-    /// What comes next.
-    pub fn say(&self, text: impl Into<String>) {
+    /// Sets the status message, and logs it if standard error is not a terminal.
+    pub fn set_message(&self, text: impl Into<String>) {
         let text = text.into();
-        if !self.watched {
+        if !self.is_terminal {
             eprintln!("{:7.1} s  {text}", self.bar.elapsed().as_secs_f64());
         }
         self.bar.set_message(text);
     }
 
-    /// A step is done.
-    pub fn step(&self) {
+    /// Records one completed unit of work.
+    pub fn advance(&self) {
         self.bar.inc(1);
     }
 }

@@ -1,4 +1,4 @@
-//! What each choice of N, W and R costs one client that asks one thing at a time.
+//! Measures the write latency of one closed-loop client for each choice of N, W and R.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use trilith::random::Random;
 use trilith_tests::{ClusterOptions, ServerOptions};
 
-use crate::figures::{Latencies, Outcome, milliseconds, thousands};
+use crate::metrics::{BenchOutput, Latencies, format_ms, format_thousands};
 use crate::options::{Appendfsync, Quorum};
 use crate::progress::Progress;
 use crate::router::Router;
@@ -45,10 +45,9 @@ pub struct Options {
 /// How long the client runs before it is measured.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-/// How long a reply may take.
-const LIMIT: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub fn run(options: &Options) -> io::Result<Outcome> {
+pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let progress = Progress::new(options.appendfsync.len() * options.rows.len());
     let mut table = Table::new(&[
         "N W R",
@@ -64,54 +63,54 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
     let mut rows = Vec::new();
     for &policy in &options.appendfsync {
         for &quorum in &options.rows {
-            progress.say(format!("{} under {}", quorum.name(), policy.name()));
-            let found = measure(options, policy, quorum)?;
-            let latencies = &found.latencies;
-            let rate = latencies.count() as f64 / found.seconds;
-            table.row(vec![
+            progress.set_message(format!("{} under {}", quorum.name(), policy.name()));
+            let measurement = measure(options, policy, quorum)?;
+            let latencies = &measurement.latencies;
+            let rate = latencies.count() as f64 / measurement.seconds;
+            table.add_row(vec![
                 quorum.name(),
                 policy.name().into(),
-                milliseconds(latencies.quantile(0.5)),
-                milliseconds(latencies.quantile(0.99)),
-                milliseconds(latencies.quantile(0.999)),
-                milliseconds(latencies.longest()),
-                thousands(rate),
-                found.redirects.to_string(),
-                found.loops.to_string(),
+                format_ms(latencies.quantile_ms(0.5)),
+                format_ms(latencies.quantile_ms(0.99)),
+                format_ms(latencies.quantile_ms(0.999)),
+                format_ms(latencies.max_ms()),
+                format_thousands(rate),
+                measurement.redirects.to_string(),
+                measurement.redirect_loops.to_string(),
             ]);
-            rows.push(json_row(policy, quorum, &found, rate));
-            progress.step();
+            rows.push(json_row(policy, quorum, &measurement, rate));
+            progress.advance();
         }
     }
-    Ok(Outcome {
+    Ok(BenchOutput {
         text: table.text(),
         json: json!({"quorum": rows}),
     })
 }
 
-fn json_row(policy: Appendfsync, quorum: Quorum, found: &Found, rate: f64) -> Value {
+fn json_row(policy: Appendfsync, quorum: Quorum, measurement: &Measurement, rate: f64) -> Value {
     json!({
         "n": quorum.n,
         "w": quorum.w,
         "r": quorum.r,
         "appendfsync": policy.name(),
-        "latency": found.latencies.json(),
+        "latency": measurement.latencies.json(),
         "writes_per_second": rate,
-        "redirects": found.redirects,
-        "redirected_in_circles": found.loops,
+        "redirects": measurement.redirects,
+        "redirected_in_circles": measurement.redirect_loops,
     })
 }
 
-/// What one client saw, its warm-up left out but for redirects.
-struct Found {
+/// The results of one row. Only the redirect counts include the warm-up.
+struct Measurement {
     latencies: Latencies,
     seconds: f64,
     redirects: u64,
-    loops: u64,
+    redirect_loops: u64,
 }
 
-/// A cluster of its own for each row.
-fn measure(options: &Options, policy: Appendfsync, quorum: Quorum) -> io::Result<Found> {
+/// Measures one row on a new cluster.
+fn measure(options: &Options, policy: Appendfsync, quorum: Quorum) -> io::Result<Measurement> {
     let directory = tempfile::tempdir()?;
     let cluster = ClusterOptions::default()
         .quorum(quorum.n, quorum.w, quorum.r)
@@ -122,7 +121,7 @@ fn measure(options: &Options, policy: Appendfsync, quorum: Quorum) -> io::Result
         .into_iter()
         .map(|node| cluster.address(node))
         .collect();
-    let mut router = Router::connect(&nodes, LIMIT)?;
+    let mut router = Router::connect(&nodes, REPLY_TIMEOUT)?;
     let mut random = Random::new(1);
     let value = vec![b'v'; options.value_bytes];
     let mut run_for = |time: Duration| -> io::Result<(Latencies, f64)> {
@@ -138,11 +137,11 @@ fn measure(options: &Options, policy: Appendfsync, quorum: Quorum) -> io::Result
     };
     run_for(WARM_UP)?;
     let (latencies, seconds) = run_for(Duration::from_secs_f64(options.seconds))?;
-    let (redirects, loops) = router.redirects();
-    Ok(Found {
+    let (redirects, redirect_loops) = router.redirects();
+    Ok(Measurement {
         latencies,
         seconds,
         redirects,
-        loops,
+        redirect_loops,
     })
 }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use clap::value_parser;
 use serde_json::json;
 
-use crate::figures::{Outcome, median, milliseconds, thousands};
 use crate::load::catalog::{LEADERBOARD, SET_PIPELINED, Workload};
 use crate::load::{Load, MAX_ITEMS};
+use crate::metrics::{BenchOutput, format_ms, format_thousands, median};
 use crate::progress::Progress;
 use crate::servers::{
     Comparison, Process, Program, Selection, Setup, Topology, await_idle, turn_order,
@@ -40,19 +40,19 @@ pub struct Options {
     selection: Selection,
 }
 
-/// One row of the table.
+/// One restart scenario, which is one row of the table.
 struct Case {
     name: String,
     workload: &'static Workload,
-    /// How long the workload runs, right up to the kill. Without it, the server is killed when it is filled and idle.
+    /// How long the workload runs, right up to the kill. With `None`, the server is killed once it is filled and idle.
     load_time: Option<Duration>,
-    /// Reads the first item of the workload.
+    /// A command that reads the workload's first item.
     probe: &'static [&'static str],
     rounds: u16,
 }
 
 fn cases(options: &Options) -> Vec<Case> {
-    let keys = thousands(options.keys as f64);
+    let keys = format_thousands(options.keys as f64);
     let strings = Case {
         name: format!("{keys} string keys"),
         workload: &SET_PIPELINED,
@@ -71,7 +71,7 @@ fn cases(options: &Options) -> Vec<Case> {
     cases.filter(|case| case.rounds > 0).collect()
 }
 
-pub fn run(options: &Options) -> io::Result<Outcome> {
+pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let setup = Setup {
         appendfsync: options.selection.appendfsync,
         memory_mib: None,
@@ -90,11 +90,11 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
         for round in 0..case.rounds {
             for index in turn_order(programs.len(), round) {
                 let program = &programs[index];
-                progress.say(format!("{}: {}", case.name, program.name));
+                progress.set_message(format!("{}: {}", case.name, program.name));
                 let time = measure(&case, program, setup, options.keys, round);
-                let time = time.map_err(|error| program.blame(&error))?;
+                let time = time.map_err(|error| program.annotate_error(&error))?;
                 times_ms[index].push(time.as_secs_f64() * 1e3);
-                progress.step();
+                progress.advance();
             }
         }
         let ratio = ratio_to_fastest(&times_ms, comparison);
@@ -104,11 +104,11 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
             format!("{ratio:.2}x"),
         ];
         let medians = times_ms.iter().map(|times| median(times.iter().copied()));
-        cells.extend(medians.map(milliseconds));
-        table.row(cells);
+        cells.extend(medians.map(format_ms));
+        table.add_row(cells);
         rows.push(json!({"name": case.name, "ratio": ratio, "times_ms": times_ms}));
     }
-    Ok(Outcome {
+    Ok(BenchOutput {
         text: format!(
             "Time from the start after `kill -9` to the first reply; `appendfsync {}`.\n\n{}\n\
              The ratio is Trilith's time as a multiple of {}.\n",
@@ -139,11 +139,12 @@ fn measure(
     process.restart(case.probe)
 }
 
-/// The highest median of per-round ratios. `times_ms` is by server and round, with Trilith first.
+/// Returns the highest median of Trilith's per-round ratios to the other servers. `times_ms` is indexed by server and
+/// round, with Trilith first.
 fn ratio_to_fastest(times_ms: &[Vec<f64>], comparison: &Comparison) -> f64 {
     let ratio = |&other: &usize| {
         let rounds = times_ms[0].iter().zip(&times_ms[other]);
-        median(rounds.map(|(ours, theirs)| ours / theirs))
+        median(rounds.map(|(trilith_ms, other_ms)| trilith_ms / other_ms))
     };
     comparison.others.iter().map(ratio).fold(f64::NAN, f64::max)
 }

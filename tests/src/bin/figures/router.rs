@@ -1,5 +1,5 @@
-//! A client that knows the topology, as Redis Cluster's libraries do: one connection for each node, one request at
-//! a time, redirects are followed.
+//! A cluster-aware client, like Redis Cluster's libraries: it keeps one connection per node, sends one request at a time,
+//! and follows redirects.
 
 use std::collections::HashMap;
 use std::io;
@@ -10,30 +10,28 @@ use std::time::{Duration, Instant};
 use trilith::slot::{range_of_slot, slot_of};
 use trilith_tests::{Client, Reply};
 
-/// How many redirects a request follows without a rest.
-const REDIRECTS_MOST: u64 = 8;
+/// The number of redirects that a request follows before it backs off.
+const REDIRECTS_PER_BACKOFF: u64 = 8;
 
-/// How long it rests then: two nodes that point at each other may both be about to learn better.
-const REST: Duration = Duration::from_millis(1);
+/// The pause in a redirect loop. Two nodes that redirect to each other may both be about to learn the new leader.
+const REDIRECT_BACKOFF: Duration = Duration::from_millis(1);
 
-/// How many ranges a cluster has.
 pub const RANGE_COUNT: usize = 256;
 
-/// The range of a key.
 pub fn range_of_key(key: &[u8]) -> usize {
     usize::from(range_of_slot(slot_of(key)))
 }
 
-/// One key for each range, by their ranges.
-pub fn key_of_each_range(name: &str) -> Vec<Vec<u8>> {
+/// Returns one key for each range, indexed by range.
+pub fn key_of_each_range(prefix: &str) -> Vec<Vec<u8>> {
     let mut keys = vec![Vec::new(); RANGE_COUNT];
     let mut missing = RANGE_COUNT;
     let mut number = 0;
     while missing > 0 {
-        let key = format!("{name}:{number}").into_bytes();
-        let place = &mut keys[range_of_key(&key)];
-        if place.is_empty() {
-            *place = key;
+        let key = format!("{prefix}:{number}").into_bytes();
+        let entry = &mut keys[range_of_key(&key)];
+        if entry.is_empty() {
+            *entry = key;
             missing -= 1;
         }
         number += 1;
@@ -41,30 +39,31 @@ pub fn key_of_each_range(name: &str) -> Vec<Vec<u8>> {
     keys
 }
 
-/// The leader of each range.
-pub type Map = Vec<SocketAddr>;
+/// The address of each range's leader, indexed by range.
+pub type LeaderTable = Vec<SocketAddr>;
 
-/// Asks for the map. The connection counts as one that knows it from now on.
-pub fn ask_map(client: &mut Client) -> io::Result<Map> {
+/// Fetches the leaders with CLUSTER SLOTS. The node treats the connection as cluster-aware from then on.
+pub fn fetch_leaders(client: &mut Client) -> io::Result<LeaderTable> {
     let reply = client.call(&["CLUSTER", "SLOTS"])?;
-    let unreadable = || io::Error::other(format!("unreadable CLUSTER SLOTS: {reply:?}"));
-    let Reply::Array(parts) = &reply else {
-        return Err(unreadable());
+    let malformed = || io::Error::other(format!("unreadable CLUSTER SLOTS: {reply:?}"));
+    let Reply::Array(entries) = &reply else {
+        return Err(malformed());
     };
-    let mut map = vec![None; RANGE_COUNT];
-    for part in parts {
-        let (first, last, address) = read_part(part).ok_or_else(unreadable)?;
+    let mut leaders = vec![None; RANGE_COUNT];
+    for entry in entries {
+        let (first, last, address) = parse_slot_range(entry).ok_or_else(malformed)?;
         for slot in first..=last {
-            map[usize::from(range_of_slot(slot))] = Some(address);
+            leaders[usize::from(range_of_slot(slot))] = Some(address);
         }
     }
-    map.into_iter()
-        .collect::<Option<Map>>()
-        .ok_or_else(unreadable)
+    leaders
+        .into_iter()
+        .collect::<Option<LeaderTable>>()
+        .ok_or_else(malformed)
 }
 
-fn read_part(part: &Reply) -> Option<(u16, u16, SocketAddr)> {
-    let Reply::Array(fields) = part else {
+fn parse_slot_range(entry: &Reply) -> Option<(u16, u16, SocketAddr)> {
+    let Reply::Array(fields) = entry else {
         return None;
     };
     let [
@@ -88,7 +87,7 @@ fn read_part(part: &Reply) -> Option<(u16, u16, SocketAddr)> {
     ))
 }
 
-/// Where a `MOVED` reply points to.
+/// Returns the target address of a `MOVED` reply.
 pub fn moved_to(reply: &Reply) -> Option<SocketAddr> {
     let Reply::Error(error) = reply else {
         return None;
@@ -97,26 +96,26 @@ pub fn moved_to(reply: &Reply) -> Option<SocketAddr> {
     rest.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// The client.
+/// A blocking client that routes each command to its key's leader.
 pub struct Router {
     nodes: Vec<SocketAddr>,
-    map: Map,
+    leaders: LeaderTable,
     connections: HashMap<SocketAddr, Client>,
-    limit: Duration,
+    timeout: Duration,
     redirects: u64,
-    loops: u64,
+    redirect_loops: u64,
 }
 
 impl Router {
-    /// Connects to all of `nodes`. A reply may take as long as `limit`.
-    pub fn connect(nodes: &[SocketAddr], limit: Duration) -> io::Result<Self> {
+    /// Connects to all of `nodes`. `timeout` limits the wait for each reply.
+    pub fn connect(nodes: &[SocketAddr], timeout: Duration) -> io::Result<Self> {
         let mut router = Self {
             nodes: nodes.to_vec(),
-            map: Map::new(),
+            leaders: LeaderTable::new(),
             connections: HashMap::new(),
-            limit,
+            timeout,
             redirects: 0,
-            loops: 0,
+            redirect_loops: 0,
         };
         for &node in nodes {
             router.open(node)?;
@@ -126,10 +125,10 @@ impl Router {
 
     fn open(&mut self, node: SocketAddr) -> io::Result<()> {
         let mut client = Client::connect(node)?;
-        client.set_limit(self.limit)?;
-        let map = ask_map(&mut client)?;
-        if self.map.is_empty() {
-            self.map = map;
+        client.set_timeout(self.timeout)?;
+        let leaders = fetch_leaders(&mut client)?;
+        if self.leaders.is_empty() {
+            self.leaders = leaders;
         }
         self.connections.insert(node, client);
         Ok(())
@@ -141,18 +140,20 @@ impl Router {
         let range = range_of_key(key);
         let start = Instant::now();
         for redirects in 1.. {
-            let node = self.map[range];
-            let reply = self.ask(node, command).inspect_err(|_| self.lose(node))?;
-            let Some(other) = moved_to(&reply) else {
+            let node = self.leaders[range];
+            let reply = self
+                .send_to(node, command)
+                .inspect_err(|_| self.on_connection_error(node))?;
+            let Some(target) = moved_to(&reply) else {
                 return Ok(reply);
             };
-            self.map[range] = other;
+            self.leaders[range] = target;
             self.redirects += 1;
-            if redirects % REDIRECTS_MOST == 0 {
-                self.loops += u64::from(redirects == REDIRECTS_MOST);
-                sleep(REST);
+            if redirects % REDIRECTS_PER_BACKOFF == 0 {
+                self.redirect_loops += u64::from(redirects == REDIRECTS_PER_BACKOFF);
+                sleep(REDIRECT_BACKOFF);
             }
-            if start.elapsed() > self.limit {
+            if start.elapsed() > self.timeout {
                 break;
             }
         }
@@ -161,12 +162,13 @@ impl Router {
         )))
     }
 
-    /// How many redirects were followed, and how many requests were redirected too often for most libraries.
+    /// Returns the number of redirects followed, and the number of requests that were redirected more often than most
+    /// libraries allow.
     pub fn redirects(&self) -> (u64, u64) {
-        (self.redirects, self.loops)
+        (self.redirects, self.redirect_loops)
     }
 
-    /// Writes. `Ok` says that the write was acknowledged.
+    /// Sends SET, and returns `Ok` if the write was acknowledged.
     pub fn set(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         match self.call(key, &[b"SET", key, value])? {
             Reply::Simple(_) => Ok(()),
@@ -174,7 +176,7 @@ impl Router {
         }
     }
 
-    fn ask(&mut self, node: SocketAddr, command: &[&[u8]]) -> io::Result<Reply> {
+    fn send_to(&mut self, node: SocketAddr, command: &[&[u8]]) -> io::Result<Reply> {
         if !self.connections.contains_key(&node) {
             self.open(node)?;
         }
@@ -184,21 +186,22 @@ impl Router {
         }
     }
 
-    /// A connection has failed: another node may know which one takes its place. Where it does not, it is asked itself.
-    fn lose(&mut self, node: SocketAddr) {
+    /// Handles a failed connection: refreshes the leaders from the next node, and routes any ranges that still map to the
+    /// failed node to that one.
+    fn on_connection_error(&mut self, node: SocketAddr) {
         self.connections.remove(&node);
-        let other = self.next_after(node);
+        let other = self.next_node(node);
         if let Some(client) = self.connections.get_mut(&other)
-            && let Ok(map) = ask_map(client)
+            && let Ok(leaders) = fetch_leaders(client)
         {
-            self.map = map;
+            self.leaders = leaders;
         }
-        for place in self.map.iter_mut().filter(|place| **place == node) {
-            *place = other;
+        for leader in self.leaders.iter_mut().filter(|leader| **leader == node) {
+            *leader = other;
         }
     }
 
-    fn next_after(&self, node: SocketAddr) -> SocketAddr {
+    fn next_node(&self, node: SocketAddr) -> SocketAddr {
         let at = self.nodes.iter().position(|other| *other == node);
         self.nodes[at.map_or(0, |at| (at + 1) % self.nodes.len())]
     }

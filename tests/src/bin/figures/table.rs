@@ -1,17 +1,17 @@
 //! Tables, in Markdown or in aligned plain text.
 
-/// A table of these columns.
+/// A table of text cells, whose first row is the header.
 pub struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
     pub fn new(columns: &[&str]) -> Self {
-        let head = columns.iter().map(|column| (*column).to_owned()).collect();
-        Self { rows: vec![head] }
+        let header = columns.iter().map(|column| (*column).to_owned()).collect();
+        Self { rows: vec![header] }
     }
 
-    pub fn row(&mut self, cells: Vec<String>) {
+    pub fn add_row(&mut self, cells: Vec<String>) {
         self.rows.push(cells);
     }
 
@@ -26,7 +26,7 @@ impl Table {
         text
     }
 
-    /// The first column is aligned to the left, and the others to the right.
+    /// Formats the table as plain text, with the first column left-aligned and the others right-aligned.
     pub fn text(&self) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {

@@ -1,15 +1,15 @@
-//! RING BACKUP, as it is spoken.
+//! The `RING BACKUP` protocol.
 
 use std::io;
 
 use trilith::slot::{range_of_slot, slot_of};
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, Server};
 
-use super::LIMIT;
+use super::TIMEOUT;
 
-/// How many ranges may be read on a node at a time.
-const OPEN_MOST: usize = 16;
+/// The limit on concurrent backup cursors per node.
+const MAX_OPEN_CURSORS: usize = 16;
 
 fn open(client: &mut Client, range: &str) -> io::Result<Reply> {
     client.call(&["RING", "BACKUP", "OPEN", range])
@@ -17,7 +17,7 @@ fn open(client: &mut Client, range: &str) -> io::Result<Reply> {
 
 fn next(client: &mut Client) -> io::Result<Vec<Reply>> {
     match client.call(&["RING", "BACKUP", "NEXT"])? {
-        Reply::Array(words) => Ok(words),
+        Reply::Array(items) => Ok(items),
         other => Err(io::Error::other(format!("{other:?}"))),
     }
 }
@@ -33,52 +33,55 @@ fn a_connection_reads_one_range_to_its_end() -> io::Result<()> {
         let key = format!("{{k}}{n}").into_bytes();
         client.call(&[b"SET".to_vec(), key, large.clone()])?;
     }
-    let Reply::Bulk(head) = open(&mut client, &range)? else {
-        panic!("OPEN has no head");
+    let Reply::Bulk(header) = open(&mut client, &range)? else {
+        panic!("OPEN returned no header");
     };
-    let head: serde_json::Value = serde_json::from_slice(&head)?;
-    assert_eq!(head["keys"], 3);
-    assert_eq!(head["index"], head["changed"]["index"]);
-    assert!(next(&mut client)?.len() == 3, "a large value is a part");
-    // What is written meanwhile is not in it, and other commands are answered as ever.
+    let header: serde_json::Value = serde_json::from_slice(&header)?;
+    assert_eq!(header["keys"], 3);
+    assert_eq!(header["index"], header["changed"]["index"]);
+    assert!(
+        next(&mut client)?.len() == 3,
+        "a large value fills a whole reply"
+    );
+    // The cursor does not see later writes, and the connection still serves other commands.
     client.call(&["SET", "{k}3", "late"])?;
-    let mut rest = 0;
+    let mut remaining = 0;
     loop {
-        let words = next(&mut client)?;
-        if words.is_empty() {
+        let items = next(&mut client)?;
+        if items.is_empty() {
             break;
         }
-        rest += words.len() / 3;
+        remaining += items.len() / 3;
     }
-    assert_eq!(rest, 2);
-    assert!(next(&mut client).is_err(), "it has ended");
+    assert_eq!(remaining, 2);
+    assert!(next(&mut client).is_err(), "the cursor is exhausted");
     assert!(matches!(open(&mut client, "meta")?, Reply::Error(_)));
     Ok(())
 }
 
 #[test]
-fn only_so_many_are_read_at_a_time_and_each_ends_with_its_connection() -> io::Result<()> {
+fn open_cursors_are_limited_and_close_with_their_connection() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let server = Server::start(&root.path().join("data"))?;
     let mut clients = Vec::new();
-    for range in 0..OPEN_MOST {
+    for range in 0..MAX_OPEN_CURSORS {
         let mut client = server.connect()?;
-        let opened = open(&mut client, &range.to_string())?;
-        assert!(matches!(opened, Reply::Bulk(_)), "{opened:?}");
+        let reply = open(&mut client, &range.to_string())?;
+        assert!(matches!(reply, Reply::Bulk(_)), "{reply:?}");
         clients.push(client);
     }
-    let mut one_more = server.connect()?;
-    let Reply::Error(refused) = open(&mut one_more, "0")? else {
-        panic!("there are too many");
+    let mut extra_client = server.connect()?;
+    let Reply::Error(error) = open(&mut extra_client, "0")? else {
+        panic!("the cursor limit was not enforced");
     };
-    assert!(refused.contains("already has the maximum"), "{refused}");
-    // One that reads another range lets go of the first.
+    assert!(error.contains("already has the maximum"), "{error}");
+    // Opening another range closes the connection's previous cursor.
     assert!(matches!(open(&mut clients[0], "99")?, Reply::Bulk(_)));
     drop(clients.pop());
-    await_some("room for one more", LIMIT, || {
-        let opened = open(&mut one_more, "0");
-        opened
-            .is_ok_and(|opened| matches!(opened, Reply::Bulk(_)))
+    poll_for("a free cursor", TIMEOUT, || {
+        let reply = open(&mut extra_client, "0");
+        reply
+            .is_ok_and(|reply| matches!(reply, Reply::Bulk(_)))
             .then_some(())
     })
 }

@@ -1,4 +1,4 @@
-//! Second backups: what has not changed is linked.
+//! Incremental backups: the files of unchanged ranges are hard-linked.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,16 +9,19 @@ use serde_json::Value;
 use trilith::random::Random;
 use trilith::slot::{range_of_slot, slot_of};
 use trilith_tests::Reply;
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 
-use super::{LIMIT, RANGES, back_up, cluster_of, manifest, set_all};
-use crate::archive::files::{served, succeeds, text};
+use super::{RANGE_COUNT, TIMEOUT, back_up, manifest, set_all, start_cluster};
+use crate::archive::files::{read_store, run_ok, to_str};
 use crate::archive::keys::{assert_same, random_pairs};
 
-/// How many files of a backup are those of another one.
-fn linked(one: &Path, other: &Path) -> io::Result<usize> {
+/// Counts the range files that two backups share.
+fn count_linked(one: &Path, other: &Path) -> io::Result<usize> {
     let mut same = 0;
-    for file in manifest(one)?["ranges"].as_array().expect("it has files") {
+    for file in manifest(one)?["ranges"]
+        .as_array()
+        .expect("a list of ranges")
+    {
         let name = file["file"].as_str().expect("a name");
         let [one, other] = [one, other].map(|backup| backup.join("ranges").join(name));
         same += usize::from(other.exists() && is_same(&one, &other)?);
@@ -37,26 +40,26 @@ fn is_same(one: &Path, other: &Path) -> io::Result<bool> {
     Ok(fs::read(one)? == fs::read(other)?)
 }
 
-fn counts(said: &Value) -> [usize; 2] {
-    let count = |origin: &str| said[origin]["ranges"].as_u64().unwrap_or(0) as usize;
+fn counts(report: &Value) -> [usize; 2] {
+    let count = |origin: &str| report[origin]["ranges"].as_u64().unwrap_or(0) as usize;
     [count("transferred"), count("linked")]
 }
 
 #[test]
-fn a_second_backup_has_only_what_has_changed_from_nodes() -> io::Result<()> {
+fn an_incremental_backup_transfers_only_changed_ranges() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let source = cluster_of(3, root.path(), "source")?;
+    let source = start_cluster(3, root.path(), "source")?;
     let mut client = source.connect(0)?;
     let mut pairs = random_pairs(&mut Random::new(71), 5_000);
     set_all(&mut client, &pairs)?;
     let backups = root.path().join("backups");
     let [first, second, third, full] =
         ["first", "second", "third", "full"].map(|name| backups.join(name));
-    let said = back_up(&source, &first, &[])?;
-    assert_eq!(counts(&said), [RANGES, 0]);
-    assert!(said["from_last"].is_null());
+    let report = back_up(&source, &first, &[])?;
+    assert_eq!(counts(&report), [RANGE_COUNT, 0]);
+    assert!(report["from_last"].is_null());
 
-    // Some keys change; in other ranges indices move without a change.
+    // Change some keys, then advance another range's log index without changing its data.
     let mut changed = BTreeSet::new();
     for n in 0..20 {
         let key = format!("changed:{n}");
@@ -64,19 +67,19 @@ fn a_second_backup_has_only_what_has_changed_from_nodes() -> io::Result<()> {
         client.call(&["SET", &key, "v"])?;
         pairs.insert(key.into_bytes(), (b"v".to_vec(), 0));
     }
-    let unchanged = (0..RANGES as u32).find(|range| !changed.contains(range));
-    let unchanged = unchanged.expect("most ranges");
+    let unchanged = (0..RANGE_COUNT as u32).find(|range| !changed.contains(range));
+    let unchanged = unchanged.expect("most ranges are unchanged");
     let index_of = |backup: &Path| -> io::Result<Option<u64>> {
         let files = manifest(backup)?;
         let files = files["ranges"].as_array().cloned().unwrap_or_default();
         let file = files.into_iter().find(|file| file["range"] == unchanged);
         Ok(file.and_then(|file| file["index"].as_u64()))
     };
-    let moved = source.trilith(0, &["transfer", &unchanged.to_string()])?;
-    assert!(moved.status.success(), "{moved:?}");
-    // Another leader begins its term with an entry of its own.
+    let transfer = source.trilith(0, &["transfer", &unchanged.to_string()])?;
+    assert!(transfer.status.success(), "{transfer:?}");
+    // The new leader appends an entry at the start of its term.
     let before = index_of(&first)?.unwrap_or(0);
-    await_some("another term", LIMIT, || {
+    poll_for("another term", TIMEOUT, || {
         let rows = source.running().into_iter().flat_map(|node| {
             let rows = source.ranges(node).ok();
             rows.and_then(|rows| rows.as_array().cloned())
@@ -87,42 +90,42 @@ fn a_second_backup_has_only_what_has_changed_from_nodes() -> io::Result<()> {
             .then_some(())
     })?;
 
-    let said = back_up(&source, &second, &[])?;
-    let [transferred, kept] = [changed.len(), RANGES - changed.len()];
-    assert_eq!(counts(&said), [transferred, kept]);
-    assert_eq!(said["from_last"], text(&first));
-    assert_eq!(linked(&second, &first)?, kept);
+    let report = back_up(&source, &second, &[])?;
+    let [transferred, kept] = [changed.len(), RANGE_COUNT - changed.len()];
+    assert_eq!(counts(&report), [transferred, kept]);
+    assert_eq!(report["from_last"], to_str(&first));
+    assert_eq!(count_linked(&second, &first)?, kept);
     assert!(
         index_of(&second)? > Some(before),
-        "its index is stated anew"
+        "the manifest has the new index"
     );
 
-    // One that is named; and nothing but a whole one.
-    let said = back_up(&source, &third, &["--from-last", text(&second)])?;
-    assert_eq!(counts(&said), [0, RANGES]);
-    let said = back_up(&source, &full, &["--full"])?;
-    assert_eq!(counts(&said), [RANGES, 0]);
-    // Each is whole without the others.
+    // An explicit previous backup, then a forced full backup.
+    let report = back_up(&source, &third, &["--from-last", to_str(&second)])?;
+    assert_eq!(counts(&report), [0, RANGE_COUNT]);
+    let report = back_up(&source, &full, &["--full"])?;
+    assert_eq!(counts(&report), [RANGE_COUNT, 0]);
+    // Each backup can be restored without the earlier ones.
     for backup in [&first, &second] {
         fs::remove_dir_all(backup)?;
     }
     for backup in [&third, &full] {
         let into = root.path().join("into");
-        succeeds(&["restore", "--from", text(backup), "--into", text(&into)]);
-        assert_same(&served(&into)?, &pairs);
+        run_ok(&["restore", "--from", to_str(backup), "--into", to_str(&into)]);
+        assert_same(&read_store(&into)?, &pairs);
         fs::remove_dir_all(&into)?;
     }
     Ok(())
 }
 
 #[test]
-fn nothing_is_taken_from_a_backup_of_another_cluster() -> io::Result<()> {
+fn a_backup_of_another_cluster_is_not_reused() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let backups = root.path().join("backups");
     let write = |name: &str, value: &str| -> io::Result<_> {
-        let cluster = cluster_of(1, root.path(), name)?;
+        let cluster = start_cluster(1, root.path(), name)?;
         let mut client = cluster.connect(0)?;
-        // The same indices in both.
+        // Both clusters reach the same log indices.
         for n in 0..200 {
             assert_eq!(
                 client.call(&["SET", &format!("key:{n}"), value])?,
@@ -130,18 +133,24 @@ fn nothing_is_taken_from_a_backup_of_another_cluster() -> io::Result<()> {
             );
         }
         let to = backups.join(name);
-        let said = back_up(&cluster, &to, &[])?;
-        Ok((said, to))
+        let report = back_up(&cluster, &to, &[])?;
+        Ok((report, to))
     };
     let (_, _first) = write("one", "of one")?;
-    let (said, second) = write("other", "of the other")?;
+    let (report, second) = write("other", "of the other")?;
     let with_keys: BTreeSet<u16> = (0..200)
         .map(|n| range_of_slot(slot_of(format!("key:{n}").as_bytes())))
         .collect();
-    assert_eq!(said["transferred"]["ranges"], with_keys.len());
+    assert_eq!(report["transferred"]["ranges"], with_keys.len());
     let into = root.path().join("into");
-    succeeds(&["restore", "--from", text(&second), "--into", text(&into)]);
-    let found = served(&into)?;
+    run_ok(&[
+        "restore",
+        "--from",
+        to_str(&second),
+        "--into",
+        to_str(&into),
+    ]);
+    let found = read_store(&into)?;
     assert_eq!(found.len(), 200);
     assert!(found.values().all(|(value, _)| value == b"of the other"));
     Ok(())

@@ -1,4 +1,4 @@
-//! Writers that know what was acknowledged, and whether a backup fits that.
+//! Writers that track their acknowledged writes, and a check of a backup against that history.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,14 +8,14 @@ use trilith_tests::{Client, Reply};
 
 use crate::archive::keys::Pairs;
 
-/// Pairs of keys that are written to. Both of a pair are in one range.
+/// The number of counters. Each is a pair of keys in the same range.
 pub const COUNTERS: usize = 400;
 
-/// What was sent and what was acknowledged of each pair.
+/// The last value sent and the last value acknowledged for each pair of keys.
 pub struct Counters {
     sent: Vec<AtomicU64>,
     acknowledged: Vec<AtomicU64>,
-    pub ends: AtomicBool,
+    pub stop: AtomicBool,
 }
 
 impl Counters {
@@ -24,17 +24,17 @@ impl Counters {
         Self {
             sent: zeros(),
             acknowledged: zeros(),
-            ends: AtomicBool::new(false),
+            stop: AtomicBool::new(false),
         }
     }
 
-    /// Counts up every `writers`th pair from `first` on, until told to end: one key of it, then the other. Where a
-    /// write fails the number is written again: it may or may not have happened.
+    /// Increments every `writers`th pair, starting at `first`, until `stop` is set: first one key, then the other. A failed
+    /// write has an unknown outcome, so it is retried with the same value.
     pub fn write(&self, addresses: &[SocketAddr], first: usize, writers: usize) {
-        let mut at = first;
-        let mut client = Client::connect(addresses[at % addresses.len()]);
+        let mut node = first;
+        let mut client = Client::connect(addresses[node % addresses.len()]);
         let mut pair = first;
-        while !self.ends.load(SeqCst) {
+        while !self.stop.load(SeqCst) {
             let number = self.acknowledged[pair].load(SeqCst) + 1;
             self.sent[pair].store(number, SeqCst);
             let done = client
@@ -44,8 +44,8 @@ impl Counters {
                 self.acknowledged[pair].store(number, SeqCst);
                 pair = (pair + writers) % COUNTERS;
             } else {
-                at += 1;
-                client = Client::connect(addresses[at % addresses.len()]);
+                node += 1;
+                client = Client::connect(addresses[node % addresses.len()]);
             }
         }
     }
@@ -72,9 +72,9 @@ fn keys_of(pair: usize) -> [String; 2] {
     [format!("{{count:{pair}}}:1"), format!("{{count:{pair}}}:2")]
 }
 
-/// Takes the counters out of what was found. Each has at least what was acknowledged before the backup began and at most
-/// what was sent before it ended, and of each pair the second is not ahead of the first, and not further behind than by
-/// one: a range is as it was at one moment.
+/// Removes the counters from `found` and checks them. Each must lie between the value acknowledged before the backup
+/// started and the value sent before it ended. The second key of a pair must equal the first or lag by one, because each
+/// range is a point-in-time snapshot.
 pub fn take_counters(found: &mut Pairs, before: &[u64], after: &[u64]) {
     for pair in 0..COUNTERS {
         let number = |key: String| {
@@ -83,10 +83,10 @@ pub fn take_counters(found: &mut Pairs, before: &[u64], after: &[u64]) {
             text.parse::<u64>().expect("a number")
         };
         let [one, other] = keys_of(pair).map(number);
-        let (least, most) = (before[pair], after[pair]);
+        let (min, max) = (before[pair], after[pair]);
         assert!(
-            (least..=most).contains(&one) && (least..=most).contains(&other),
-            "pair {pair}: {one} and {other}, between {least} and {most}"
+            (min..=max).contains(&one) && (min..=max).contains(&other),
+            "pair {pair}: {one} and {other}, between {min} and {max}"
         );
         assert!(
             one == other || one == other + 1,

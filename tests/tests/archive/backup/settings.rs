@@ -1,4 +1,4 @@
-//! Users and settings in backups: they go into new clusters, and neither lock anybody out nor let anybody in.
+//! Users and settings in backups: new clusters get them, without locking out clients or granting unintended access.
 
 use std::fs;
 use std::io;
@@ -8,8 +8,8 @@ use std::process::Command;
 use trilith_tests::server::binary;
 use trilith_tests::{Client, Cluster, Reply};
 
-use super::{back_up, cluster_of, manifest};
-use crate::archive::files::{succeeds, text};
+use super::{back_up, manifest, start_cluster};
+use crate::archive::files::{run_ok, to_str};
 
 const PASSWORD: &str = "the password of before";
 
@@ -17,26 +17,25 @@ fn call(cluster: &Cluster, command: &[&str]) -> io::Result<Reply> {
     cluster.connect(0)?.call(command)
 }
 
-/// Runs the program with the cluster's password, which must succeed; what it printed.
-fn with_password(arguments: &[&str]) -> io::Result<String> {
+/// Runs `trilith` with the cluster's password, asserts that it succeeds, and returns its stdout.
+fn run_with_password(args: &[&str]) -> io::Result<String> {
     let output = Command::new(binary()?)
-        .args(arguments)
+        .args(args)
         .env("TRILITH_PASSWORD", PASSWORD)
         .output()?;
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {error}");
+    assert!(output.status.success(), "{args:?}: {error}");
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Whether a user and a password are let in.
-fn is_let_in(cluster: &Cluster, user: &str, password: &str) -> io::Result<bool> {
+fn can_log_in(cluster: &Cluster, user: &str, password: &str) -> io::Result<bool> {
     let mut client: Client = cluster.connect(0)?;
     Ok(client.call(&["AUTH", user, password])? == Reply::ok())
 }
 
-/// A backup of a cluster with a user and settings of its own.
-fn made(root: &Path) -> io::Result<std::path::PathBuf> {
-    let source = cluster_of(3, root, "source")?;
+/// Backs up a cluster that has a custom user and custom settings.
+fn create_backup(root: &Path) -> io::Result<std::path::PathBuf> {
+    let source = start_cluster(3, root, "source")?;
     let user = [
         "ACL", "SETUSER", "app", "on", ">secret", "~app:*", "+get", "+set",
     ];
@@ -45,7 +44,7 @@ fn made(root: &Path) -> io::Result<std::path::PathBuf> {
         let set = ["CONFIG", "SET", "slowlog-max-len", "256"];
         assert_eq!(source.connect(node)?.call(&set)?, Reply::ok());
     }
-    // This is one node's alone.
+    // Set on one node only.
     call(&source, &["CONFIG", "SET", "timeout", "99"])?;
     let set = source.trilith(0, &["set", "--w", "3", "--r", "1"])?;
     assert!(set.status.success(), "{set:?}");
@@ -58,12 +57,12 @@ fn made(root: &Path) -> io::Result<std::path::PathBuf> {
 #[test]
 fn a_new_cluster_gets_the_users_and_settings_of_the_backup() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let backup = made(root.path())?;
+    let backup = create_backup(root.path())?;
     let written = manifest(&backup)?;
     assert_eq!(written["format"], 2);
     assert_eq!(
         written["config"],
-        // The tests' nodes write no snapshots by themselves.
+        // Automatic snapshots are disabled on the test nodes.
         serde_json::json!({"save": "", "slowlog-max-len": "256"})
     );
     #[cfg(unix)]
@@ -78,72 +77,78 @@ fn a_new_cluster_gets_the_users_and_settings_of_the_backup() -> io::Result<()> {
         .nth(1)
         .and_then(|rest| rest.split(' ').next());
     let hash = hash.expect("a password's hash");
-    let shown = succeeds(&["check-archive", text(&backup)]);
+    let report = run_ok(&["check-archive", to_str(&backup)]);
     assert!(
-        shown.contains("User app: on") && !shown.contains(hash),
-        "{shown}"
+        report.contains("User app: on") && !report.contains(hash),
+        "{report}"
     );
-    assert!(shown.contains("N=3, W=3, R=1."), "{shown}");
-    let shown = succeeds(&["check-archive", text(&backup), "--json"]);
-    assert!(shown.contains("app") && !shown.contains(hash), "{shown}");
+    assert!(report.contains("N=3, W=3, R=1."), "{report}");
+    let report = run_ok(&["check-archive", to_str(&backup), "--json"]);
+    assert!(report.contains("app") && !report.contains(hash), "{report}");
 
-    let into = cluster_of(1, root.path(), "into")?;
-    let port = into.address(0).port().to_string();
-    let said = succeeds(&["import", text(&backup), "--port", &port]);
-    for words in ["app", "N=3, W=3, R=1", "slowlog-max-len \"256\""] {
-        assert!(said.contains(words), "{words}: {said}");
+    let target = start_cluster(1, root.path(), "into")?;
+    let port = target.address(0).port().to_string();
+    let output = run_ok(&["import", to_str(&backup), "--port", &port]);
+    for expected in ["app", "N=3, W=3, R=1", "slowlog-max-len \"256\""] {
+        assert!(output.contains(expected), "{expected}: {output}");
     }
-    assert!(is_let_in(&into, "app", "secret")? && !is_let_in(&into, "app", "other")?);
-    assert_eq!(into.status(0)?["quorum"]["w"], 3);
+    assert!(can_log_in(&target, "app", "secret")? && !can_log_in(&target, "app", "other")?);
+    assert_eq!(target.status(0)?["quorum"]["w"], 3);
 
-    // And none where they are not wanted, or where there is something already.
-    let bare = cluster_of(1, root.path(), "bare")?;
+    // Users and settings are skipped on request, and by default if the target is not empty.
+    let bare = start_cluster(1, root.path(), "bare")?;
     let port = bare.address(0).port().to_string();
-    let import = ["import", text(&backup), "--port", &port];
-    succeeds(&[&import[..], &["--users", "no", "--settings", "no"]].concat());
-    assert!(!is_let_in(&bare, "app", "secret")?);
+    let import = ["import", to_str(&backup), "--port", &port];
+    run_ok(&[&import[..], &["--users", "no", "--settings", "no"]].concat());
+    assert!(!can_log_in(&bare, "app", "secret")?);
     assert_eq!(bare.status(0)?["quorum"]["w"], 2);
-    let said = succeeds(&import);
-    assert!(said.contains("--users yes"), "{said}");
-    assert!(!is_let_in(&bare, "app", "secret")?);
-    succeeds(&[&import[..], &["--users", "yes"]].concat());
-    assert!(is_let_in(&bare, "app", "secret")?);
+    let output = run_ok(&import);
+    assert!(output.contains("--users yes"), "{output}");
+    assert!(!can_log_in(&bare, "app", "secret")?);
+    run_ok(&[&import[..], &["--users", "yes"]].concat());
+    assert!(can_log_in(&bare, "app", "secret")?);
     Ok(())
 }
 
 #[test]
-fn a_password_comes_back_only_with_a_client_that_knows_it() -> io::Result<()> {
+fn a_password_is_imported_only_if_the_client_has_it() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let source = cluster_of(1, root.path(), "source")?;
+    let source = start_cluster(1, root.path(), "source")?;
     call(&source, &["SET", "k", "v"])?;
     let set = ["CONFIG", "SET", "requirepass", PASSWORD];
     assert_eq!(call(&source, &set)?, Reply::ok());
     let to = root.path().join("backup");
     let port = source.address(0).port().to_string();
-    with_password(&["backup", "--port", &port, "--to", text(&to)])?;
+    run_with_password(&["backup", "--port", &port, "--to", to_str(&to)])?;
 
-    let into = cluster_of(1, root.path(), "into")?;
-    let port = into.address(0).port().to_string();
-    let said = succeeds(&["import", text(&to), "--port", &port]);
-    assert!(said.contains("NO PASSWORD"), "{said}");
-    assert_eq!(call(&into, &["GET", "k"])?, Reply::bulk("v"));
+    let target = start_cluster(1, root.path(), "into")?;
+    let port = target.address(0).port().to_string();
+    let output = run_ok(&["import", to_str(&to), "--port", &port]);
+    assert!(output.contains("NO PASSWORD"), "{output}");
+    assert_eq!(call(&target, &["GET", "k"])?, Reply::bulk("v"));
 
-    let closed = cluster_of(1, root.path(), "closed")?;
-    let port = closed.address(0).port().to_string();
-    with_password(&["import", text(&to), "--port", &port])?;
-    assert!(matches!(call(&closed, &["GET", "k"])?, Reply::Error(_)));
-    assert!(is_let_in(&closed, "default", PASSWORD)?);
+    let protected = start_cluster(1, root.path(), "closed")?;
+    let port = protected.address(0).port().to_string();
+    run_with_password(&["import", to_str(&to), "--port", &port])?;
+    assert!(matches!(call(&protected, &["GET", "k"])?, Reply::Error(_)));
+    assert!(can_log_in(&protected, "default", PASSWORD)?);
 
-    // A directory gets them as they were: access to its files is a way in.
-    let alone = root.path().join("alone");
-    let said = succeeds(&["restore", "--from", text(&to), "--into", text(&alone)]);
+    // A restore into a directory always keeps the passwords: with access to its files, nobody is locked out.
+    let single_node = root.path().join("alone");
+    let output = run_ok(&[
+        "restore",
+        "--from",
+        to_str(&to),
+        "--into",
+        to_str(&single_node),
+    ]);
     assert!(
-        said.contains("users and their passwords: default"),
-        "{said}"
+        output.contains("users and their passwords: default"),
+        "{output}"
     );
-    let server = trilith_tests::ServerOptions::default().start(&alone);
-    // It does not answer PING before a password.
-    let refused = server.map(|server| server.connect()?.call(&["GET", "k"]));
-    assert!(!matches!(refused, Ok(Ok(Reply::Bulk(_)))));
+    let server = trilith_tests::ServerOptions::default().start(&single_node);
+    // The server rejects PING before authentication, so the start may fail.
+    let result = server.map(|server| server.connect()?.call(&["GET", "k"]));
+    assert!(!matches!(result, Ok(Ok(Reply::Bulk(_)))));
     Ok(())
 }

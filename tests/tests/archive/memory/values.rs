@@ -1,4 +1,5 @@
-//! Values of ten times the memory budget and more, in encodings that expand, and what a server has to say about them.
+//! Values of at least ten times the memory budget, in encodings that expand when loaded, with the replies expected for
+//! them.
 
 use trilith::archive::rdb::{dump_string, with_footer};
 use trilith::random::Random;
@@ -6,26 +7,26 @@ use trilith_tests::Reply;
 
 use super::{MIB, VALUE_BYTES};
 
-/// Most collections have so many elements of so many bytes.
+/// The element size of most test collections.
 const ELEMENT_BYTES: usize = 16 << 10;
 const ELEMENTS: usize = VALUE_BYTES / ELEMENT_BYTES;
-/// The number of the tiny elements of other collections.
+/// The element count of the collections with tiny elements.
 const TINY_ELEMENTS: usize = 50_000;
 const BITMAP_BYTES: usize = 128 * MIB;
 
-pub struct Value {
+pub struct TestValue {
     pub key: &'static str,
-    /// Its type and its content, as in an RDB file.
+    /// The type byte and the content, in RDB encoding.
     encoded: Vec<u8>,
-    /// Commands, in which `KEY` stands for its key, and their replies.
+    /// Commands and their expected replies. `KEY` is a placeholder for the key.
     pub checks: Vec<(String, Reply)>,
 }
 
-impl Value {
-    fn new(key: &'static str, of: u8, content: Vec<u8>) -> Self {
+impl TestValue {
+    fn new(key: &'static str, rdb_type: u8, content: Vec<u8>) -> Self {
         Self {
             key,
-            encoded: [vec![of], content].concat(),
+            encoded: [vec![rdb_type], content].concat(),
             checks: Vec::new(),
         }
     }
@@ -46,22 +47,22 @@ impl Value {
     }
 }
 
-/// An RDB file without a checksum.
-pub fn rdb_file(values: &[Value]) -> Vec<u8> {
+/// Encodes an RDB file without a checksum.
+pub fn rdb_file(values: &[TestValue]) -> Vec<u8> {
     let mut file = b"REDIS0012".to_vec();
-    for Value { key, encoded, .. } in values {
+    for TestValue { key, encoded, .. } in values {
         file.extend([&encoded[..1], &string(key.as_bytes()), &encoded[1..]].concat());
     }
     [&file[..], b"\xff", &[0; 8]].concat()
 }
 
-/// A string of an RDB file, compressed where possible.
+/// Encodes an RDB string, compressed where possible.
 fn string(bytes: &[u8]) -> Vec<u8> {
     let dumped = dump_string(bytes);
     dumped[1..dumped.len() - 10].to_vec()
 }
 
-fn number(number: usize) -> Vec<u8> {
+fn length(number: usize) -> Vec<u8> {
     [&[0x80][..], &(number as u32).to_be_bytes()].concat()
 }
 
@@ -82,7 +83,7 @@ fn listpack(elements: impl IntoIterator<Item = Element>) -> Vec<u8> {
         pack.extend_from_slice(&encoded);
         let width = encoded.len().ilog2() / 7;
         let group =
-            |place: u32| (encoded.len() >> (7 * place)) as u8 & 0x7f | u8::from(place < width) << 7;
+            |index: u32| (encoded.len() >> (7 * index)) as u8 & 0x7f | u8::from(index < width) << 7;
         pack.extend((0..=width).rev().map(group));
     }
     pack.push(0xff);
@@ -113,8 +114,8 @@ fn ziplist(elements: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     string(&list)
 }
 
-/// A long element that compresses well.
-fn long(n: usize) -> String {
+/// Returns a long, highly compressible element that starts with `n`.
+fn padded(n: usize) -> String {
     let digits = n.to_string();
     digits.clone() + &"x".repeat(ELEMENT_BYTES - digits.len())
 }
@@ -123,76 +124,76 @@ fn text(text: impl ToString) -> Element {
     Element::String(text.to_string().into())
 }
 
-fn strings() -> [Value; 3] {
+fn strings() -> [TestValue; 3] {
     let mut random = Random::new(1);
     let block = Vec::from_iter((0..MIB / 8).flat_map(|_| random.next().to_le_bytes()));
     let noise = block.repeat(VALUE_BYTES / MIB);
-    let repeated = String::from_iter((0..ELEMENTS).map(long));
+    let repeated = String::from_iter((0..ELEMENTS).map(padded));
     let mut bitmap = vec![0; BITMAP_BYTES];
     (0..BITMAP_BYTES)
         .step_by(MIB)
         .for_each(|at| bitmap[at + 7] = 1);
-    let plain = [number(noise.len()), noise].concat();
+    let plain = [length(noise.len()), noise].concat();
     [
-        Value::new("noise", 0, plain)
+        TestValue::new("noise", 0, plain)
             .with_number("STRLEN KEY", VALUE_BYTES)
             .with_reply(&format!("GETRANGE KEY -{MIB} -1"), Reply::Bulk(block)),
-        Value::new("text", 0, string(repeated.as_bytes()))
+        TestValue::new("text", 0, string(repeated.as_bytes()))
             .with_number("STRLEN KEY", VALUE_BYTES)
             .with_reply(
                 &format!("GETRANGE KEY -{ELEMENT_BYTES} -1"),
-                Reply::bulk(long(ELEMENTS - 1)),
+                Reply::bulk(padded(ELEMENTS - 1)),
             ),
-        Value::new("bitmap", 0, string(&bitmap))
+        TestValue::new("bitmap", 0, string(&bitmap))
             .with_number("STRLEN KEY", BITMAP_BYTES)
             .with_number("BITPOS KEY 1 8", 8 * (MIB + 7) + 7)
             .with_number(&format!("BITCOUNT KEY -{} -1", 3 * MIB), 3),
     ]
 }
 
-/// A hash of a few values, all of which one bucket refers to.
-fn large_elements() -> Value {
+/// Builds a hash of a few large values, all referenced by one bucket.
+fn large_elements() -> TestValue {
     let value = string(&vec![b'x'; MIB]);
     let fields = (0..VALUE_BYTES / MIB)
         .flat_map(|n| [string(n.to_string().as_bytes()), value.clone()].concat());
-    Value::new(
+    TestValue::new(
         "blobs",
         4,
-        [number(VALUE_BYTES / MIB), fields.collect()].concat(),
+        [length(VALUE_BYTES / MIB), fields.collect()].concat(),
     )
     .with_number("HLEN KEY", VALUE_BYTES / MIB)
     .with_number("HSTRLEN KEY 39", MIB)
 }
 
-fn collections() -> [Value; 5] {
+fn collections() -> [TestValue; 5] {
     const DEADLINE_MS: i64 = 4_000_000_000_000;
     let (all, last) = (|| 0..ELEMENTS, ELEMENTS - 1);
-    let scored = all().flat_map(|n| [text(long(n)), Element::Integer(n as i64)]);
+    let scored = all().flat_map(|n| [text(padded(n)), Element::Integer(n as i64)]);
     let fields = all().flat_map(|n| {
         [
             text(n),
-            text(long(n)),
+            text(padded(n)),
             Element::Integer(DEADLINE_MS + n as i64),
         ]
     });
     let integers = [4, TINY_ELEMENTS].into_iter().chain(0..TINY_ELEMENTS);
     let intset = Vec::from_iter(integers.flat_map(|n| (n as u32).to_le_bytes()));
     [
-        Value::new("list", 10, ziplist(all().map(|n| long(n).into())))
+        TestValue::new("list", 10, ziplist(all().map(|n| padded(n).into())))
             .with_number("LLEN KEY", ELEMENTS)
-            .with_reply("LINDEX KEY -1", Reply::bulk(long(last))),
-        Value::new("set", 20, listpack(all().map(|n| text(long(n)))))
+            .with_reply("LINDEX KEY -1", Reply::bulk(padded(last))),
+        TestValue::new("set", 20, listpack(all().map(|n| text(padded(n)))))
             .with_number("SCARD KEY", ELEMENTS)
-            .with_number(&format!("SISMEMBER KEY {}", long(last)), 1),
-        Value::new("intset", 11, string(&intset))
+            .with_number(&format!("SISMEMBER KEY {}", padded(last)), 1),
+        TestValue::new("intset", 11, string(&intset))
             .with_number("SCARD KEY", TINY_ELEMENTS)
             .with_number("SISMEMBER KEY 49999", 1),
-        Value::new("zset", 17, listpack(scored))
+        TestValue::new("zset", 17, listpack(scored))
             .with_number("ZCARD KEY", ELEMENTS)
-            .with_number(&format!("ZRANK KEY {}", long(last)), last),
-        Value::new("hash", 23, listpack(fields))
+            .with_number(&format!("ZRANK KEY {}", padded(last)), last),
+        TestValue::new("hash", 23, listpack(fields))
             .with_number("HLEN KEY", ELEMENTS)
-            .with_reply(&format!("HGET KEY {last}"), Reply::bulk(long(last)))
+            .with_reply(&format!("HGET KEY {last}"), Reply::bulk(padded(last)))
             .with_reply(
                 "HPEXPIRETIME KEY FIELDS 1 7",
                 Reply::Array(vec![Reply::Integer(DEADLINE_MS + 7)]),
@@ -200,15 +201,16 @@ fn collections() -> [Value; 5] {
     ]
 }
 
-/// One listpack whose entries share a long field name, and a consumer that owns them and many deleted ones.
-fn stream() -> Value {
+/// Builds a stream of one listpack whose entries share a long field name. One consumer has them pending, along with many
+/// deleted entries.
+fn stream() -> TestValue {
     use Element::Integer;
     let id = |ms: usize| [(ms as u64).to_be_bytes(), [0; 8]].concat();
     let header = [
         Integer(ELEMENTS as i64),
         Integer(0),
         Integer(1),
-        text(long(0)),
+        text(padded(0)),
         Integer(0),
     ];
     let entry = |n| {
@@ -221,27 +223,27 @@ fn stream() -> Value {
         ]
     };
     let entries = listpack(header.into_iter().chain((1..=ELEMENTS).flat_map(entry)));
-    let mut value = [number(1), string(&id(0)), entries].concat();
+    let mut value = [length(1), string(&id(0)), entries].concat();
     // The length, the last ID, and one group with its name, position and pending entries.
-    value.extend([ELEMENTS, TINY_ELEMENTS, 0, 1].map(number).concat());
+    value.extend([ELEMENTS, TINY_ELEMENTS, 0, 1].map(length).concat());
     value.extend(
         [
             string(b"g"),
-            number(TINY_ELEMENTS),
-            number(0),
-            number(TINY_ELEMENTS),
+            length(TINY_ELEMENTS),
+            length(0),
+            length(TINY_ELEMENTS),
         ]
         .concat(),
     );
     value.extend((1..=TINY_ELEMENTS).flat_map(|ms| [id(ms), vec![0; 8], vec![1]].concat()));
-    value.extend([number(1), string(b"c"), vec![0; 8], number(TINY_ELEMENTS)].concat());
+    value.extend([length(1), string(b"c"), vec![0; 8], length(TINY_ELEMENTS)].concat());
     value.extend((1..=TINY_ELEMENTS).flat_map(id));
-    let fields = Reply::Array(vec![Reply::bulk(long(0)), Reply::bulk("7")]);
+    let fields = Reply::Array(vec![Reply::bulk(padded(0)), Reply::bulk("7")]);
     let owners = Reply::Array(vec![Reply::Array(vec![
         Reply::bulk("c"),
         Reply::bulk("50000"),
     ])]);
-    Value::new("stream", 15, value)
+    TestValue::new("stream", 15, value)
         .with_number("XLEN KEY", ELEMENTS)
         .with_reply(
             "XRANGE KEY 7 7",
@@ -258,7 +260,7 @@ fn stream() -> Value {
         )
 }
 
-pub fn all() -> Vec<Value> {
+pub fn all() -> Vec<TestValue> {
     strings()
         .into_iter()
         .chain(collections())
@@ -266,7 +268,7 @@ pub fn all() -> Vec<Value> {
         .collect()
 }
 
-/// The payload of a list with one element of this length.
+/// Returns the DUMP payload of a list with one element of `len` bytes.
 pub fn one_element(len: usize) -> Vec<u8> {
-    Value::new("", 1, [number(1), string(&vec![0; len])].concat()).payload()
+    TestValue::new("", 1, [length(1), string(&vec![0; len])].concat()).payload()
 }

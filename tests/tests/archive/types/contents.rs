@@ -1,4 +1,4 @@
-//! Everything that a server holds, in a form in which Trilith and Redis can be compared.
+//! A server's contents, normalised so that Trilith and Redis can be compared.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,8 +8,8 @@ use trilith_tests::{Client, Reply};
 /// Lines that describe each key, by database and name.
 pub type Contents = BTreeMap<(u8, String), Vec<String>>;
 
-/// The fields of XINFO STREAM that are about the content, and that all versions have.
-const STREAM_FACTS: [&str; 5] = [
+/// The fields of XINFO STREAM that describe the content and exist in all versions.
+const STREAM_FIELDS: [&str; 5] = [
     "length",
     "last-generated-id",
     "max-deleted-entry-id",
@@ -17,115 +17,123 @@ const STREAM_FACTS: [&str; 5] = [
     "groups",
 ];
 
-fn show(reply: &Reply) -> String {
+fn format_reply(reply: &Reply) -> String {
     match reply {
         Reply::Simple(text) => text.clone(),
         Reply::Error(text) => panic!("{text}"),
         Reply::Integer(number) => number.to_string(),
         Reply::Bulk(bytes) => bytes.escape_ascii().to_string(),
         Reply::Nil => "nil".to_owned(),
-        Reply::Array(items) => items.iter().map(show).collect::<Vec<_>>().join(" "),
+        Reply::Array(items) => items.iter().map(format_reply).collect::<Vec<_>>().join(" "),
     }
 }
 
-/// The reply to a line, with one string for each item.
-fn ask(client: &mut Client, line: &str) -> io::Result<Vec<String>> {
+/// Sends a command line and returns the reply, as one string per item.
+fn query(client: &mut Client, line: &str) -> io::Result<Vec<String>> {
     Ok(match client.call(&line.split(' ').collect::<Vec<_>>())? {
-        Reply::Array(items) => items.iter().map(show).collect(),
-        other => vec![show(&other)],
+        Reply::Array(items) => items.iter().map(format_reply).collect(),
+        other => vec![format_reply(&other)],
     })
 }
 
-/// Groups of `width` items, in order.
-fn sorted(items: &[String], width: usize) -> Vec<String> {
+/// Joins the items into groups of `width`, and sorts the groups.
+fn sorted_groups(items: &[String], width: usize) -> Vec<String> {
     let mut groups: Vec<String> = items.chunks(width).map(|group| group.join(" ")).collect();
     groups.sort();
     groups
 }
 
-/// Reads all databases of a server; of a cluster's node, the keys that it leads.
+/// Reads all databases of a server. A cluster node returns only the keys of the ranges that it leads.
 pub fn contents(client: &mut Client) -> io::Result<Contents> {
-    // The workload's shortest deadlines pass.
+    // Let the workload's shortest TTLs expire.
     std::thread::sleep(std::time::Duration::from_millis(5));
     let mut all = Contents::new();
     for database in (0..16).rev() {
-        ask(client, &format!("SELECT {database}"))?;
-        for key in ask(client, "KEYS *")? {
-            let mut lines = ask(client, &format!("TYPE {key}"))?;
-            lines.extend(value(client, &lines[0], &key)?);
-            lines.extend(ask(client, &format!("PEXPIRETIME {key}"))?);
+        query(client, &format!("SELECT {database}"))?;
+        for key in query(client, "KEYS *")? {
+            let mut lines = query(client, &format!("TYPE {key}"))?;
+            lines.extend(read_value(client, &lines[0], &key)?);
+            lines.extend(query(client, &format!("PEXPIRETIME {key}"))?);
             all.insert((database, key), lines);
         }
     }
     Ok(all)
 }
 
-fn value(client: &mut Client, of: &str, key: &str) -> io::Result<Vec<String>> {
-    match of {
-        "string" if key.starts_with("{v}") => ask(client, &format!("PFCOUNT {key} {key}")),
-        "string" => ask(client, &format!("GET {key}")),
-        "list" => ask(client, &format!("LRANGE {key} 0 -1")),
-        "set" => Ok(sorted(&ask(client, &format!("SMEMBERS {key}"))?, 1)),
-        "hash" => hash(client, key),
+fn read_value(client: &mut Client, key_type: &str, key: &str) -> io::Result<Vec<String>> {
+    match key_type {
+        "string" if key.starts_with("{v}") => query(client, &format!("PFCOUNT {key} {key}")),
+        "string" => query(client, &format!("GET {key}")),
+        "list" => query(client, &format!("LRANGE {key} 0 -1")),
+        "set" => Ok(sorted_groups(
+            &query(client, &format!("SMEMBERS {key}"))?,
+            1,
+        )),
+        "hash" => read_hash(client, key),
         "zset" => {
-            let mut lines = ask(client, &format!("ZRANGE {key} 0 -1 WITHSCORES"))?;
+            let mut lines = query(client, &format!("ZRANGE {key} 0 -1 WITHSCORES"))?;
             // Redis 7.0 writes the same scores with more digits.
             for score in lines.iter_mut().skip(1).step_by(2) {
                 *score = score.parse::<f64>().unwrap().to_string();
             }
             Ok(lines)
         }
-        _ => stream(client, key),
+        _ => read_stream(client, key),
     }
 }
 
-fn hash(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
-    let mut lines = sorted(&ask(client, &format!("HGETALL {key}"))?, 2);
+fn read_hash(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
+    let mut lines = sorted_groups(&query(client, &format!("HGETALL {key}"))?, 2);
     let Reply::Array(fields) = client.call(&["HKEYS", key])? else {
         panic!("{key} has no fields")
     };
     let count = fields.len().to_string();
-    let mut words = Vec::from(["HPEXPIRETIME", key, "FIELDS", &count].map(str::as_bytes));
-    words.extend(fields.iter().map(|field| match field {
+    let mut args = Vec::from(["HPEXPIRETIME", key, "FIELDS", &count].map(str::as_bytes));
+    args.extend(fields.iter().map(|field| match field {
         Reply::Bulk(name) => &name[..],
         other => panic!("{other:?}"),
     }));
-    // Redis 7.0 does not know the command.
-    if let Reply::Array(deadlines) = client.call(&words)? {
+    // Redis 7.0 lacks this command.
+    if let Reply::Array(deadlines) = client.call(&args)? {
         let expiring = fields
             .iter()
             .zip(deadlines)
             .filter(|(_, deadline)| *deadline != Reply::Integer(-1));
-        lines
-            .extend(expiring.map(|(field, deadline)| {
-                format!("{} expires at {}", show(field), show(&deadline))
-            }));
+        lines.extend(expiring.map(|(field, deadline)| {
+            format!(
+                "{} expires at {}",
+                format_reply(field),
+                format_reply(&deadline)
+            )
+        }));
     }
     lines.sort();
     Ok(lines)
 }
 
-/// Leaves out idle times.
-fn stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
-    let mut lines = ask(client, &format!("XRANGE {key} - +"))?;
-    let facts = sorted(&ask(client, &format!("XINFO STREAM {key}"))?, 2);
+/// Reads a stream and its consumer groups, omitting idle times.
+fn read_stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
+    let mut lines = query(client, &format!("XRANGE {key} - +"))?;
+    let info = sorted_groups(&query(client, &format!("XINFO STREAM {key}"))?, 2);
     lines.extend(
-        facts
-            .into_iter()
-            .filter(|fact| STREAM_FACTS.iter().any(|name| fact.starts_with(name))),
+        info.into_iter()
+            .filter(|field| STREAM_FIELDS.iter().any(|name| field.starts_with(name))),
     );
-    for group in ask(client, &format!("XINFO GROUPS {key}"))? {
-        let words: Vec<&str> = group.split(' ').collect();
-        lines.push([&words[..4], &words[6..]].concat().join(" "));
-        for pending in ask(client, &format!("XPENDING {key} {} - + 9999", words[1]))? {
-            let words: Vec<&str> = pending.split(' ').collect();
-            lines.push(format!("{} of {}, {} times", words[0], words[1], words[3]));
+    for group in query(client, &format!("XINFO GROUPS {key}"))? {
+        let fields: Vec<&str> = group.split(' ').collect();
+        lines.push([&fields[..4], &fields[6..]].concat().join(" "));
+        for pending in query(client, &format!("XPENDING {key} {} - + 9999", fields[1]))? {
+            let fields: Vec<&str> = pending.split(' ').collect();
+            lines.push(format!(
+                "{} of {}, {} times",
+                fields[0], fields[1], fields[3]
+            ));
         }
     }
     Ok(lines)
 }
 
-/// Without what the source's own replicas lose: a group's counter of reads, and consumers that never got an entry.
+/// Removes state that Redis's own replication loses: a group's read counter, and consumers that never received an entry.
 pub fn as_replicated(mut all: Contents) -> Contents {
     for lines in all.values_mut() {
         for line in lines {
@@ -140,13 +148,13 @@ pub fn as_replicated(mut all: Contents) -> Contents {
     all
 }
 
-/// Fails at the first difference, which it names with `what`.
+/// Panics at the first difference, with `label` in the message.
 #[track_caller]
-pub fn assert_same(found: &Contents, expected: &Contents, what: &str) {
+pub fn assert_same(found: &Contents, expected: &Contents, label: &str) {
     for key in expected.keys().chain(found.keys()) {
         let (Some(found), Some(expected)) = (found.get(key), expected.get(key)) else {
             panic!(
-                "{what}: {key:?} is {:?} instead of {:?}",
+                "{label}: {key:?} is {:?} instead of {:?}",
                 found.get(key),
                 expected.get(key)
             );
@@ -155,10 +163,10 @@ pub fn assert_same(found: &Contents, expected: &Contents, what: &str) {
             assert_eq!(
                 found.get(line),
                 expected.get(line),
-                "{what}: line {line} of {key:?}, a {}",
+                "{label}: line {line} of {key:?}, a {}",
                 expected[0]
             );
         }
     }
-    assert!(expected.len() > 10, "{what}: too little to compare");
+    assert!(expected.len() > 10, "{label}: too little to compare");
 }

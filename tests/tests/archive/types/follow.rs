@@ -1,11 +1,11 @@
-//! `trilith follow`: every key is equal after the takeover, whatever happens before it.
+//! `trilith follow`: source and target are identical after the takeover, despite any earlier faults.
 //!
 //! The source is the `redis-server` in `PATH`. Valkey installs a program of that name too.
 
+mod failback;
 mod failover;
 mod faults;
 mod tls;
-mod way_back;
 
 use std::io::{BufRead, BufReader, Lines};
 use std::net::SocketAddr;
@@ -16,24 +16,24 @@ use std::time::Instant;
 use trilith_tests::redis::Oracle;
 use trilith_tests::server::binary;
 
-use super::replicas::{fill, pace};
+use super::replicas::{fill, throttle};
 use super::*;
 
-const AT_ONCE: &[&str] = &[
+const SOURCE_ARGS: &[&str] = &[
     "--repl-diskless-sync-delay",
     "0",
     "--repl-backlog-size",
     "64mb",
 ];
 
-/// A source with something of everything, and the command line for it.
-struct Move {
+/// A migration fixture: a Redis source, a target address, and a directory for the follower's state.
+struct Migration {
     redis: RedisServer,
     target: SocketAddr,
     root: tempfile::TempDir,
 }
 
-/// A `trilith follow` that is killed when this is dropped.
+/// A `trilith follow` process that is killed on drop.
 struct Follower(Child, Lines<BufReader<ChildStdout>>);
 
 fn follow_command(source: SocketAddr, target: SocketAddr, root: &Path) -> io::Result<Command> {
@@ -44,23 +44,23 @@ fn follow_command(source: SocketAddr, target: SocketAddr, root: &Path) -> io::Re
         "--at",
         &target.to_string(),
     ]);
-    command.args(["--json", "--state", text(&root.join("state"))]);
+    command.args(["--json", "--state", to_str(&root.join("state"))]);
     Ok(command)
 }
 
 impl Follower {
     fn start(mut command: Command, until: &str) -> io::Result<Self> {
         let mut child = command.stdout(Stdio::piped()).spawn()?;
-        let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+        let lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
         let mut follower = Self(child, lines);
         follower.await_phase(until);
         Ok(follower)
     }
 
-    /// Reads its output up to a line of `phase`.
+    /// Reads the follower's output until it reports `phase`.
     fn await_phase(&mut self, phase: &str) {
         let wanted = format!("\"phase\":\"{phase}\"");
-        // It reports at least once a second.
+        // The follower prints a line at least once a second.
         let mut lines = self
             .1
             .by_ref()
@@ -78,8 +78,8 @@ impl Drop for Follower {
     }
 }
 
-impl Move {
-    fn to(target: SocketAddr, settings: &[&str]) -> io::Result<Self> {
+impl Migration {
+    fn populated(target: SocketAddr, settings: &[&str]) -> io::Result<Self> {
         let this = Self::empty(target, settings)?;
         fill(&mut this.redis.connect()?)?;
         Ok(this)
@@ -87,7 +87,7 @@ impl Move {
 
     fn empty(target: SocketAddr, settings: &[&str]) -> io::Result<Self> {
         let root = tempfile::tempdir()?;
-        let redis = RedisServer::start(root.path(), &[AT_ONCE, settings].concat())?;
+        let redis = RedisServer::start(root.path(), &[SOURCE_ARGS, settings].concat())?;
         Ok(Self {
             redis,
             target,
@@ -97,7 +97,7 @@ impl Move {
 
     fn from_oracle(oracle: Oracle, target: SocketAddr) -> io::Result<Self> {
         let root = tempfile::tempdir()?;
-        let redis = oracle.start(root.path(), AT_ONCE)?;
+        let redis = oracle.start(root.path(), SOURCE_ARGS)?;
         Ok(Self {
             redis,
             target,
@@ -105,9 +105,9 @@ impl Move {
         })
     }
 
-    fn command(&self, more: &[&str]) -> io::Result<Command> {
+    fn command(&self, extra_args: &[&str]) -> io::Result<Command> {
         let mut command = follow_command(self.redis.address(), self.target, self.root.path())?;
-        command.args(more);
+        command.args(extra_args);
         Ok(command)
     }
 
@@ -115,13 +115,13 @@ impl Move {
         self.follow_with(&[], until)
     }
 
-    fn follow_with(&self, more: &[&str], until: &str) -> io::Result<Follower> {
-        Follower::start(self.command(more)?, until)
+    fn follow_with(&self, extra_args: &[&str], until: &str) -> io::Result<Follower> {
+        Follower::start(self.command(extra_args)?, until)
     }
 
-    /// What a takeover prints, or its error.
-    fn take_over(&self, more: &[&str]) -> io::Result<String> {
-        let output = self.command(more)?.arg("--take-over").output()?;
+    /// Runs a takeover and returns its stdout, or its stderr as an error.
+    fn take_over(&self, extra_args: &[&str]) -> io::Result<String> {
+        let output = self.command(extra_args)?.arg("--take-over").output()?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into()),
             false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr))),
@@ -129,12 +129,16 @@ impl Move {
     }
 
     #[track_caller]
-    fn assert_refused(&self, more: &[&str], why: &str) {
-        let said = self.take_over(more).expect_err("it is refused").to_string();
-        assert!(said.contains(why), "{said}");
+    fn assert_rejected(&self, extra_args: &[&str], reason: &str) {
+        let error = self
+            .take_over(extra_args)
+            .expect_err("a rejection")
+            .to_string();
+        assert!(error.contains(reason), "{error}");
     }
 
-    /// Does something while a client, which may not use the commands in `denied`, writes to the source.
+    /// Runs `action` while a client writes to the source. `denied` has ACL rules for the commands that this client may not
+    /// use.
     fn under_load(
         &self,
         denied: &[&str],
@@ -151,21 +155,21 @@ impl Move {
             .concat(),
         )?;
         assert_eq!(client.call(&["AUTH", "app", ""])?, Reply::ok());
-        let began = Instant::now();
+        let start = Instant::now();
         thread::scope(|scope| {
             let action = scope.spawn(action);
             while !action.is_finished() {
                 write(&mut client, &mut random, 20)?;
                 workload::write_newer(&mut client, &mut random, 5)?;
-                // Nothing else touches these, so nothing hides a write that is lost or repeated.
+                // Only these commands write these keys, so a lost or duplicated write stays visible.
                 client.pipeline(&[vec!["RPUSH", "pushes", "one"], vec!["INCR", "count"]])?;
-                pace(began);
+                throttle(start);
             }
-            action.join().expect("it does not panic")
+            action.join().expect("the action does not panic")
         })
     }
 
-    fn assert_moved(&self, found: Contents) -> io::Result<()> {
+    fn assert_migrated(&self, found: Contents) -> io::Result<()> {
         let expected = contents(&mut self.redis.connect()?)?;
         assert_same(
             &as_replicated(found),
@@ -183,27 +187,27 @@ fn a_node_takes_over_under_load_after_kills_and_a_broken_connection() -> io::Res
     }
     let root = tempfile::tempdir()?;
     let server = options().start(root.path())?;
-    let moving = Move::to(server.address(), PLAIN)?;
-    let mut source = moving.redis.connect()?;
-    moving.under_load(&[], || {
-        let mut follower = moving.follow("following")?;
+    let migration = Migration::populated(server.address(), NO_ARGS)?;
+    let mut source = migration.redis.connect()?;
+    migration.under_load(&[], || {
+        let mut follower = migration.follow("following")?;
         for _ in 0..3 {
             thread::sleep(Duration::from_millis(330));
             drop(follower);
-            follower = moving.follow("resumed")?;
+            follower = migration.follow("resumed")?;
         }
         source.call(&["CLIENT", "KILL", "TYPE", "replica"])?;
         follower.await_phase("resumed");
         thread::sleep(Duration::from_millis(500));
-        moving.take_over(&[]).map(drop)
+        migration.take_over(&[]).map(drop)
     })?;
-    moving.assert_moved(contents(&mut server.connect()?)?)?;
+    migration.assert_migrated(contents(&mut server.connect()?)?)?;
     assert_eq!(crate::archive::live::info(&mut source, "sync_full")?, "1");
     assert!(matches!(
         source.call(&["SET", "late", "1"])?,
         Reply::Error(_)
     ));
-    moving.assert_refused(&[], "already");
+    migration.assert_rejected(&[], "already");
     Ok(())
 }
 
@@ -214,24 +218,24 @@ fn a_cluster_takes_over_although_writes_cross_its_slots_and_databases_are_swappe
         return Ok(());
     }
     let root = tempfile::tempdir()?;
-    let shape = ClusterOptions::default().nodes(2).quorum(1, 1, 1);
-    let cluster = shape
-        .moves_at_once(64)
+    let topology = ClusterOptions::default().nodes(2).quorum(1, 1, 1);
+    let cluster = topology
+        .concurrent_moves(64)
         .server(options())
         .start(root.path())?;
-    cluster.await_settled(LIMIT)?;
-    let moving = Move::to(cluster.address(0), &["--repl-diskless-sync", "no"])?;
-    moving.under_load(&[], || {
-        let mut follower = moving.follow("following")?;
-        moving.redis.connect()?.call(&["SWAPDB", "7", "8"])?;
+    cluster.await_converged(TIMEOUT)?;
+    let migration = Migration::populated(cluster.address(0), &["--repl-diskless-sync", "no"])?;
+    migration.under_load(&[], || {
+        let mut follower = migration.follow("following")?;
+        migration.redis.connect()?.call(&["SWAPDB", "7", "8"])?;
         for phase in ["copying", "following", "following"] {
             follower.await_phase(phase);
         }
-        moving.take_over(&[]).map(drop)
+        migration.take_over(&[]).map(drop)
     })?;
     let mut found = contents(&mut cluster.connect(0)?)?;
     found.extend(contents(&mut cluster.connect(1)?)?);
-    moving.assert_moved(found)
+    migration.assert_migrated(found)
 }
 
 #[test]
@@ -242,8 +246,8 @@ fn keys_that_expire_at_the_target_before_their_renewal_arrives_are_copied_again(
     }
     let root = tempfile::tempdir()?;
     let server = options().start(root.path())?;
-    let moving = Move::to(server.address(), PLAIN)?;
-    let (_follower, mut source) = (moving.follow("following")?, moving.redis.connect()?);
+    let migration = Migration::populated(server.address(), NO_ARGS)?;
+    let (_follower, mut source) = (migration.follow("following")?, migration.redis.connect()?);
     let mut send = |lines: &str| {
         source.pipeline(
             &lines
@@ -257,39 +261,39 @@ fn keys_that_expire_at_the_target_before_their_renewal_arrives_are_copied_again(
     send("RPUSH session b; PERSIST session; PEXPIRE visits 1500; INCR visits; EXPIRE visits 900")?;
     thread::sleep(Duration::from_millis(1600));
     server.signal("CONT")?;
-    moving.take_over(&[])?;
-    moving.assert_moved(contents(&mut server.connect()?)?)
+    migration.take_over(&[])?;
+    migration.assert_migrated(contents(&mut server.connect()?)?)
 }
 
 #[test]
-fn a_source_that_refuses_psync_is_scanned() -> io::Result<()> {
+fn a_source_that_rejects_psync_is_scanned() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
     let root = tempfile::tempdir()?;
     let server = options().start(root.path())?;
-    let moving = Move::to(server.address(), &["--rename-command", "PSYNC", ""])?;
-    moving.assert_refused(&[], "notify-keyspace-events");
-    moving
+    let migration = Migration::populated(server.address(), &["--rename-command", "PSYNC", ""])?;
+    migration.assert_rejected(&[], "notify-keyspace-events");
+    migration
         .redis
         .connect()?
         .call(&["CONFIG", "SET", "notify-keyspace-events", "EAm"])?;
-    moving.under_load(&["-flushdb"], || {
-        let mut follower = moving.follow("following")?;
+    migration.under_load(&["-flushdb"], || {
+        let mut follower = migration.follow("following")?;
         follower.await_phase("following");
-        moving.take_over(&[]).map(drop)
+        migration.take_over(&[]).map(drop)
     })?;
-    moving.assert_moved(contents(&mut server.connect()?)?)
+    migration.assert_migrated(contents(&mut server.connect()?)?)
 }
 
 #[test]
-fn a_scan_copies_more_long_strings_than_it_holds_at_once() -> io::Result<()> {
+fn a_scan_copies_more_long_strings_than_fit_in_its_buffer() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
     let root = tempfile::tempdir()?;
     let server = options().start(root.path())?;
-    let migration = Move::empty(server.address(), &["--rdbcompression", "no"])?;
+    let migration = Migration::empty(server.address(), &["--rdbcompression", "no"])?;
     for key in 0..4 {
         send(
             &mut migration.redis.connect()?,
@@ -310,21 +314,21 @@ fn a_scan_copies_more_long_strings_than_it_holds_at_once() -> io::Result<()> {
 }
 
 #[test]
-fn nothing_is_removed_or_left_out_unless_that_is_allowed() -> io::Result<()> {
+fn flushing_the_target_and_skipping_data_require_explicit_flags() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
     let root = tempfile::tempdir()?;
     let server = options().start(root.path())?;
-    let mut moving = Move::to(
+    let mut migration = Migration::populated(
         server.address(),
         &["--databases", "20", "--rename-command", "CONFIG", "HIDDEN"],
     )?;
-    let mut source = moving.redis.connect()?;
+    let mut source = migration.redis.connect()?;
     source.pipeline(&[vec!["SELECT", "19"], vec!["SET", "far", "1"]])?;
     server.connect()?.call(&["SET", "precious", "1"])?;
-    moving.assert_refused(&[], "--writers-stopped");
-    moving.assert_refused(&["--writers-stopped"], "--allow-flush");
+    migration.assert_rejected(&[], "--writers-stopped");
+    migration.assert_rejected(&["--writers-stopped"], "--allow-flush");
     assert_eq!(
         server.connect()?.call(&["GET", "precious"])?,
         Reply::bulk("1")
@@ -335,20 +339,25 @@ fn nothing_is_removed_or_left_out_unless_that_is_allowed() -> io::Result<()> {
         "--skip-unsupported",
         "--take-over",
     ];
-    moving.target = moving.redis.address();
-    moving.assert_refused(&allowed[..2], "the source itself");
-    moving.target = server.address();
-    moving.assert_refused(&allowed[..2], "database 19");
+    migration.target = migration.redis.address();
+    migration.assert_rejected(&allowed[..2], "the source itself");
+    migration.target = server.address();
+    migration.assert_rejected(&allowed[..2], "database 19");
     source.call(&["HIDDEN", "SET", "requirepass", "secret"])?;
-    let with = |variable: &str| moving.command(&allowed)?.env(variable, "secret").output();
+    let run_with = |variable: &str| {
+        migration
+            .command(&allowed)?
+            .env(variable, "secret")
+            .output()
+    };
     assert!(
-        !with("TRILITH_PASSWORD")?.status.success(),
-        "the source was shown the target's password"
+        !run_with("TRILITH_PASSWORD")?.status.success(),
+        "the target's password was sent to the source"
     );
     assert!(
-        String::from_utf8_lossy(&with("TRILITH_SOURCE_PASSWORD")?.stdout)
+        String::from_utf8_lossy(&run_with("TRILITH_SOURCE_PASSWORD")?.stdout)
             .contains("\"database 19\":1")
     );
     source.call(&["HIDDEN", "SET", "requirepass", ""])?;
-    moving.assert_moved(contents(&mut server.connect()?)?)
+    migration.assert_migrated(contents(&mut server.connect()?)?)
 }

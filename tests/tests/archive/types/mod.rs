@@ -1,8 +1,8 @@
-//! Every type in several databases, on each way into and out of the archive.
+//! All data types in several databases, through every path into and out of the archive.
 
 pub mod contents;
 mod follow;
-mod newer;
+mod newer_versions;
 mod pending;
 pub mod replicas;
 pub mod workload;
@@ -17,13 +17,13 @@ use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
 use workload::{write, write_large};
 
-use crate::archive::files::{fails, succeeds, text};
-use crate::archive::live::{await_info, copy};
-use crate::archive::tools::{check_aof, stop};
+use crate::archive::files::{run_err, run_ok, to_str};
+use crate::archive::live::{await_info, copy_dir};
+use crate::archive::redis_tools::{check_aof, stop};
 
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const WITH_AOF: &[&str] = &["--appendonly", "yes", "--appendfsync", "no"];
-const PLAIN: &[&str] = &[];
+const NO_ARGS: &[&str] = &[];
 
 const LIBRARY: &str = "#!lua name=kept\nredis.register_function{ \
                        function_name = 'answer', callback = function() return 42 end, flags = { 'no-writes' } }";
@@ -41,10 +41,10 @@ pub fn send(client: &mut Client, lines: &str) -> io::Result<()> {
     Ok(())
 }
 
-fn assert_rejected(client: &mut Client, line: &str, why: &str) -> io::Result<()> {
+fn assert_rejected(client: &mut Client, line: &str, reason: &str) -> io::Result<()> {
     let reply = client.call(&line.split(' ').collect::<Vec<_>>())?;
     assert!(
-        matches!(&reply, Reply::Error(error) if error.contains(why)),
+        matches!(&reply, Reply::Error(error) if error.contains(reason)),
         "{line}: {reply:?}"
     );
     Ok(())
@@ -56,25 +56,25 @@ fn options() -> ServerOptions {
         .arguments(["--memory", "64mb"])
 }
 
-pub fn folder(root: &Path, name: &str) -> io::Result<PathBuf> {
+pub fn create_dir(root: &Path, name: &str) -> io::Result<PathBuf> {
     fs::create_dir_all(root.join(name))?;
     Ok(root.join(name))
 }
 
-fn served(directory: &Path) -> io::Result<Contents> {
+fn read_store(directory: &Path) -> io::Result<Contents> {
     contents(&mut options().start(directory)?.connect()?)
 }
 
-fn in_redis(directory: &Path, arguments: &[&str]) -> io::Result<Contents> {
-    contents(&mut RedisServer::start(directory, arguments)?.connect()?)
+fn read_via_redis(directory: &Path, args: &[&str]) -> io::Result<Contents> {
+    contents(&mut RedisServer::start(directory, args)?.connect()?)
 }
 
-/// What a new directory holds into which `command` has loaded `source`.
-pub fn loaded(command: &[&str], source: &Path) -> io::Result<Contents> {
+/// Loads `source` into a new data directory with `command`, and returns that directory's contents.
+pub fn load_and_read(command: &[&str], source: &Path) -> io::Result<Contents> {
     let root = tempfile::tempdir()?;
     let into = root.path().join("new");
-    succeeds(&[command, &[text(source), "--into", text(&into)]].concat());
-    served(&into)
+    run_ok(&[command, &[to_str(source), "--into", to_str(&into)]].concat());
+    read_store(&into)
 }
 
 fn rewrite(client: &mut Client) -> io::Result<()> {
@@ -83,8 +83,8 @@ fn rewrite(client: &mut Client) -> io::Result<()> {
     await_info(client, "aof_rewrite_in_progress", "0")
 }
 
-/// Fills a node: a base, a kill, a snapshot, and commands between and behind them.
-fn filled(data: &Path, seed: u64) -> io::Result<Contents> {
+/// Fills a node, with an AOF rewrite, a kill and a snapshot between the writes. Returns its contents.
+fn populate(data: &Path, seed: u64) -> io::Result<Contents> {
     let mut random = Random::new(seed);
     let server = options().start(data)?;
     let mut client = server.connect()?;
@@ -95,7 +95,7 @@ fn filled(data: &Path, seed: u64) -> io::Result<Contents> {
     server.kill()?;
     let server = options().start(data)?;
     let mut client = server.connect()?;
-    // From here on every collection that is written becomes a large one.
+    // From here on, every collection that is written converts to the large encoding.
     assert_eq!(
         client.call(&["DEBUG", "COLLECTION-LIMITS", "0", "64"])?,
         Reply::ok()
@@ -103,9 +103,9 @@ fn filled(data: &Path, seed: u64) -> io::Result<Contents> {
     write(&mut client, &mut random, 500)?;
     assert_eq!(client.call(&["SAVE"])?, Reply::ok());
     write(&mut client, &mut random, 500)?;
-    let held = contents(&mut client)?;
-    assert!(server.shutdown(LIMIT)?.success());
-    Ok(held)
+    let expected = contents(&mut client)?;
+    assert!(server.shutdown(TIMEOUT)?.success());
+    Ok(expected)
 }
 
 #[test]
@@ -115,31 +115,36 @@ fn redis_loads_the_archive_and_the_export_of_a_node() -> io::Result<()> {
     }
     let root = tempfile::tempdir()?;
     let data = root.path().join("node");
-    let expected = filled(&data, 1)?;
+    let expected = populate(&data, 1)?;
     let archive = root.path().join("archive");
-    copy(&data.join("archive"), &archive)?;
-    let checked = check_aof(&[], &archive.join("appendonlydir/appendonly.aof.manifest"))?;
+    copy_dir(&data.join("archive"), &archive)?;
+    let check = check_aof(&[], &archive.join("appendonlydir/appendonly.aof.manifest"))?;
     assert!(
-        checked.status.success(),
+        check.status.success(),
         "{}",
-        String::from_utf8_lossy(&checked.stdout)
+        String::from_utf8_lossy(&check.stdout)
     );
-    assert_same(&in_redis(&archive, WITH_AOF)?, &expected, "the AOF");
-    let exported = folder(root.path(), "exported")?;
-    succeeds(&[
+    assert_same(&read_via_redis(&archive, WITH_AOF)?, &expected, "the AOF");
+    let exported = create_dir(root.path(), "exported")?;
+    run_ok(&[
         "export",
         "--from",
-        text(&data),
+        to_str(&data),
         "--to",
-        text(&exported.join("dump.rdb")),
+        to_str(&exported.join("dump.rdb")),
     ]);
     assert_same(
-        &in_redis(&exported, &["--sanitize-dump-payload", "yes"])?,
+        &read_via_redis(&exported, &["--sanitize-dump-payload", "yes"])?,
         &expected,
         "the export",
     );
-    let redis = RedisServer::start(&folder(root.path(), "empty")?, PLAIN)?;
-    succeeds(&["import", text(&data), "--at", &redis.address().to_string()]);
+    let redis = RedisServer::start(&create_dir(root.path(), "empty")?, NO_ARGS)?;
+    run_ok(&[
+        "import",
+        to_str(&data),
+        "--at",
+        &redis.address().to_string(),
+    ]);
     assert_same(
         &contents(&mut redis.connect()?)?,
         &expected,
@@ -152,18 +157,18 @@ fn redis_loads_the_archive_and_the_export_of_a_node() -> io::Result<()> {
 fn a_node_is_restored_from_its_base_and_recovered_from_its_snapshot() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let data = root.path().join("node");
-    let expected = filled(&data, 2)?;
-    let said = succeeds(&["check-archive", text(&data)]);
-    assert!(!said.contains("Unsupported:"), "{said}");
+    let expected = populate(&data, 2)?;
+    let output = run_ok(&["check-archive", to_str(&data)]);
+    assert!(!output.contains("Unsupported:"), "{output}");
     assert_same(
-        &loaded(&["restore", "--from"], &data)?,
+        &load_and_read(&["restore", "--from"], &data)?,
         &expected,
         "restored",
     );
     fs::remove_file(data.join("META"))?;
     for file in fs::read_dir(data.join("archive/appendonlydir"))? {
         let path = file?.path();
-        if text(&path).ends_with(".base.rdb") {
+        if to_str(&path).ends_with(".base.rdb") {
             fs::remove_file(path)?;
         }
     }
@@ -175,7 +180,7 @@ fn a_node_is_restored_from_its_base_and_recovered_from_its_snapshot() -> io::Res
 }
 
 #[test]
-fn the_logs_and_snapshots_of_redis_are_imported() -> io::Result<()> {
+fn redis_aofs_and_snapshots_are_imported() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
@@ -194,13 +199,17 @@ fn the_logs_and_snapshots_of_redis_are_imported() -> io::Result<()> {
         let saved = contents(&mut client)?;
         stop(&redis)?;
         assert_same(
-            &loaded(&["import"], &root.path().join("dump.rdb"))?,
+            &load_and_read(&["import"], &root.path().join("dump.rdb"))?,
             &saved,
             "the snapshot",
         );
-        // Redis's own log loses some counters of consumer groups, so it is compared with what Redis makes of it.
-        let imported = loaded(&["import"], &root.path().join("appendonlydir"))?;
-        assert_same(&imported, &in_redis(root.path(), WITH_AOF)?, "the log");
+        // Redis's AOF loses some consumer group counters, so compare with what Redis itself loads from it.
+        let imported = load_and_read(&["import"], &root.path().join("appendonlydir"))?;
+        assert_same(
+            &imported,
+            &read_via_redis(root.path(), WITH_AOF)?,
+            "the log",
+        );
     }
     Ok(())
 }
@@ -232,31 +241,31 @@ fn dumps_are_restored_in_both_directions_and_from_both_logs() -> io::Result<()> 
         return Ok(());
     }
     let root = tempfile::tempdir()?;
-    let (theirs, ours) = (folder(root.path(), "redis")?, root.path().join("node"));
+    let (redis_dir, node_dir) = (create_dir(root.path(), "redis")?, root.path().join("node"));
     let redis = RedisServer::start(
-        &theirs,
+        &redis_dir,
         &[WITH_AOF, &["--sanitize-dump-payload", "yes"]].concat(),
     )?;
-    let server = options().start(&ours)?;
-    let (mut there, mut here) = (redis.connect()?, server.connect()?);
-    write_large(&mut there)?;
-    write(&mut there, &mut Random::new(5), 3000)?;
-    let expected = contents(&mut there)?;
-    migrate(&expected, &mut there, &mut here)?;
-    assert_same(&contents(&mut here)?, &expected, "from Redis");
-    there.call(&["FLUSHALL"])?;
-    rewrite(&mut there)?;
-    migrate(&expected, &mut here, &mut there)?;
-    assert_same(&contents(&mut there)?, &expected, "to Redis");
+    let server = options().start(&node_dir)?;
+    let (mut redis_client, mut node_client) = (redis.connect()?, server.connect()?);
+    write_large(&mut redis_client)?;
+    write(&mut redis_client, &mut Random::new(5), 3000)?;
+    let expected = contents(&mut redis_client)?;
+    migrate(&expected, &mut redis_client, &mut node_client)?;
+    assert_same(&contents(&mut node_client)?, &expected, "from Redis");
+    redis_client.call(&["FLUSHALL"])?;
+    rewrite(&mut redis_client)?;
+    migrate(&expected, &mut node_client, &mut redis_client)?;
+    assert_same(&contents(&mut redis_client)?, &expected, "to Redis");
     stop(&redis)?;
-    assert!(server.shutdown(LIMIT)?.success());
+    assert!(server.shutdown(TIMEOUT)?.success());
     assert_same(
-        &loaded(&["import"], &theirs.join("appendonlydir"))?,
+        &load_and_read(&["import"], &redis_dir.join("appendonlydir"))?,
         &expected,
         "Redis's log",
     );
     assert_same(
-        &in_redis(&ours.join("archive"), WITH_AOF)?,
+        &read_via_redis(&node_dir.join("archive"), WITH_AOF)?,
         &expected,
         "the node's log",
     );
@@ -264,13 +273,16 @@ fn dumps_are_restored_in_both_directions_and_from_both_logs() -> io::Result<()> 
 }
 
 #[test]
-fn a_cluster_comes_back_from_its_backup_and_from_its_nodes_archives() -> io::Result<()> {
+fn a_cluster_is_restored_from_its_backup_and_from_its_nodes_archives() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let nodes = folder(root.path(), "cluster")?;
+    let nodes = create_dir(root.path(), "cluster")?;
     // Most ranges are in two archives, and no archive has all.
-    let shape = ClusterOptions::default().nodes(3).quorum(2, 2, 1);
-    let mut cluster = shape.moves_at_once(64).server(options()).start(&nodes)?;
-    cluster.await_settled(LIMIT)?;
+    let topology = ClusterOptions::default().nodes(3).quorum(2, 2, 1);
+    let mut cluster = topology
+        .concurrent_moves(64)
+        .server(options())
+        .start(&nodes)?;
+    cluster.await_converged(TIMEOUT)?;
     let (mut client, mut random) = (cluster.connect(0)?, Random::new(6));
     write_large(&mut client)?;
     write(&mut client, &mut random, 500)?;
@@ -281,37 +293,37 @@ fn a_cluster_comes_back_from_its_backup_and_from_its_nodes_archives() -> io::Res
         expected.extend(contents(&mut cluster.connect(node)?)?);
     }
     let backup = root.path().join("backup");
-    succeeds(&[
+    run_ok(&[
         "backup",
         "--at",
         &cluster.address(0).to_string(),
         "--to",
-        text(&backup),
+        to_str(&backup),
     ]);
     cluster
         .running()
         .into_iter()
         .try_for_each(|node| cluster.stop(node))?;
     assert_same(
-        &loaded(&["restore", "--from"], &nodes)?,
+        &load_and_read(&["restore", "--from"], &nodes)?,
         &expected,
         "the archives",
     );
     let server = options().start(&root.path().join("new"))?;
-    for what in ["the backup", "the backup, loaded once more"] {
-        succeeds(&[
+    for label in ["the backup", "the backup, loaded once more"] {
+        run_ok(&[
             "import",
-            text(&backup),
+            to_str(&backup),
             "--at",
             &server.address().to_string(),
         ]);
-        assert_same(&contents(&mut server.connect()?)?, &expected, what);
+        assert_same(&contents(&mut server.connect()?)?, &expected, label);
     }
     Ok(())
 }
 
 #[test]
-fn an_import_neither_flushes_nor_confuses_a_servers_databases() -> io::Result<()> {
+fn an_import_neither_flushes_nor_writes_to_the_wrong_database() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
@@ -320,7 +332,7 @@ fn an_import_neither_flushes_nor_confuses_a_servers_databases() -> io::Result<()
     let mut client = redis.connect()?;
     client.pipeline(&[vec!["SELECT", "1"], vec!["SET", "k", "v"]])?;
     let log = root.path().join("log.aof");
-    for (database, command, why) in [
+    for (database, command, reason) in [
         ("1", &["FLUSHDB"][..], "--allow-flush"),
         ("2", &["SET", "k", "w"], "database 2"),
     ] {
@@ -330,8 +342,8 @@ fn an_import_neither_flushes_nor_confuses_a_servers_databases() -> io::Result<()
                 .map(trilith_tests::client::encode)
                 .concat(),
         )?;
-        let said = fails(&["import", text(&log), "--at", &redis.address().to_string()]);
-        assert!(said.contains(why), "{said}");
+        let error = run_err(&["import", to_str(&log), "--at", &redis.address().to_string()]);
+        assert!(error.contains(reason), "{error}");
     }
     assert_eq!(client.call(&["GET", "k"])?, Reply::bulk("v"));
     assert_eq!(redis.connect()?.call(&["DBSIZE"])?, Reply::Integer(0));
@@ -360,33 +372,33 @@ fn a_library_survives_import_recovery_backup_and_export() -> io::Result<()> {
     stop(&redis)?;
     let [first, backup, second, dump] =
         ["first", "backup", "second", "dump.rdb"].map(|name| root.path().join(name));
-    let said = succeeds(&["import", text(root.path()), "--into", text(&first)]);
-    assert!(said.contains("libraries: kept."), "{said}");
+    let output = run_ok(&["import", to_str(root.path()), "--into", to_str(&first)]);
+    assert!(output.contains("libraries: kept."), "{output}");
     let server = options().start(&first)?;
     rewrite(&mut server.connect()?)?;
-    server.shutdown(LIMIT)?;
+    server.shutdown(TIMEOUT)?;
     fs::remove_file(first.join("META"))?;
     let server = options()
         .arguments(["--recover-from-archive"])
         .start(&first)?;
-    succeeds(&[
+    run_ok(&[
         "backup",
         "--at",
         &server.address().to_string(),
         "--to",
-        text(&backup),
+        to_str(&backup),
     ]);
     let server = options().start(&second)?;
-    succeeds(&[
+    run_ok(&[
         "import",
-        text(&backup),
+        to_str(&backup),
         "--at",
         &server.address().to_string(),
     ]);
     assert_has_library(&mut server.connect()?)?;
-    server.shutdown(LIMIT)?;
+    server.shutdown(TIMEOUT)?;
     fs::write(backup.join("functions.dump"), "damaged")?;
-    assert!(fails(&["check-archive", text(&backup)]).contains("functions.dump"));
-    succeeds(&["export", "--from", text(&second), "--to", text(&dump)]);
-    assert_has_library(&mut RedisServer::start(root.path(), PLAIN)?.connect()?)
+    assert!(run_err(&["check-archive", to_str(&backup)]).contains("functions.dump"));
+    run_ok(&["export", "--from", to_str(&second), "--to", to_str(&dump)]);
+    assert_has_library(&mut RedisServer::start(root.path(), NO_ARGS)?.connect()?)
 }

@@ -1,14 +1,14 @@
-//! Pending entries of deleted messages, on each way into Redis.
+//! Pending entries of deleted stream messages, through every path into Redis.
 
 use trilith_tests::client::encode;
 use trilith_tests::redis::Oracle;
 
-use super::replicas::{assert_replicated, in_mode, replicate};
+use super::replicas::{assert_replicated, mode_options, replicate};
 use super::*;
-use crate::archive::files::trilith;
+use crate::archive::files::run_trilith;
 
-/// Writes streams whose pending messages are trimmed, deleted in between and at the end, or all gone. `large` is
-/// copied in steps.
+/// Writes streams whose pending messages were trimmed, deleted in the middle and at the end, or all removed. `large` is
+/// copied incrementally.
 fn write_streams(client: &mut Client) -> io::Result<()> {
     for (key, value_bytes) in [
         ("packed", 1),
@@ -51,7 +51,7 @@ fn write_streams(client: &mut Client) -> io::Result<()> {
     Ok(())
 }
 
-/// Redis 7.0 computes the lag of a trimmed stream differently.
+/// Removes the lag of consumer groups, which Redis 7.0 computes differently for a trimmed stream.
 fn without_lag(mut all: Contents) -> Contents {
     for line in all.values_mut().flatten() {
         line.truncate(line.find(" lag ").unwrap_or(line.len()));
@@ -59,12 +59,14 @@ fn without_lag(mut all: Contents) -> Contents {
     all
 }
 
-fn redis_keeps_them(start: impl Fn(&Path, &[&str]) -> io::Result<RedisServer>) -> io::Result<()> {
+fn assert_pending_entries_survive(
+    start: impl Fn(&Path, &[&str]) -> io::Result<RedisServer>,
+) -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let (data, backup) = (root.path().join("node"), root.path().join("backup"));
-    let server = in_mode("standalone").start(&data)?;
+    let server = mode_options("standalone").start(&data)?;
     let (replica, mut client) = (
-        start(&folder(root.path(), "replica")?, PLAIN)?,
+        start(&create_dir(root.path(), "replica")?, NO_ARGS)?,
         server.connect()?,
     );
     client.call(&["FUNCTION", "LOAD", LIBRARY])?;
@@ -72,20 +74,20 @@ fn redis_keeps_them(start: impl Fn(&Path, &[&str]) -> io::Result<RedisServer>) -
     write_streams(&mut client)?;
     assert_replicated(&replica, &mut client)?;
     let expected = without_lag(contents(&mut client)?);
-    let check = |found, what| assert_same(&without_lag(found), &expected, what);
-    succeeds(&[
+    let check = |found, label| assert_same(&without_lag(found), &expected, label);
+    run_ok(&[
         "backup",
         "--at",
         &server.address().to_string(),
         "--to",
-        text(&backup),
+        to_str(&backup),
     ]);
-    assert!(server.shutdown(LIMIT)?.success());
+    assert!(server.shutdown(TIMEOUT)?.success());
 
-    let target = start(&folder(root.path(), "target")?, PLAIN)?;
-    succeeds(&[
+    let target = start(&create_dir(root.path(), "target")?, NO_ARGS)?;
+    run_ok(&[
         "import",
-        text(&backup),
+        to_str(&backup),
         "--at",
         &target.address().to_string(),
         "--users",
@@ -94,7 +96,10 @@ fn redis_keeps_them(start: impl Fn(&Path, &[&str]) -> io::Result<RedisServer>) -
         "no",
     ]);
     check(contents(&mut target.connect()?)?, "the import");
-    check(loaded(&["restore", "--from"], &data)?, "the AOF in Trilith");
+    check(
+        load_and_read(&["restore", "--from"], &data)?,
+        "the AOF in Trilith",
+    );
     let from_aof = contents(&mut start(&data.join("archive"), WITH_AOF)?.connect()?)?;
     check(from_aof, "the AOF in Redis");
     Ok(())
@@ -104,7 +109,7 @@ fn redis_keeps_them(start: impl Fn(&Path, &[&str]) -> io::Result<RedisServer>) -
 fn redis_7_keeps_the_pending_entries_of_deleted_messages() -> io::Result<()> {
     match version() {
         Some(_) => {
-            redis_keeps_them(|directory, arguments| RedisServer::start(directory, arguments))
+            assert_pending_entries_survive(|directory, args| RedisServer::start(directory, args))
         }
         None => Ok(()),
     }
@@ -113,7 +118,9 @@ fn redis_7_keeps_the_pending_entries_of_deleted_messages() -> io::Result<()> {
 #[test]
 fn redis_8_keeps_the_pending_entries_of_deleted_messages() -> io::Result<()> {
     match Oracle::Redis.is_installed() {
-        true => redis_keeps_them(|directory, arguments| Oracle::Redis.start(directory, arguments)),
+        true => {
+            assert_pending_entries_survive(|directory, args| Oracle::Redis.start(directory, args))
+        }
         false => Ok(()),
     }
 }
@@ -125,7 +132,7 @@ fn an_import_reports_the_pending_entries_that_redis_drops_from_an_older_aof() ->
     }
     let root = tempfile::tempdir()?;
     let (redis, log) = (
-        RedisServer::start(root.path(), PLAIN)?,
+        RedisServer::start(root.path(), NO_ARGS)?,
         root.path().join("older.aof"),
     );
     let lines = [
@@ -139,7 +146,7 @@ fn an_import_reports_the_pending_entries_that_redis_drops_from_an_older_aof() ->
             .map(|line| encode(&Vec::from_iter(line.split(' '))))
             .concat(),
     )?;
-    let output = trilith(&["import", text(&log), "--at", &redis.address().to_string()]);
+    let output = run_trilith(&["import", to_str(&log), "--at", &redis.address().to_string()]);
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(
         report.contains("pending entry of a deleted message"),

@@ -9,27 +9,27 @@ use std::thread;
 use std::time::Instant;
 
 use trilith_tests::Cluster;
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::redis::Oracle;
 
 use super::*;
 use crate::archive::live::info;
 
-pub fn in_mode(mode: &str) -> ServerOptions {
+pub fn mode_options(mode: &str) -> ServerOptions {
     options().arguments(["--mode", mode])
 }
 
-/// A standalone cluster of three nodes, and one of its followers.
+/// Starts a three-node cluster in standalone mode. Returns it with the index of a follower.
 pub fn standalone_cluster(root: &Path) -> io::Result<(Cluster, usize)> {
     let cluster = ClusterOptions::default()
-        .server(in_mode("standalone"))
+        .server(mode_options("standalone"))
         .start(root)?;
-    cluster.await_settled(LIMIT)?;
+    cluster.await_converged(TIMEOUT)?;
     let follower = usize::from(cluster.ranges(0)?[0]["role"] == "master");
     Ok((cluster, follower))
 }
 
-/// Writes something of everything.
+/// Writes values of every type, and a function library.
 pub fn fill(client: &mut Client) -> io::Result<()> {
     write_large(client)?;
     write(client, &mut Random::new(7), 1000)?;
@@ -54,13 +54,13 @@ fn exact_offset(primary: &mut Client) -> io::Result<String> {
     Ok(fields.rsplit(':').next().unwrap().trim().into())
 }
 
-/// Waits until a replica has counted exactly as many bytes as its primary, and compares their data.
+/// Waits until the replica's offset equals the primary's, and compares their data.
 pub fn assert_replicated(replica: &RedisServer, primary: &mut Client) -> io::Result<()> {
     let mut client = replica.connect()?;
-    await_some("equal offsets", LIMIT, || {
+    poll_for("equal offsets", TIMEOUT, || {
         (exact_offset(primary).ok()? == info(&mut client, "slave_repl_offset").ok()?).then_some(())
     })?;
-    // Redis reports a command of its primary that fails, and continues.
+    // If a replicated command fails, Redis only logs the failure and continues.
     assert!(
         !replica.output().contains("CRITICAL"),
         "{}",
@@ -74,19 +74,20 @@ pub fn assert_replicated(replica: &RedisServer, primary: &mut Client) -> io::Res
     assert_has_library(&mut client)
 }
 
-/// Pauses between the rounds of a load. After five seconds the pauses grow, so that a slow machine catches up too.
-pub fn pace(began: Instant) {
-    thread::sleep((began.elapsed() / 1000).max(Duration::from_millis(5)));
+/// Sleeps between the rounds of a workload. After five seconds the pauses grow, so that replicas catch up even on a slow
+/// machine.
+pub fn throttle(start: Instant) {
+    thread::sleep((start.elapsed() / 1000).max(Duration::from_millis(5)));
 }
 
-/// A node in standalone mode whose memory is quickly exceeded.
-pub fn small_node() -> ServerOptions {
+/// Returns the options of a standalone node with a small memory budget.
+pub fn small_node_options() -> ServerOptions {
     ServerOptions::default()
         .appendfsync("no")
         .arguments("--mode standalone --memory 32mb --appendonly no --wal-retention 0".split(' '))
 }
 
-/// Runs a command repeatedly, with values that do not compress and add up to `mib`.
+/// Repeats a command with incompressible values that total `mib` MiB.
 pub fn write_mib(client: &mut Client, command: &str, key: &str, mib: usize) -> io::Result<()> {
     let mut random = Random::new(1);
     let value = Vec::from_iter((0..1 << 14).flat_map(|_| random.next().to_le_bytes()));
@@ -97,18 +98,18 @@ pub fn write_mib(client: &mut Client, command: &str, key: &str, mib: usize) -> i
     Ok(())
 }
 
-/// Does something while a client writes to all types. Returns how many increments of `count` were acknowledged.
+/// Runs `action` while a client writes values of all types. Returns the number of acknowledged increments of `count`.
 pub fn under_load(
     mut client: Client,
     action: impl FnOnce() -> io::Result<()> + Send,
 ) -> io::Result<i64> {
     let (mut random, mut count) = (Random::new(8), 0);
-    let began = Instant::now();
+    let start = Instant::now();
     thread::scope(|scope| {
         let action = scope.spawn(action);
         while !action.is_finished() {
             write(&mut client, &mut random, 20)?;
-            // Nothing else touches this database, so nothing hides a write that is lost or repeated.
+            // Only these commands write to this database, so a lost or duplicated write stays visible.
             let replies = client.pipeline(&[
                 vec!["SELECT", "9"],
                 vec!["RPUSH", "pushes", "one"],
@@ -116,21 +117,25 @@ pub fn under_load(
                 vec!["SELECT", "0"],
             ])?;
             count += i64::from(matches!(replies[2], Reply::Integer(_)));
-            pace(began);
+            throttle(start);
         }
-        action.join().expect("it does not panic").map(|()| count)
+        action
+            .join()
+            .expect("the action does not panic")
+            .map(|()| count)
     })
 }
 
-/// Attaches each kind of server under load, and writes what the stream cannot copy from the AOF's commands as they are.
-fn serves_replicas(root: &Path, primary: SocketAddr) -> io::Result<()> {
+/// Attaches each installed server as a replica under load. Then makes writes whose AOF commands cannot be sent to replicas
+/// unchanged.
+fn assert_serves_replicas(root: &Path, primary: SocketAddr) -> io::Result<()> {
     let mut replicas = Vec::new();
     if version().is_some() {
-        replicas.push(RedisServer::start(&folder(root, "system")?, PLAIN)?);
+        replicas.push(RedisServer::start(&create_dir(root, "system")?, NO_ARGS)?);
     }
     for oracle in [Oracle::Redis, Oracle::Valkey] {
         if oracle.is_installed() {
-            replicas.push(oracle.start(&folder(root, &format!("{oracle:?}"))?, PLAIN)?);
+            replicas.push(oracle.start(&create_dir(root, &format!("{oracle:?}"))?, NO_ARGS)?);
         }
     }
     let mut client = Client::connect(primary)?;
@@ -176,39 +181,39 @@ fn serves_replicas(root: &Path, primary: SocketAddr) -> io::Result<()> {
 #[test]
 fn a_single_node_in_cluster_mode_serves_replicas() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let server = in_mode("cluster").start(&root.path().join("node"))?;
-    serves_replicas(root.path(), server.address())
+    let server = mode_options("cluster").start(&root.path().join("node"))?;
+    assert_serves_replicas(root.path(), server.address())
 }
 
 #[test]
 fn a_node_without_an_aof_serves_replicas() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let server = in_mode("standalone")
+    let server = mode_options("standalone")
         .arguments(["--appendonly", "no"])
         .start(&root.path().join("node"))?;
-    serves_replicas(root.path(), server.address())
+    assert_serves_replicas(root.path(), server.address())
 }
 
 #[test]
 fn a_follower_in_standalone_mode_serves_replicas() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let (cluster, follower) = standalone_cluster(root.path())?;
-    serves_replicas(root.path(), cluster.address(follower))
+    assert_serves_replicas(root.path(), cluster.address(follower))
 }
 
 #[test]
 #[cfg(unix)]
-fn a_follower_that_installs_a_snapshot_makes_its_replica_start_again() -> io::Result<()> {
+fn a_follower_that_installs_a_snapshot_forces_its_replica_to_resync() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
     let root = tempfile::tempdir()?;
     let cluster = ClusterOptions::default()
-        .server(small_node())
+        .server(small_node_options())
         .start(root.path())?;
-    cluster.await_settled(LIMIT)?;
+    cluster.await_converged(TIMEOUT)?;
     let follower = usize::from(cluster.ranges(0)?[0]["role"] == "master");
-    let replica = RedisServer::start(root.path(), PLAIN)?;
+    let replica = RedisServer::start(root.path(), NO_ARGS)?;
     replicate(&replica, cluster.address(follower))?;
     cluster.pause(follower)?;
     let mut client = cluster.connect(2)?;
@@ -217,7 +222,7 @@ fn a_follower_that_installs_a_snapshot_makes_its_replica_start_again() -> io::Re
     write_mib(&mut client, "RPUSH", "filler", 40)?;
     send(&mut client, "DEL filler")?;
     cluster.resume(follower)?;
-    await_some("a second synchronization", LIMIT, || {
+    poll_for("a second synchronization", TIMEOUT, || {
         (info(&mut cluster.connect(follower).ok()?, "sync_full").ok()? != "1").then_some(())
     })?;
     await_info(&mut replica.connect()?, "master_link_status", "up")?;
@@ -244,7 +249,7 @@ fn redis_cli_downloads_the_keys_or_only_the_functions() -> io::Result<()> {
                 .arg(root.path().join("dump.rdb"))
                 .output()?;
             assert!(output.status.success(), "{output:?}");
-            let redis = RedisServer::start(root.path(), PLAIN)?;
+            let redis = RedisServer::start(root.path(), NO_ARGS)?;
             assert_has_library(&mut redis.connect()?)?;
             let found = as_replicated(contents(&mut redis.connect()?)?);
             match option {
@@ -263,7 +268,7 @@ fn waitaof_counts_only_replicas_that_are_known_to_have_fsynced() -> io::Result<(
     let mut client = cluster.connect(1 - follower)?;
     let counts = |counts: [i64; 2]| Reply::Array(counts.map(Reply::Integer).into());
     send(&mut client, "SET a 1")?;
-    await_some("two fsynced replicas", LIMIT, || {
+    poll_for("two fsynced replicas", TIMEOUT, || {
         (client.call(&["WAITAOF", "1", "1", "0"]).ok()? == counts([1, 1])).then_some(())
     })?;
     cluster.kill(follower)?;

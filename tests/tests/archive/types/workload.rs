@@ -1,12 +1,13 @@
-//! Random writes of every type on few keys, so that one is often in the way of another.
+//! Random writes of every type on a small set of keys, so that commands often conflict.
 
 use std::io;
 
 use trilith::random::Random;
 use trilith_tests::{Client, Reply};
 
-/// Commands, with `;` between those that belong together. A word that begins with `$` stands for something random: a
-/// key that is mostly of a type (`$list`), any key (`$key`), an element (`$e`), a small number (`$n`), a database.
+/// Command templates, in which `;` separates the commands of a sequence. A `$` placeholder is replaced at random by a key
+/// that usually has the named type (`$list`), any key (`$key`), an element (`$e`), a small number (`$n`) or a database
+/// (`$db`).
 #[rustfmt::skip]
 pub const WRITES: &[&str] = &[
     "SET $string $e", "SET $key $e NX", "SETEX $string 900 $e", "APPEND $string $e", "GETDEL $string",
@@ -35,9 +36,9 @@ pub const WRITES: &[&str] = &[
     "XADD $stream 7-* a 1;XADD $stream 7-* a 2;XDEL $stream 7-0;XACK $stream readers 7-1",
 ];
 
-/// Commands that came after Redis 7.0. Each server rejects those that only the other has.
+/// Templates of commands added after Redis 7.0. Redis and Valkey each reject the other's extensions.
 #[rustfmt::skip]
-pub const NEWER: &[&str] = &[
+pub const NEWER_WRITES: &[&str] = &[
     "HSETEX $hash EX 900 FIELDS 2 $n $n $e $e", "HSETEX $hash FXX KEEPTTL FIELDS 1 $n $n", "HGETDEL $hash FIELDS 1 $n",
     "HEXPIRE $hash 90000 FIELDS 2 $n $n", "HEXPIRE $hash 1000 LT FIELDS 2 $n $n", "HPERSIST $hash FIELDS 1 $n",
     "HGETEX $hash EX 800 FIELDS 1 $n", "HEXPIRE $hash 0 FIELDS 1 $n", "HINCRBY $hash $n 1", "HINCRBYFLOAT $hash $n 1",
@@ -48,8 +49,8 @@ pub const NEWER: &[&str] = &[
     "XREADGROUP GROUP readers $n COUNT 1 CLAIM 0 STREAMS $stream >",
 ];
 
-/// These undo much, so they are rare. Trilith refuses SWAPDB.
-pub const RARE: &[&str] = &[
+/// Destructive templates, which are therefore chosen rarely. Trilith rejects SWAPDB.
+pub const RARE_WRITES: &[&str] = &[
     "SELECT 1;FLUSHDB",
     "SWAPDB $db $db",
     "MULTI;SELECT 0;RPUSH $list $e;SELECT 1;RPUSH $list $e;FLUSHDB;RPUSH $list $e;SELECT 0;RPUSH $list $e;EXEC",
@@ -57,27 +58,31 @@ pub const RARE: &[&str] = &[
 
 const TYPES: [&str; 6] = ["string", "list", "set", "hash", "zset", "stream"];
 
-/// The commands of one of these templates.
-pub fn draw(templates: &[&str], random: &mut Random) -> Vec<Vec<Vec<u8>>> {
+/// Expands a randomly chosen template into commands.
+pub fn generate(templates: &[&str], random: &mut Random) -> Vec<Vec<Vec<u8>>> {
     templates[random.index(templates.len())]
         .split(';')
-        .map(|line| line.split(' ').map(|each| word(each, random)).collect())
+        .map(|line| {
+            line.split(' ')
+                .map(|token| expand_arg(token, random))
+                .collect()
+        })
         .collect()
 }
 
-fn word(template: &str, random: &mut Random) -> Vec<u8> {
+fn expand_arg(template: &str, random: &mut Random) -> Vec<u8> {
     match template.strip_prefix('$') {
         None | Some("") => template.into(),
         Some("n") => random.below(6).to_string().into(),
         Some("db") => ["0", "1", "15"][random.index(3)].into(),
-        Some("e") => element(random),
-        Some("key") => word(&format!("${}", TYPES[random.index(TYPES.len())]), random),
-        // Some share a slot.
-        Some(of) => format!("{{{}}}{of}:{}", random.below(3), random.below(2)).into(),
+        Some("e") => random_element(random),
+        Some("key") => expand_arg(&format!("${}", TYPES[random.index(TYPES.len())]), random),
+        // The hash tag puts some keys in the same slot.
+        Some(key_type) => format!("{{{}}}{key_type}:{}", random.below(3), random.below(2)).into(),
     }
 }
 
-fn element(random: &mut Random) -> Vec<u8> {
+fn random_element(random: &mut Random) -> Vec<u8> {
     match random.below(40) {
         0 => b"long ".repeat(random.index(1200)),
         1..10 => (random.next().cast_signed() >> random.below(64))
@@ -90,17 +95,17 @@ fn element(random: &mut Random) -> Vec<u8> {
     }
 }
 
-/// Sends so many random writes, of which many are refused, and ends in database 0.
+/// Sends `count` random writes, many of which are rejected, and then selects database 0.
 pub fn write(client: &mut Client, random: &mut Random, count: usize) -> io::Result<()> {
-    write_from(WRITES, RARE, client, random, count)
+    write_from(WRITES, RARE_WRITES, client, random, count)
 }
 
-/// The same with newer commands, whose results Redis 7.0 cannot load.
+/// Like [`write()`], but with newer commands, whose results Redis 7.0 cannot load.
 pub fn write_newer(client: &mut Client, random: &mut Random, count: usize) -> io::Result<()> {
-    write_from(NEWER, NEWER, client, random, count)
+    write_from(NEWER_WRITES, NEWER_WRITES, client, random, count)
 }
 
-/// After [`write_large`]: field TTLs in a large hash, and a value whose encoding has changed since Redis 7.0.
+/// Adds field TTLs to the hash of [`write_large`], and writes a value whose encoding has changed since Redis 7.0.
 pub fn write_large_newer(client: &mut Client) -> io::Result<()> {
     write_newer(client, &mut Random::new(3), 300)?;
     let expire = String::from_iter(
@@ -125,23 +130,23 @@ fn write_from(
     let mut commands = Vec::new();
     for _ in 0..count {
         let templates = if random.below(150) == 0 { rare } else { usual };
-        commands.extend(draw(templates, random));
+        commands.extend(generate(templates, random));
     }
-    for some in commands.chunks(200) {
-        client.pipeline(some)?;
+    for chunk in commands.chunks(200) {
+        client.pipeline(chunk)?;
     }
     client.call(&["SELECT", "0"]).map(drop)
 }
 
-/// Writes a collection of each type that takes several pages and pieces, in database 7.
+/// Writes a collection of each type in database 7, each large enough to span several pages and pieces.
 pub fn write_large(client: &mut Client) -> io::Result<()> {
     let mut lines = vec!["SELECT 7".to_owned()];
     for from in (0..2500).step_by(100) {
-        let words: String = (from..from + 100)
+        let args: String = (from..from + 100)
             .map(|n| format!(" {n} element:{n}"))
             .collect();
         lines.extend(
-            ["RPUSH", "SADD", "HSET", "ZADD"].map(|name| format!("{name} large:{name}{words}")),
+            ["RPUSH", "SADD", "HSET", "ZADD"].map(|name| format!("{name} large:{name}{args}")),
         );
     }
     lines.extend((1..1300).map(|n| format!("XADD large:XADD {n}-1 number {n}")));

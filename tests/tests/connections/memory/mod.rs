@@ -1,47 +1,47 @@
-//! No request takes a node much beyond its memory budget, or keeps it from starting again.
+//! No request makes a node greatly exceed its memory budget, or prevents it from restarting.
 
-mod forms;
+mod generator;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use trilith::command::table::{Flag, Handler, Spec, TABLE};
 use trilith_tests::client::encode;
-use trilith_tests::process::most_resident_bytes;
+use trilith_tests::process::peak_resident_bytes;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use self::forms::{Request, key_of, requests};
-use super::trial::{ask, say};
+use self::generator::{Request, key_of, requests};
+use super::fixture::{query, query_reply};
 
 const MIB: usize = 1 << 20;
 const MEMORY_BYTES: usize = 16 * MIB;
-/// The quota of a request with this budget.
+/// The per-request memory quota for a budget of `MEMORY_BYTES`.
 const QUOTA_BYTES: usize = 32 * MIB;
 const STRING_BYTES: usize = 4 * MIB;
-/// The length of a transaction, at most.
-const REQUEST_BYTES: usize = 2 * MIB;
-const PROGRAM_BYTES: usize = 48 * MIB;
+/// The maximum encoded size of a transaction.
+const MAX_REQUEST_BYTES: usize = 2 * MIB;
+const BASE_OVERHEAD_BYTES: usize = 48 * MIB;
 /// The bound of docs/configuration.md#peak-memory.
 const MAX_RESIDENT_BYTES: usize =
-    PROGRAM_BYTES + MEMORY_BYTES + 3 * QUOTA_BYTES + 6 * (STRING_BYTES + REQUEST_BYTES);
+    BASE_OVERHEAD_BYTES + MEMORY_BYTES + 3 * QUOTA_BYTES + 6 * (STRING_BYTES + MAX_REQUEST_BYTES);
 
 const ELEMENTS: usize = 1_500;
-/// How often a transaction or a script repeats its command, at most.
-const REPETITIONS: usize = 60;
+/// The maximum number of times that a transaction or script repeats its command.
+const MAX_REPETITIONS: usize = 60;
 
-/// A node that aborts instead of exhausting the machine.
+/// Starts a node with a virtual memory limit, so that it aborts instead of exhausting the machine's memory.
 fn start(directory: &Path) -> Server {
     let options = ServerOptions::default()
         .appendfsync("no")
         .arguments(["--memory", &MEMORY_BYTES.to_string(), "--threads", "1"])
-        // How much freed memory the allocator keeps otherwise depends on the machine's speed.
-        .variable("MIMALLOC_PURGE_DELAY", "0")
-        .within(["sh", "-c", "ulimit -v 4194304; exec \"$@\"", "sh"]);
+        // Otherwise the amount of freed memory that the allocator retains depends on the machine's speed.
+        .env("MIMALLOC_PURGE_DELAY", "0")
+        .launcher(["sh", "-c", "ulimit -v 4194304; exec \"$@\"", "sh"]);
     options.start(&directory.join("store")).unwrap()
 }
 
 fn peak_bytes(server: &Server) -> usize {
-    most_resident_bytes(server.pid()).unwrap() as usize
+    peak_resident_bytes(server.pid()).unwrap() as usize
 }
 
 #[track_caller]
@@ -88,36 +88,36 @@ fn fill(client: &mut Client) {
     }
 }
 
-/// How often a request is repeated in a transaction or a script.
+/// The number of times that a transaction or script repeats the request.
 fn repetitions(request: &Request) -> usize {
     match request.len() {
-        ..100 => (REQUEST_BYTES / encode(request).len()).min(REPETITIONS),
+        ..100 => (MAX_REQUEST_BYTES / encode(request).len()).min(MAX_REPETITIONS),
         _ => 3,
     }
 }
 
-/// A streamed reply can have gigabytes. It is read well past what the server may hold, and then abandoned.
+/// Reads a reply. A streamed reply can be gigabytes long, so it is abandoned at twice the server's memory bound.
 fn receive(client: &mut Client) -> std::io::Result<Reply> {
     let reply = client.receive_up_to(2 * MAX_RESIDENT_BYTES as u64)?;
     Ok(reply.unwrap_or(Reply::Nil))
 }
 
-fn alone(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
+fn send_directly(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
     client.send(&encode(request))?;
     receive(client)
 }
 
-fn in_transaction(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
+fn send_in_transaction(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
     let mut commands = vec![request.clone(); repetitions(request)];
     commands.insert(0, vec!["MULTI".to_owned()]);
     client.pipeline(&commands)?;
-    Ok(match alone(client, &vec!["EXEC".to_owned()])? {
+    Ok(match send_directly(client, &vec!["EXEC".to_owned()])? {
         Reply::Array(replies) => replies.into_iter().next().unwrap_or(Reply::Nil),
-        refusal => refusal,
+        rejection => rejection,
     })
 }
 
-fn in_script(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
+fn send_in_script(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
     let script = format!(
         "local first = redis.pcall(unpack(ARGV)) for _ = 2, {} do redis.pcall(unpack(ARGV)) end return first",
         repetitions(request)
@@ -126,24 +126,24 @@ fn in_script(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
     client.call(&[&head, &request[..]].concat())
 }
 
-/// Whether the command ran, or was refused for its size rather than for its syntax.
+/// Whether the command ran, or was rejected for its size rather than for its syntax.
 fn has_run(reply: &Reply) -> bool {
     !matches!(reply, Reply::Error(text) if !text.contains("memory"))
 }
 
-/// Puts back the value that a command may have changed.
+/// Restores the value that a command may have changed.
 fn reset(client: &mut Client, spec: &Spec) {
     if spec.name.starts_with("flush") {
-        if say(client, "DBSIZE") == "0" {
+        if query(client, "DBSIZE") == "0" {
             fill(client);
         }
     } else if spec.has_flag(Flag::Write) || spec.name == "xgroup" {
         let key = key_of(spec);
         assert_eq!(
-            say(client, &format!("COPY {key}:original {key} REPLACE")),
+            query(client, &format!("COPY {key}:original {key} REPLACE")),
             "1"
         );
-        ask(client, "DEL other");
+        query_reply(client, "DEL other");
     }
 }
 
@@ -152,46 +152,43 @@ fn try_every_command(
 ) -> Vec<&'static str> {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path());
-    let mut keeper = server.connect().unwrap();
-    fill(&mut keeper);
+    let mut admin = server.connect().unwrap();
+    fill(&mut admin);
     let mut never_run = Vec::new();
     for spec in TABLE.iter().filter(|spec| spec.name != "shutdown") {
         let mut ran = matches!(spec.handler, Handler::Session(_));
         for request in requests(spec) {
-            let words = request
-                .iter()
-                .take(12)
-                .map(|word| &word[..word.len().min(20)]);
-            let shown = words.collect::<Vec<_>>().join(" ");
-            // A connection of its own, as it may subscribe, select or quit.
-            let began = Instant::now();
+            let args = request.iter().take(12).map(|arg| &arg[..arg.len().min(20)]);
+            let summary = args.collect::<Vec<_>>().join(" ");
+            // Use a new connection, because the command may be SUBSCRIBE, SELECT or QUIT.
+            let started = Instant::now();
             match send(&mut server.connect().unwrap(), &request) {
                 Ok(reply) => ran |= has_run(&reply),
-                // A snapshot is framed like a bulk string, but has no line end.
+                // A snapshot is framed like a bulk string, but has no trailing CR LF.
                 Err(error) if spec.name == "sync" && error.to_string().contains("CR LF") => {}
                 Err(error) => {
-                    assert_eq!(spec.name, "quit", "{shown}: {error}\n{}", server.output())
+                    assert_eq!(spec.name, "quit", "{summary}: {error}\n{}", server.output())
                 }
             }
             println!(
-                "{:?}, {} MiB: {shown}",
-                began.elapsed(),
+                "{:?}, {} MiB: {summary}",
+                started.elapsed(),
                 peak_bytes(&server) / MIB
             );
-            assert_within_bound(&server, &shown);
-            reset(&mut keeper, spec);
+            assert_within_bound(&server, &summary);
+            reset(&mut admin, spec);
         }
         never_run.extend((!ran).then_some(spec.name));
     }
-    let keys = say(&mut keeper, "DBSIZE");
+    let keys = query(&mut admin, "DBSIZE");
     server.kill().unwrap();
     let server = start(directory.path());
-    assert_eq!(say(&mut server.connect().unwrap(), "DBSIZE"), keys);
+    assert_eq!(query(&mut server.connect().unwrap(), "DBSIZE"), keys);
     assert_within_bound(&server, "a restart");
     never_run
 }
 
-/// These reject their large values, as they need numbers; or they need a dump, which has a test of its own.
+/// Commands without a valid generated request: they need numeric values, or a dump (RESTORE has its own test).
 const NOT_GENERATED: [&str; 8] = [
     "decr",
     "decrby",
@@ -204,30 +201,30 @@ const NOT_GENERATED: [&str; 8] = [
 ];
 
 #[track_caller]
-fn assert_all_ran(never_run: &[&str], excused: &[&str]) {
-    let is_excused = |name: &&&str| NOT_GENERATED.contains(name) || excused.contains(name);
-    let unexpected: Vec<_> = never_run.iter().filter(|name| !is_excused(name)).collect();
-    assert!(unexpected.is_empty(), "always refused: {unexpected:?}");
+fn assert_all_ran(never_run: &[&str], exempt: &[&str]) {
+    let is_exempt = |name: &&&str| NOT_GENERATED.contains(name) || exempt.contains(name);
+    let unexpected: Vec<_> = never_run.iter().filter(|name| !is_exempt(name)).collect();
+    assert!(unexpected.is_empty(), "always rejected: {unexpected:?}");
 }
 
 #[test]
 fn every_command_stays_within_the_bound() {
-    assert_all_ran(&try_every_command(alone), &[]);
+    assert_all_ran(&try_every_command(send_directly), &[]);
 }
 
 #[test]
 fn every_command_stays_within_the_bound_in_a_transaction() {
-    assert_all_ran(&try_every_command(in_transaction), &["explain"]);
+    assert_all_ran(&try_every_command(send_in_transaction), &["explain"]);
 }
 
 #[test]
 fn every_command_stays_within_the_bound_in_a_script() {
     let not_in_scripts = TABLE.iter().filter(|spec| spec.has_flag(Flag::NoScript));
-    let excused: Vec<_> = not_in_scripts
+    let exempt: Vec<_> = not_in_scripts
         .map(|spec| spec.name)
         .chain(["explain"])
         .collect();
-    assert_all_ran(&try_every_command(in_script), &excused);
+    assert_all_ran(&try_every_command(send_in_script), &exempt);
 }
 
 #[test]
@@ -239,14 +236,14 @@ fn a_small_dump_of_a_huge_collection_is_restored_within_the_bound() {
     for _ in 0..24 {
         client.call(&["RPUSH", "list", &element]).unwrap();
     }
-    let Reply::Bulk(dump) = ask(&mut client, "DUMP list") else {
+    let Reply::Bulk(dump) = query_reply(&mut client, "DUMP list") else {
         panic!("no dump");
     };
     let reply = client
         .call(&[&b"RESTORE"[..], b"copy", b"0", &dump])
         .unwrap();
     assert_eq!(reply, Reply::ok());
-    assert_eq!(say(&mut client, "LLEN copy"), "24");
+    assert_eq!(query(&mut client, "LLEN copy"), "24");
     assert_within_bound(&server, "RESTORE");
 }
 
@@ -261,30 +258,30 @@ fn a_union_of_many_large_members_is_sorted_within_the_bound() {
             .call(&["ZADD", key, score, &key.repeat(2 * MIB)])
             .unwrap();
     }
-    client.set_limit(Duration::from_secs(120)).unwrap();
+    client.set_timeout(Duration::from_secs(120)).unwrap();
     assert_eq!(
-        say(
+        query(
             &mut client,
             &format!("ZUNIONSTORE c 100{}", " a b".repeat(50))
         ),
         "2"
     );
-    assert_eq!(say(&mut client, "ZCOUNT c 100 100"), "1");
+    assert_eq!(query(&mut client, "ZCOUNT c 100 100"), "1");
     assert_within_bound(&server, "ZUNIONSTORE");
 }
 
 #[test]
-fn a_pipeline_of_large_reads_is_answered_in_parts() {
+fn replies_to_a_pipeline_of_large_reads_are_sent_incrementally() {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path());
     let mut client = server.connect().unwrap();
-    ask(&mut client, &format!("SETRANGE large {STRING_BYTES} x"));
-    let round = [
+    query_reply(&mut client, &format!("SETRANGE large {STRING_BYTES} x"));
+    let pair = [
         encode(&["GETRANGE", "large", "1", "-1"]),
         encode(&["INCR", "n"]),
     ]
     .concat();
-    client.send(&round.repeat(100)).unwrap();
+    client.send(&pair.repeat(100)).unwrap();
     for n in 1..=100 {
         assert!(
             matches!(client.receive().unwrap(), Reply::Bulk(value) if value.len() == STRING_BYTES)

@@ -1,4 +1,4 @@
-//! The clients' threads. Each moves to a random node now and then, and whenever its connection fails.
+//! The client threads. Each reconnects to a random node occasionally, and whenever its connection fails.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -10,7 +10,7 @@ use std::{fmt, io};
 
 use trilith::random::Random;
 use trilith_tests::Client;
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 
 use super::ledger::Ledger;
 use super::{TIMEOUT, writes};
@@ -22,42 +22,42 @@ const REQUESTS_PER_CONNECTION: usize = 50;
 /// Shorter than the server's own timeouts, so that clients also abandon requests that are in flight.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Leaves the processors time for joins and background work.
-const PAUSE: Duration = Duration::from_millis(10);
+/// Leaves CPU time for joins and background work.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 
-/// This many commits count as progress.
+/// The number of commits that counts as progress.
 const MIN_COMMITS: u64 = 10;
 
 pub struct Clients {
     ledgers: Vec<Ledger>,
-    random: Random,
+    rng: Random,
 }
 
-/// What the clients share with the thread that inflicts the faults.
+/// State shared between the clients and the thread that injects faults.
 #[derive(Default)]
 pub struct Load {
     addresses: Mutex<Vec<SocketAddr>>,
     commits: AtomicU64,
-    is_over: AtomicBool,
+    is_stopped: AtomicBool,
 }
 
-/// Ends the load when one of its threads ends, also by a panic.
+/// Stops the load when one of its threads exits or panics.
 struct StopOnDrop<'a>(&'a Load);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.is_over.store(true, Relaxed);
+        self.0.is_stopped.store(true, Relaxed);
     }
 }
 
 impl Clients {
-    pub fn new(client: &mut Client, random: &mut Random) -> io::Result<Self> {
+    pub fn new(client: &mut Client, rng: &mut Random) -> io::Result<Self> {
         fill(client)?;
-        writes::fill_cache(client, random)?;
+        writes::fill_cache(client, rng)?;
         let ledgers = (0..LEDGERS).map(|number| Ledger::create(client, number));
         Ok(Self {
             ledgers: ledgers.collect::<io::Result<_>>()?,
-            random: random.fork(),
+            rng: rng.fork(),
         })
     }
 
@@ -66,18 +66,22 @@ impl Clients {
         scope(|scope| {
             let _stop = StopOnDrop(load);
             for ledger in &mut self.ledgers {
-                let random = self.random.fork();
+                let rng = self.rng.fork();
                 scope.spawn(move || {
-                    load.repeat(random, |client, random| {
-                        let commits = ledger.increment(client, random)?;
+                    load.repeat(rng, |client, rng| {
+                        let commits = ledger.increment(client, rng)?;
                         load.commits.fetch_add(commits, Relaxed);
                         Ok(())
                     });
                 });
             }
-            for request in [writes::mixed, writes::mixed, writes::cache] {
-                let random = self.random.fork();
-                scope.spawn(move || load.repeat(random, request));
+            for request in [
+                writes::send_mixed,
+                writes::send_mixed,
+                writes::send_cache_update,
+            ] {
+                let rng = self.rng.fork();
+                scope.spawn(move || load.repeat(rng, request));
             }
             action(load)
         })
@@ -85,38 +89,38 @@ impl Clients {
 }
 
 impl Load {
-    pub fn direct_to(&self, addresses: Vec<SocketAddr>) {
+    pub fn set_addresses(&self, addresses: Vec<SocketAddr>) {
         *self.addresses.lock().unwrap() = addresses;
     }
 
     pub fn await_progress(&self) -> io::Result<()> {
         let goal = self.commits.load(Relaxed) + MIN_COMMITS;
-        await_some("commits", TIMEOUT, || {
-            assert!(!self.is_over.load(Relaxed), "a client has failed");
+        poll_for("commits", TIMEOUT, || {
+            assert!(!self.is_stopped.load(Relaxed), "a client has failed");
             (self.commits.load(Relaxed) >= goal).then_some(())
         })
     }
 
-    fn connect(&self, random: &mut Random) -> Option<Client> {
+    fn connect(&self, rng: &mut Random) -> Option<Client> {
         let addresses = self.addresses.lock().unwrap().clone();
-        let address = addresses.get(random.index(addresses.len().max(1)))?;
-        Client::connect_within(*address, REPLY_TIMEOUT, REPLY_TIMEOUT).ok()
+        let address = addresses.get(rng.index(addresses.len().max(1)))?;
+        Client::connect_with_timeouts(*address, REPLY_TIMEOUT, REPLY_TIMEOUT).ok()
     }
 
     fn repeat(
         &self,
-        mut random: Random,
+        mut rng: Random,
         mut request: impl FnMut(&mut Client, &mut Random) -> io::Result<()>,
     ) {
         let _stop = StopOnDrop(self);
         let mut connection = None;
-        while !self.is_over.load(Relaxed) {
-            sleep(PAUSE);
+        while !self.is_stopped.load(Relaxed) {
+            sleep(REQUEST_INTERVAL);
             let is_usable = connection
                 .as_mut()
-                .is_some_and(|client| request(client, &mut random).is_ok());
-            if !is_usable || random.index(REQUESTS_PER_CONNECTION) == 0 {
-                connection = self.connect(&mut random);
+                .is_some_and(|client| request(client, &mut rng).is_ok());
+            if !is_usable || rng.index(REQUESTS_PER_CONNECTION) == 0 {
+                connection = self.connect(&mut rng);
             }
         }
     }

@@ -3,18 +3,19 @@
 use std::io;
 use std::time::SystemTime;
 
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply};
 
 use super::TIMEOUT;
 use super::nodes::{MAX_DATA, Nodes, SURVIVOR};
-use crate::archive::files::{succeeds, text};
+use crate::archive::files::{run_ok, to_str};
 use crate::archive::live::{await_info, info};
 use crate::archive::types::contents::{Contents, assert_same, contents};
 use crate::archive::types::replicas::assert_replicated;
-use crate::archive::types::{loaded, send};
+use crate::archive::types::{load_and_read, send};
 
-/// Nothing may expire during the comparison. Later deadlines are compared as they are.
+/// TTLs are extended to at least this, so that nothing expires during the comparison. Later deadlines are compared
+/// unchanged.
 const HORIZON_S: u64 = 600;
 
 const POSTPONE_DEADLINES: &str = "
@@ -31,9 +32,9 @@ const POSTPONE_DEADLINES: &str = "
     end
     return redis.call('SET', 'horizon', ARGV[1])";
 
-/// Returns the number of keys.
-pub fn all_copies(nodes: &Nodes) -> io::Result<usize> {
-    // This stops eviction, but unlike 0 it keeps the size that each node has counted.
+/// Asserts that all replicas, Redis replicas, archives and a backup have the same data. Returns the number of keys.
+pub fn assert_copies_equal(nodes: &Nodes) -> io::Result<usize> {
+    // This stops eviction but, unlike 0, keeps each node's count of its data size.
     nodes.send_to_all("CONFIG SET max-data 1gb")?;
     await_idle(nodes)?;
     let horizon = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() + HORIZON_S;
@@ -72,7 +73,7 @@ fn await_idle(nodes: &Nodes) -> io::Result<()> {
         Some((applied, size))
     };
     let mut states = Vec::new();
-    let idle = await_some("equal indexes and data sizes", TIMEOUT, || {
+    let idle = poll_for("equal indexes and data sizes", TIMEOUT, || {
         let before = state(SURVIVOR)?;
         std::thread::sleep(std::time::Duration::from_secs(1));
         states = Vec::from_iter(nodes.cluster.running().into_iter().map(state));
@@ -92,20 +93,21 @@ fn check_key_counts(client: &mut Client, expected: &Contents) -> io::Result<()> 
     Ok(())
 }
 
-/// Forces no needless rewrite, which would replace the commands that were appended during the faults.
+/// Restores a node's archive. Avoids an unnecessary AOF rewrite, which would replace the commands appended during the
+/// faults.
 fn restored_archive(nodes: &Nodes, node: usize) -> io::Result<Contents> {
     nodes.close_aof_gap(node)?;
     let mut client = nodes.cluster.connect(node)?;
     for field in ["aof_rewrite_in_progress", "aof_buffer_length"] {
         await_info(&mut client, field, "0")?;
     }
-    loaded(&["restore", "--from"], &nodes.cluster.data(node))
+    load_and_read(&["restore", "--from"], &nodes.cluster.data_dir(node))
 }
 
 fn restored_backup(nodes: &Nodes) -> io::Result<Contents> {
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup");
     let address = nodes.cluster.address(SURVIVOR).to_string();
-    succeeds(&["backup", "--at", &address, "--to", text(&backup)]);
-    loaded(&["restore", "--from"], &backup)
+    run_ok(&["backup", "--at", &address, "--to", to_str(&backup)]);
+    load_and_read(&["restore", "--from"], &backup)
 }

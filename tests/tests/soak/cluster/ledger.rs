@@ -1,4 +1,4 @@
-//! A client that knows what its keys must hold, because equal copies could all have lost the same write.
+//! A client that tracks the expected values of its keys, because identical replicas could all have lost the same write.
 //!
 //! It keeps one count in several kinds of value, and increments all of them atomically.
 
@@ -7,17 +7,17 @@ use std::io;
 use trilith::random::Random;
 use trilith_tests::{Client, Reply};
 
-use super::writes::{Command, as_script, as_transaction, is_unwritten, words};
+use super::writes::{Command, as_script, as_transaction, is_clean_rejection, split_args};
 use crate::archive::types::send;
 
 /// No other client uses this database, and nothing in it can be evicted.
 const SELECT: &str = "SELECT 9";
 
-/// Enough for a copy of the sorted set to be built in steps, at the smaller collection limits.
+/// Enough that a copy of the sorted set is built incrementally, at the smaller collection limits.
 const MEMBERS: usize = 400;
 
-/// These reply with the count. It is in a record that is overwritten in place, across two pages of a chunked string, beside
-/// fields that expire, and in a tree.
+/// Commands that increment the count and return it. The count is stored in a record that is overwritten in place, across
+/// two pages of a chunked string, next to expiring hash fields, and in a B+ tree.
 const INCREMENTS: [&str; 4] = [
     "INCR @:string",
     "BITFIELD @:bitmap INCRBY i64 1048516 1",
@@ -25,7 +25,7 @@ const INCREMENTS: [&str; 4] = [
     "ZINCRBY @:zset 1 count",
 ];
 
-/// One of these follows, and must preserve the counts.
+/// Commands that follow the increments, one per transaction. They must preserve the counts.
 const DISTURBANCES: [&str; 6] = [
     "HSETEX @:hash PX 20 FIELDS 1 brief 1",
     "HSETEX @:hash PX 2000 FIELDS 1 longer 1",
@@ -39,7 +39,7 @@ pub struct Ledger {
     prefix: String,
     /// The last count that was acknowledged.
     count: u64,
-    /// Increments with an unknown outcome that have not shown in the count. They may still take effect.
+    /// The number of increments with an unknown outcome that the count does not reflect yet. They may still take effect.
     unknown: u64,
 }
 
@@ -57,9 +57,9 @@ impl Ledger {
     }
 
     /// Pipelines some increments, and returns how many were acknowledged.
-    pub fn increment(&mut self, client: &mut Client, random: &mut Random) -> io::Result<u64> {
-        let increments = Vec::from_iter((0..=random.below(3)).map(|_| self.draw(random)));
-        assert_eq!(client.call(&words(SELECT))?, Reply::ok());
+    pub fn increment(&mut self, client: &mut Client, rng: &mut Random) -> io::Result<u64> {
+        let increments = Vec::from_iter((0..=rng.below(3)).map(|_| self.random_increment(rng)));
+        assert_eq!(client.call(&split_args(SELECT))?, Reply::ok());
         let replies = client
             .pipeline(&increments.concat())
             .inspect_err(|_| self.unknown += increments.len() as u64)?;
@@ -73,7 +73,7 @@ impl Ledger {
                 }
                 // A change of leader aborts a transaction with watches.
                 Reply::Nil => {}
-                Reply::Error(error) if is_unwritten(error) => {}
+                Reply::Error(error) if is_clean_rejection(error) => {}
                 Reply::Error(error) if error.starts_with("UNKNOWN") => self.unknown += 1,
                 other => panic!("{}: {other:?}", self.prefix),
             }
@@ -81,12 +81,12 @@ impl Ledger {
         Ok(commits)
     }
 
-    fn draw(&self, random: &mut Random) -> Vec<Command> {
-        let command = |line: &str| words(&line.replace('@', &self.prefix));
-        let disturbance = DISTURBANCES[random.index(DISTURBANCES.len())];
+    fn random_increment(&self, rng: &mut Random) -> Vec<Command> {
+        let command = |line: &str| split_args(&line.replace('@', &self.prefix));
+        let disturbance = DISTURBANCES[rng.index(DISTURBANCES.len())];
         let lines = INCREMENTS.into_iter().chain(disturbance.split(';'));
         let commands = lines.map(command).collect();
-        match random.below(3) {
+        match rng.below(3) {
             0 => as_script(commands),
             1 => as_transaction(commands),
             _ => [vec![command("WATCH @:string")], as_transaction(commands)].concat(),
@@ -102,9 +102,9 @@ impl Ledger {
         let context = format!("{prefix}: {replies:?} after {last}, with {unknown} unknown");
         let (counts, rest) = replies.split_at(INCREMENTS.len());
         let count = number(&counts[0]).expect(&context);
-        let is_whole = counts.iter().all(|reply| number(reply) == Some(count))
+        let is_intact = counts.iter().all(|reply| number(reply) == Some(count))
             && !rest.iter().any(|reply| matches!(reply, Reply::Error(_)));
-        assert!(is_whole, "torn write in {context}");
+        assert!(is_intact, "torn write in {context}");
         assert!(count > *last, "lost write in {context}");
         let extra = count - *last - 1;
         assert!(extra <= *unknown, "duplicate write in {context}");

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant, SystemTime};
 use clients::Clients;
 use nodes::{Nodes, SURVIVOR};
 use trilith::random::Random;
-use trilith_tests::namespaces::{Place, enter};
+use trilith_tests::namespaces::{NamespaceStatus, enter};
 use trilith_tests::redis::Oracle;
 use trilith_tests::skip;
 
@@ -44,14 +44,14 @@ fn seed() -> u64 {
 fn soak(nodes: &mut Nodes) -> io::Result<()> {
     let seed = seed();
     eprintln!("TRILITH_SEED={seed}");
-    let mut random = Random::new(seed);
-    let mut clients = Clients::new(&mut nodes.cluster.connect(SURVIVOR)?, &mut random)?;
+    let mut rng = Random::new(seed);
+    let mut clients = Clients::new(&mut nodes.cluster.connect(SURVIVOR)?, &mut rng)?;
     let start = Instant::now();
     let mut baseline = None;
     for round in 1.. {
-        clients.run_during(|load| faults::inflict_all(nodes, load, &mut random))?;
-        let keys = compare::all_copies(nodes)?;
-        // Each of these is open, and their number varies with the timing of flushes.
+        clients.run_during(|load| faults::inject_all(nodes, load, &mut rng))?;
+        let keys = compare::assert_copies_equal(nodes)?;
+        // Each table file has an open descriptor, and their number varies with the timing of flushes.
         let files = nodes.table_files(SURVIVOR)?;
         let footprint =
             Footprint::of(nodes.cluster.pid(SURVIVOR).unwrap()).without_descriptors(files);
@@ -60,7 +60,7 @@ fn soak(nodes: &mut Nodes) -> io::Result<()> {
             "round {round}, {seconds} s: {keys} equal keys, {footprint} and {files} table files"
         );
         if round >= WARM_UP_ROUNDS {
-            footprint.is_no_larger_than(*baseline.get_or_insert(footprint));
+            footprint.assert_no_growth(*baseline.get_or_insert(footprint));
         }
         assert!(files <= MAX_TABLE_FILES);
         if std::env::var_os("TRILITH_LONG").is_none() || start.elapsed() > LONG_RUN {
@@ -76,7 +76,7 @@ fn soak(nodes: &mut Nodes) -> io::Result<()> {
 
 #[test]
 #[ignore = "takes minutes"]
-fn all_copies_agree_after_every_feature_has_met_every_fault() {
+fn all_copies_agree_after_running_every_feature_under_every_fault() {
     let Some(faketime) = nodes::faketime_library() else {
         return skip("libfaketime is not installed");
     };
@@ -84,12 +84,12 @@ fn all_copies_agree_after_every_feature_has_met_every_fault() {
         return;
     }
     match enter().unwrap() {
-        Place::Done => {}
-        Place::Inside => {
+        NamespaceStatus::Done => {}
+        NamespaceStatus::Inside => {
             // This is a private tmpfs, which disappears with the namespace.
             let mut nodes = Nodes::start(Path::new("/run"), &faketime).unwrap();
             soak(&mut nodes).unwrap();
         }
-        Place::Outside(why) => skip(why),
+        NamespaceStatus::Unavailable(reason) => skip(reason),
     }
 }

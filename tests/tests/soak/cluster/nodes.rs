@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use trilith_tests::cluster::{Machine, await_some};
+use trilith_tests::cluster::{Machine, poll_for};
 use trilith_tests::namespaces::run;
 use trilith_tests::redis::Oracle;
 use trilith_tests::{Client, Cluster, ClusterOptions, RedisServer, ServerOptions};
@@ -13,7 +13,7 @@ use trilith_tests::{Client, Cluster, ClusterOptions, RedisServer, ServerOptions}
 use super::TIMEOUT;
 use crate::archive::live::info;
 use crate::archive::types::replicas::replicate;
-use crate::archive::types::{folder, send};
+use crate::archive::types::{create_dir, send};
 
 /// The node that is never killed or drained, so that a leak has the whole run to show.
 pub const SURVIVOR: usize = 0;
@@ -29,11 +29,11 @@ const LOG_TAIL_LINES: usize = 30;
 
 pub struct Nodes {
     pub cluster: Cluster,
-    /// By the number of the node that each replicates from.
+    /// The Redis replicas, by the number of the node that each replicates from.
     pub redis: BTreeMap<usize, RedisServer>,
     root: PathBuf,
     next_number: usize,
-    /// How far the majority's clocks are ahead.
+    /// The offset of the majority's wall clocks from the real time.
     clock_offset_s: i64,
 }
 
@@ -49,9 +49,9 @@ fn clock_file(root: &Path, node: usize) -> PathBuf {
 }
 
 fn set_clock(root: &Path, node: usize, offset_s: i64) -> io::Result<()> {
-    let draft = root.join("clock");
-    fs::write(&draft, format!("{offset_s:+}\n"))?;
-    fs::rename(draft, clock_file(root, node))
+    let temporary = root.join("clock");
+    fs::write(&temporary, format!("{offset_s:+}\n"))?;
+    fs::rename(temporary, clock_file(root, node))
 }
 
 fn machine(root: &Path, faketime: &Path, node: u16) -> Machine {
@@ -60,7 +60,7 @@ fn machine(root: &Path, faketime: &Path, node: u16) -> Machine {
         host: Ipv4Addr::LOCALHOST.into(),
         port: FIRST_PORT + node,
         announce: None,
-        within: vec![
+        launcher: vec![
             "env".into(),
             format!("TRILITH_SENTINEL_PORT={}", FIRST_SENTINEL_PORT + node),
             // Some leaders serve a lagging follower from their WAL, and the others send a snapshot.
@@ -76,7 +76,7 @@ fn machine(root: &Path, faketime: &Path, node: u16) -> Machine {
 }
 
 fn prepare_machine(root: &Path, node: usize, clock_offset_s: i64) -> io::Result<()> {
-    let disk = folder(root, &format!("node-{node}"))?;
+    let disk = create_dir(root, &format!("node-{node}"))?;
     let disk = disk.display();
     run(&format!("mount -t tmpfs -o size=512m tmpfs {disk}"))?;
     set_clock(root, node, clock_offset_s)
@@ -86,7 +86,7 @@ fn prepare_machine(root: &Path, node: usize, clock_offset_s: i64) -> io::Result<
 fn server_options() -> ServerOptions {
     ServerOptions::default()
         .appendfsync("everysec")
-        .start_limit(TIMEOUT)
+        .start_timeout(TIMEOUT)
         .arguments(["--mode", "standalone", "--memory", "32mb"])
         .arguments(["--max-data", MAX_DATA, "--maxmemory-policy", "volatile-lru"])
         .arguments(["--save", "5", "--archive-retain", "0"])
@@ -112,7 +112,7 @@ impl Nodes {
     }
 
     fn attach_redis(&mut self, node: usize) -> io::Result<()> {
-        let directory = folder(&self.root, &format!("redis-{node}"))?;
+        let directory = create_dir(&self.root, &format!("redis-{node}"))?;
         let redis = Oracle::Redis.start(&directory, &["--repl-diskless-load", "swapdb"])?;
         replicate(&redis, self.cluster.address(node))?;
         self.redis.insert(node, redis);
@@ -129,26 +129,26 @@ impl Nodes {
             let ranges = self.cluster.ranges(*node);
             ranges.is_ok_and(|ranges| ranges[0]["role"] == "master")
         };
-        await_some("a leader", TIMEOUT, || {
+        poll_for("a leader", TIMEOUT, || {
             self.cluster.running().into_iter().find(leads)
         })
     }
 
     pub fn await_ready(&self) -> io::Result<()> {
         for node in self.cluster.running() {
-            await_some(&format!("node {node} being ready"), TIMEOUT, || {
+            poll_for(&format!("node {node} being ready"), TIMEOUT, || {
                 (self.cluster.readiness(node).ok()? == "ready").then_some(())
             })?;
         }
         Ok(())
     }
 
-    /// Waits until another node leads, and returns it.
+    /// Triggers a failover, waits until another node leads, and returns that node.
     pub fn fail_over(&self) -> io::Result<usize> {
         let old = self.leader()?;
         let mut sentinel = Client::connect((Ipv4Addr::LOCALHOST, FIRST_SENTINEL_PORT).into())?;
-        await_some("a failover", TIMEOUT, || {
-            // It is rejected while another is in progress, or no follower has caught up.
+        poll_for("a failover", TIMEOUT, || {
+            // The command is rejected while another failover is in progress, or if no follower has caught up.
             sentinel.call(&["SENTINEL", "FAILOVER", "mymaster"]).ok()?;
             self.leader().ok().filter(|new| *new != old)
         })
@@ -163,15 +163,15 @@ impl Nodes {
 
     pub fn drain_and_remove(&mut self, node: usize) -> io::Result<()> {
         let id = self.cluster.id(node).to_owned();
-        self.operate(&["drain", &id])?;
+        self.run_cluster_tool(&["drain", &id])?;
         self.check_log(node);
         self.redis.remove(&node);
         self.cluster.stop(node)?;
-        self.operate(&["remove", &id, "--yes"])?;
-        run(&format!("umount {}", self.cluster.data(node).display()))
+        self.run_cluster_tool(&["remove", &id, "--yes"])?;
+        run(&format!("umount {}", self.cluster.data_dir(node).display()))
     }
 
-    fn operate(&self, arguments: &[&str]) -> io::Result<()> {
+    fn run_cluster_tool(&self, arguments: &[&str]) -> io::Result<()> {
         let timeout = TIMEOUT.as_secs().to_string();
         let arguments = [arguments, &["--timeout", &timeout]].concat();
         let output = self.cluster.trilith(SURVIVOR, &arguments)?;
@@ -184,16 +184,16 @@ impl Nodes {
         self.cluster.kill(node)
     }
 
-    /// A scrub would repair a replica that diverges, and a restart would hide a crash.
+    /// Asserts that a node's log shows no divergence, panic or corruption, which a scrub or a restart would otherwise hide.
     pub fn check_log(&self, node: usize) {
         let log = self.cluster.output(node);
-        for sign in ["replica differs", "replicas differ", "panicked", "corrupt"] {
-            let line = log.lines().find(|line| line.contains(sign));
+        for symptom in ["replica differs", "replicas differ", "panicked", "corrupt"] {
+            let line = log.lines().find(|line| line.contains(symptom));
             assert_eq!(line, None, "node {node}");
         }
     }
 
-    /// Sets all clocks to this offset from the real time. Nodes notice within two seconds, not all at once.
+    /// Sets all clocks to this offset from the real time. Each node applies it within two seconds, independently.
     pub fn set_clocks(&mut self, offset_s: i64) -> io::Result<()> {
         self.clock_offset_s = offset_s;
         let mut running = self.cluster.running().into_iter();
@@ -205,10 +205,10 @@ impl Nodes {
         set_clock(&self.root, node, self.clock_offset_s + skew_s)
     }
 
-    /// A node would wait up to a minute before it rewrites an AOF that has a gap.
+    /// Rewrites the node's AOF if it has a gap. By itself, the node would wait up to a minute.
     pub fn close_aof_gap(&self, node: usize) -> io::Result<()> {
         let mut client = self.cluster.connect(node)?;
-        await_some("a complete AOF", TIMEOUT, || {
+        poll_for("a complete AOF", TIMEOUT, || {
             if info(&mut client, "aof_gap_since").ok()? == "0" {
                 return Some(());
             }
@@ -216,9 +216,9 @@ impl Nodes {
         })
     }
 
-    /// The number of its SSTables and value files.
+    /// The number of a node's SSTables and value files.
     pub fn table_files(&self, node: usize) -> io::Result<usize> {
-        let files = fs::read_dir(self.cluster.data(node))?.flatten();
+        let files = fs::read_dir(self.cluster.data_dir(node))?.flatten();
         Ok(files
             .filter(|file| file.path().extension() == Some("table".as_ref()))
             .count())
@@ -230,7 +230,7 @@ impl Nodes {
     }
 }
 
-/// The logs disappear with the namespace.
+/// Prints the ends of the logs on a panic, because they disappear with the namespace.
 impl Drop for Nodes {
     fn drop(&mut self) {
         if !std::thread::panicking() {

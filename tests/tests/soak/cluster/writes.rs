@@ -1,11 +1,11 @@
-//! Random pipelines. They share few keys, so that each feature meets the values that the others have left.
+//! Random pipelines. They share a few keys, so that each feature operates on values that the others have written.
 
 use std::io;
 
 use trilith::random::Random;
 use trilith_tests::{Client, Reply};
 
-use crate::archive::types::workload::{NEWER, RARE, WRITES, draw};
+use crate::archive::types::workload::{NEWER_WRITES, RARE_WRITES, WRITES, generate};
 
 pub type Command = Vec<Vec<u8>>;
 
@@ -19,7 +19,7 @@ const EXTRA: &[&str] = &[
     "GET $string", "HGETALL $hash", "LRANGE $list 0 -1", "ZRANGE $zset 0 -1", "DUMP $key", "SCAN 0", "DBSIZE", "RANDOMKEY",
 ];
 
-/// Each of these is followed by `PAIRS` pairs of numbers.
+/// Command prefixes, each of which is followed by `PAIRS` pairs of numbers.
 #[rustfmt::skip]
 const BULK: &[&str] = &[
     "RPUSH $list", "SADD $set", "ZADD $zset", "HSET $hash", "XADD $stream *",
@@ -27,14 +27,14 @@ const BULK: &[&str] = &[
 ];
 const PAIRS: usize = 200;
 
-/// Each node has its own limits. With the first, values of 4 kB are built in steps.
+/// Commands that change one node's collection limits. With the first, values of 4 kB are built incrementally.
 const LIMITS: &[&str] = &[
     "DEBUG COLLECTION-LIMITS 0 64",
     "DEBUG COLLECTION-LIMITS 200 128",
     "DEBUG COLLECTION-LIMITS 4095 1024",
 ];
 
-/// Runs the commands in its arguments, each of which starts with its number of words.
+/// A script that runs the commands in its arguments. Each command is preceded by its argument count.
 const SCRIPT: &str = "
     local replies, at = {}, 1
     while at <= #ARGV do
@@ -61,16 +61,21 @@ const EXPECTED_ERRORS: &[&str] = &[
     "ERR The XGROUP subcommand requires the key",
 ];
 
-/// The cache's keys would take several times `max-data`.
+/// Enough keys that the cache would take several times `max-data`.
 const CACHE_KEYS: u64 = 10_000;
 const MAX_CACHED_BYTES: usize = 12_000;
 
-pub fn words(line: &str) -> Command {
+pub fn split_args(line: &str) -> Command {
     line.split(' ').map(Vec::from).collect()
 }
 
 pub fn as_transaction(commands: Vec<Command>) -> Vec<Command> {
-    [vec![words("MULTI")], commands, vec![words("EXEC")]].concat()
+    [
+        vec![split_args("MULTI")],
+        commands,
+        vec![split_args("EXEC")],
+    ]
+    .concat()
 }
 
 pub fn as_script(commands: Vec<Command>) -> Vec<Command> {
@@ -82,36 +87,36 @@ pub fn as_script(commands: Vec<Command>) -> Vec<Command> {
     vec![eval]
 }
 
-/// Whether the error is one that a fault may cause, and promises that nothing was written.
-pub fn is_unwritten(error: &str) -> bool {
+/// Whether a fault may cause this error, and the error guarantees that nothing was written.
+pub fn is_clean_rejection(error: &str) -> bool {
     let codes = ["TRYAGAIN", "NOREPLICAS", "READONLY", "CLUSTERDOWN"];
     codes.iter().any(|code| error.starts_with(code))
 }
 
-fn draw_any(random: &mut Random) -> Vec<Command> {
-    match random.below(1000) {
-        0 => draw(RARE, random),
+fn random_commands(rng: &mut Random) -> Vec<Command> {
+    match rng.below(1000) {
+        0 => generate(RARE_WRITES, rng),
         1..40 => {
-            let mut commands = draw(BULK, random);
-            commands[0].extend((0..2 * PAIRS).map(|_| random.below(2000).to_string().into()));
+            let mut commands = generate(BULK, rng);
+            commands[0].extend((0..2 * PAIRS).map(|_| rng.below(2000).to_string().into()));
             commands
         }
-        40..250 => draw(EXTRA, random),
-        250..400 => draw(NEWER, random),
-        _ => draw(WRITES, random),
+        40..250 => generate(EXTRA, rng),
+        250..400 => generate(NEWER_WRITES, rng),
+        _ => generate(WRITES, rng),
     }
 }
 
 /// Sends one pipeline of commands, transactions and scripts.
-pub fn mixed(client: &mut Client, random: &mut Random) -> io::Result<()> {
+pub fn send_mixed(client: &mut Client, rng: &mut Random) -> io::Result<()> {
     let mut pipeline = Vec::new();
-    if random.below(50) == 0 {
-        pipeline = draw(LIMITS, random);
+    if rng.below(50) == 0 {
+        pipeline = generate(LIMITS, rng);
     }
-    for _ in 0..=random.below(6) {
-        let commands = Vec::from_iter((0..=random.below(6)).flat_map(|_| draw_any(random)));
-        pipeline.extend(match random.below(6) {
-            _ if commands.contains(&words("MULTI")) => commands,
+    for _ in 0..=rng.below(6) {
+        let commands = Vec::from_iter((0..=rng.below(6)).flat_map(|_| random_commands(rng)));
+        pipeline.extend(match rng.below(6) {
+            _ if commands.contains(&split_args("MULTI")) => commands,
             0 => as_transaction(commands),
             1 => as_script(commands),
             2 => as_transaction(as_script(commands)),
@@ -122,25 +127,29 @@ pub fn mixed(client: &mut Client, random: &mut Random) -> io::Result<()> {
 }
 
 /// Reads and replaces a key with a TTL, which keeps the nodes evicting.
-pub fn cache(client: &mut Client, random: &mut Random) -> io::Result<()> {
-    send(client, &cache_commands(random))
+pub fn send_cache_update(client: &mut Client, rng: &mut Random) -> io::Result<()> {
+    send(client, &cache_commands(rng))
 }
 
 /// Writes more than `max-data`.
-pub fn fill_cache(client: &mut Client, random: &mut Random) -> io::Result<()> {
+pub fn fill_cache(client: &mut Client, rng: &mut Random) -> io::Result<()> {
     for _ in 0..CACHE_KEYS / 40 {
-        let pipeline = Vec::from_iter((0..10).flat_map(|_| cache_commands(random)));
+        let pipeline = Vec::from_iter((0..10).flat_map(|_| cache_commands(rng)));
         send(client, &pipeline)?;
     }
     Ok(())
 }
 
-fn cache_commands(random: &mut Random) -> [Command; 3] {
-    let key = random.below(CACHE_KEYS);
-    let mut set = words(&format!("SETEX cached:{key} 90000"));
-    let length = random.index(MAX_CACHED_BYTES);
-    set.push((0..length).map(|_| b'a' + random.below(26) as u8).collect());
-    [words("SELECT 2"), words(&format!("GET cached:{key}")), set]
+fn cache_commands(rng: &mut Random) -> [Command; 3] {
+    let key = rng.below(CACHE_KEYS);
+    let mut set = split_args(&format!("SETEX cached:{key} 90000"));
+    let length = rng.index(MAX_CACHED_BYTES);
+    set.push((0..length).map(|_| b'a' + rng.below(26) as u8).collect());
+    [
+        split_args("SELECT 2"),
+        split_args(&format!("GET cached:{key}")),
+        set,
+    ]
 }
 
 fn send(client: &mut Client, pipeline: &[Command]) -> io::Result<()> {
@@ -156,7 +165,7 @@ fn check_errors(command: &Command, reply: &Reply) {
         Reply::Error(error) => {
             let is_expected = EXPECTED_ERRORS.iter().any(|text| error.starts_with(text));
             let name = command[0].escape_ascii();
-            let is_fault = is_unwritten(error) || error.starts_with("UNKNOWN");
+            let is_fault = is_clean_rejection(error) || error.starts_with("UNKNOWN");
             assert!(is_expected || is_fault, "{name}: {error}");
         }
         _ => {}

@@ -1,9 +1,9 @@
-//! The engine's model test and the contract of its storage, over the storages of a page and of Node.
+//! Runs the engine's model test and storage contract tests on the browser and Node.js storage backends.
 #![cfg(target_arch = "wasm32")]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a panic is a test failure")]
 
 mod contract;
-mod draw;
+mod generate;
 #[path = "../../../../engine/tests/store/support/model/mod.rs"]
 mod model;
 
@@ -16,23 +16,23 @@ use trilith::{Runtime as _, Sync};
 use trilith_web::{FileHost, HostFiles, IndexedDb, WebRuntime, WebStorage};
 use wasm_bindgen::prelude::*;
 
-/// Where stores of a name lie: databases, or what a function makes a host of files for.
+/// Creates storage backends by store name: in IndexedDB, or on the file host that `files` returns.
 #[derive(Clone)]
-struct Homes {
+struct StorageFactory {
     prefix: String,
     files: Option<Function>,
 }
 
-impl Homes {
+impl StorageFactory {
     fn storage(&self, name: &str) -> WebStorage {
         let name = self.name(name);
         match &self.files {
-            Some(make) => {
-                let host = make.call1(&JsValue::UNDEFINED, &name.into()).unwrap();
+            Some(make_host) => {
+                let host = make_host.call1(&JsValue::UNDEFINED, &name.into()).unwrap();
                 let host = host.unchecked_into::<FileHost>();
                 WebStorage::Files(HostFiles::new(host, &Array::new()))
             }
-            // A cache of two rows: most reads are of the database.
+            // A cache of two rows, so that most reads reach the database.
             None => WebStorage::IndexedDb(IndexedDb::new(
                 name,
                 64 << 10,
@@ -48,19 +48,19 @@ impl Homes {
     }
 }
 
-struct Page {
-    homes: Homes,
-    /// What the process that runs now has open.
+struct WebWorld {
+    factory: StorageFactory,
+    /// The storage that the current simulated process has open.
     open: RefCell<Option<WebStorage>>,
-    copies: u32,
+    checkpoint_count: u32,
 }
 
-impl World for Page {
+impl World for WebWorld {
     type Storage = WebStorage;
     type Runtime = WebRuntime;
 
     fn storage(&self) -> WebStorage {
-        let storage = self.homes.storage("store");
+        let storage = self.factory.storage("store");
         *self.open.borrow_mut() = Some(storage.clone());
         storage
     }
@@ -76,9 +76,9 @@ impl World for Page {
     }
 
     fn checkpoint_target(&mut self) -> (String, WebStorage) {
-        self.copies += 1;
-        let name = format!("copy {}", self.copies);
-        (self.homes.name(&name), self.homes.storage(&name))
+        self.checkpoint_count += 1;
+        let name = format!("copy {}", self.checkpoint_count);
+        (self.factory.name(&name), self.factory.storage(&name))
     }
 
     async fn advance_time(&self, time: Duration) {
@@ -86,7 +86,7 @@ impl World for Page {
     }
 }
 
-/// Takes a store and a map through the same steps, drawn from `seed`. Tells what was met on the way.
+/// Applies the same operations, generated from `seed`, to a store and a reference map. Returns coverage statistics.
 #[wasm_bindgen(js_name = runModel)]
 pub async fn run_model(
     prefix: String,
@@ -95,27 +95,27 @@ pub async fn run_model(
     steps: u32,
     always: bool,
 ) -> String {
-    let world = Page {
-        homes: Homes { prefix, files },
+    let world = WebWorld {
+        factory: StorageFactory { prefix, files },
         open: RefCell::default(),
-        copies: 0,
+        checkpoint_count: 0,
     };
     let sync = if always {
         Sync::Always
     } else {
         Sync::EverySecond
     };
-    let met = model::run(world, sync, &draw::steps(seed, steps)).await;
-    format!("{met:?}")
+    let coverage = model::run(world, sync, &generate::operations(seed, steps)).await;
+    format!("{coverage:?}")
 }
 
-/// Holds a storage to what the engine is promised. Panics where it is not so.
+/// Checks a storage backend against the `Storage` contract. Panics on a violation.
 #[wasm_bindgen(js_name = runContract)]
 pub async fn run_contract(prefix: String, files: Option<Function>) {
-    contract::run(&Homes { prefix, files }).await;
+    contract::run(&StorageFactory { prefix, files }).await;
 }
 
-/// Ends the instance, as a bug would.
+/// Panics to abort the WebAssembly instance, as a bug would.
 #[wasm_bindgen(js_name = panicNow)]
 pub fn panic_now() {
     panic!("on purpose");

@@ -1,4 +1,4 @@
-//! Appends to one file: a buffer, one write for all tasks that wait for it, and one sync for all that wait for that.
+//! Buffered appends to one file, with group commit: waiting tasks share one write and one sync.
 //!
 //! After a failed write nothing more is written, and after a failed sync nothing is synced: the file may then differ
 //! from what was written.
@@ -11,16 +11,16 @@ use std::task::{Context, Poll, Waker};
 use trilith::{Durability, Error, ErrorKind, Result, Writer};
 
 use super::file::HostFile;
-use super::host::{failure, settled};
+use super::host::{host_error, resolve};
 
-/// A buffer this full is written on append.
-const BUFFER_FULL: usize = 1 << 20;
+/// An append that fills the buffer to this size writes it out.
+const MAX_BUFFER_BYTES: usize = 1 << 20;
 
 /// Appends to one object. See [`trilith::Writer`].
-pub struct HostWriter(Rc<Appended>);
+pub struct HostWriter(Rc<Appender>);
 
 /// The state that a writer shares with the tasks that wait on it.
-pub(super) struct Appended {
+pub(super) struct Appender {
     file: Rc<HostFile>,
     state: RefCell<State>,
     is_name_synced: Cell<bool>,
@@ -30,34 +30,34 @@ struct State {
     pending: Vec<u8>,
     end: u64,
     synced: u64,
-    wanted_synced: u64,
+    sync_target: u64,
     is_syncing: bool,
     waiting: Vec<Waker>,
-    write_failed: Option<Error>,
-    sync_failed: Option<Error>,
+    write_error: Option<Error>,
+    sync_error: Option<Error>,
 }
 
 impl HostWriter {
-    /// Continues after the first `len` bytes, which are synced.
+    /// Creates a writer that appends after the first `len` bytes, which are already synced.
     pub(super) fn new(file: Rc<HostFile>, len: u64) -> Self {
         file.written.set(len);
-        Self(Rc::new(Appended {
+        Self(Rc::new(Appender {
             file,
             state: RefCell::new(State {
                 pending: Vec::new(),
                 end: len,
                 synced: len,
-                wanted_synced: 0,
+                sync_target: 0,
                 is_syncing: false,
                 waiting: Vec::new(),
-                write_failed: None,
-                sync_failed: None,
+                write_error: None,
+                sync_error: None,
             }),
             is_name_synced: Cell::new(len > 0),
         }))
     }
 
-    pub(super) fn shared(&self) -> &Rc<Appended> {
+    pub(super) fn shared(&self) -> &Rc<Appender> {
         &self.0
     }
 }
@@ -65,12 +65,12 @@ impl HostWriter {
 impl Writer for HostWriter {
     fn append(&mut self, bytes: &[u8]) -> Result<u64> {
         let state = &mut *self.0.state.borrow_mut();
-        if let Some(error) = state.write_failed.as_ref().or(state.sync_failed.as_ref()) {
+        if let Some(error) = state.write_error.as_ref().or(state.sync_error.as_ref()) {
             return Err(error.clone());
         }
         state.pending.extend_from_slice(bytes);
         state.end += bytes.len() as u64;
-        if state.pending.len() >= BUFFER_FULL {
+        if state.pending.len() >= MAX_BUFFER_BYTES {
             self.0.write_out(state)?;
         }
         Ok(state.end)
@@ -78,19 +78,19 @@ impl Writer for HostWriter {
 
     #[allow(
         refining_impl_trait,
-        reason = "the enum of all storages names the future"
+        reason = "`WebWriter` needs the concrete future type"
     )]
-    fn settle(&self, upto: u64, to: Durability) -> Settle {
-        Settle {
-            appended: self.0.clone(),
-            upto,
-            to,
+    fn settle(&self, offset: u64, durability: Durability) -> DurabilityFuture {
+        DurabilityFuture {
+            appender: self.0.clone(),
+            offset,
+            durability,
         }
     }
 }
 
-impl Appended {
-    /// Ends this writer: the object has another one, or none any more.
+impl Appender {
+    /// Invalidates this writer, because its object was reopened, replaced or removed.
     pub(super) fn retire(&self) {
         let error = Error::new(
             ErrorKind::Closed,
@@ -100,7 +100,7 @@ impl Appended {
         let waiting = {
             let state = &mut *self.state.borrow_mut();
             state
-                .write_failed
+                .write_error
                 .get_or_insert(error.on(self.file.object()));
             std::mem::take(&mut state.waiting)
         };
@@ -108,15 +108,15 @@ impl Appended {
     }
 
     fn write_out(&self, state: &mut State) -> Result<()> {
-        if let Some(error) = &state.write_failed {
+        if let Some(error) = &state.write_error {
             return Err(error.clone());
         }
         let at = self.file.written.get();
         if let Err(thrown) = self.file.write(at, &state.pending) {
-            // A prefix may stay behind; replay recognises it, and resuming cuts it off.
+            // A partial write may remain. Replay detects the torn tail, and `resume` truncates it.
             let _ = self.file.truncate(at);
-            let error = failure("writing", &thrown).on(self.file.object()).at(at);
-            state.write_failed = Some(error.clone());
+            let error = host_error("writing", &thrown).on(self.file.object()).at(at);
+            state.write_error = Some(error.clone());
             return Err(error);
         }
         self.file.written.set(at + state.pending.len() as u64);
@@ -131,22 +131,22 @@ impl Appended {
         }
     }
 
-    /// Syncs until every waiting task has what it needs.
+    /// Syncs repeatedly until `sync_target` is durable or a sync fails.
     async fn sync(&self) {
         loop {
-            let upto = self.file.written.get();
+            let written = self.file.written.get();
             let synced = self.sync_once().await;
             let (waiting, is_done) = {
                 let state = &mut *self.state.borrow_mut();
                 match synced {
-                    Ok(()) => state.synced = state.synced.max(upto),
+                    Ok(()) => state.synced = state.synced.max(written),
                     Err(error) => {
-                        // Even if only space was missing, the sync has failed: freeing some does not repair this file.
+                        // A failed sync is fatal even if the disk was only full: freeing space does not repair this file.
                         let error = error.on(self.file.object()).at(state.synced);
-                        state.sync_failed = Some(error.into_kind(ErrorKind::Failed));
+                        state.sync_error = Some(error.into_kind(ErrorKind::Failed));
                     }
                 }
-                let is_done = state.sync_failed.is_some() || state.wanted_synced <= state.synced;
+                let is_done = state.sync_error.is_some() || state.sync_target <= state.synced;
                 state.is_syncing = !is_done;
                 (std::mem::take(&mut state.waiting), is_done)
             };
@@ -158,9 +158,9 @@ impl Appended {
     }
 
     async fn sync_once(&self) -> Result<()> {
-        let fail = |thrown| failure("syncing", &thrown);
+        let fail = |thrown| host_error("syncing", &thrown);
         if !self.is_name_synced.get() {
-            settled(self.file.host().sync_name(&self.file.name()))
+            resolve(self.file.host().sync_name(&self.file.name()))
                 .await
                 .map_err(fail)?;
             self.is_name_synced.set(true);
@@ -169,43 +169,43 @@ impl Appended {
     }
 }
 
-/// The wait for some bytes to reach a durability.
-pub struct Settle {
-    appended: Rc<Appended>,
-    upto: u64,
-    to: Durability,
+/// A future that completes when the bytes up to an offset have reached a durability level.
+pub struct DurabilityFuture {
+    appender: Rc<Appender>,
+    offset: u64,
+    durability: Durability,
 }
 
-impl Future for Settle {
+impl Future for DurabilityFuture {
     type Output = Result<()>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         let this = &*self;
-        let state = &mut *this.appended.state.borrow_mut();
-        let file = &this.appended.file;
-        if state.synced >= this.upto {
+        let state = &mut *this.appender.state.borrow_mut();
+        let file = &this.appender.file;
+        if state.synced >= this.offset {
             return Poll::Ready(Ok(()));
         }
-        if let Some(error) = &state.sync_failed {
+        if let Some(error) = &state.sync_error {
             return Poll::Ready(Err(error.clone()));
         }
-        if this.upto > state.end {
-            let detail = format!("offset {} is beyond the end at {}", this.upto, state.end);
+        if this.offset > state.end {
+            let detail = format!("offset {} is beyond the end at {}", this.offset, state.end);
             let error = Error::new(ErrorKind::Invalid, "syncing", detail);
             return Poll::Ready(Err(error.on(file.object())));
         }
-        if file.written.get() < this.upto
-            && let Err(error) = this.appended.write_out(state)
+        if file.written.get() < this.offset
+            && let Err(error) = this.appender.write_out(state)
         {
             return Poll::Ready(Err(error));
         }
-        if this.to == Durability::Written {
+        if this.durability == Durability::Written {
             return Poll::Ready(Ok(()));
         }
-        if let Some(error) = &state.write_failed {
+        if let Some(error) = &state.write_error {
             return Poll::Ready(Err(error.clone()));
         }
-        state.wanted_synced = state.wanted_synced.max(this.upto);
+        state.sync_target = state.sync_target.max(this.offset);
         if !state
             .waiting
             .iter()
@@ -213,7 +213,7 @@ impl Future for Settle {
         {
             state.waiting.push(context.waker().clone());
         }
-        this.appended.begin_sync(state);
+        this.appender.begin_sync(state);
         Poll::Pending
     }
 }

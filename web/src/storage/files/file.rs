@@ -6,16 +6,16 @@ use bytes::Bytes;
 use trilith::{Error, ErrorKind, Object, Reader, Result};
 use wasm_bindgen::prelude::*;
 
-use super::host::{FileHost, failure, settled};
+use super::host::{FileHost, host_error, resolve};
 use super::names::name_of;
 use std::rc::Rc;
 
-/// A handle, closed with its last user.
+/// A file handle, closed when its last user drops it.
 pub(super) struct HostFile {
     host: FileHost,
     handle: JsValue,
     object: RefCell<Object>,
-    /// Bytes that were handed to the host. Outlives the handle.
+    /// The number of bytes passed to the host. Outlives the handle.
     pub(super) written: Rc<Cell<u64>>,
     abandoned: Rc<Cell<bool>>,
 }
@@ -53,7 +53,7 @@ impl HostFile {
         *self.object.borrow_mut() = to;
     }
 
-    fn check(&self) -> Result<(), JsValue> {
+    fn check_open(&self) -> Result<(), JsValue> {
         match self.abandoned.get() {
             true => Err(js_sys::Error::new("the storage has been released").into()),
             false => Ok(()),
@@ -61,18 +61,18 @@ impl HostFile {
     }
 
     pub(super) fn write(&self, at: u64, bytes: &[u8]) -> Result<(), JsValue> {
-        self.check()?;
+        self.check_open()?;
         self.host.write(&self.handle, at as f64, bytes)
     }
 
     pub(super) fn truncate(&self, len: u64) -> Result<(), JsValue> {
-        self.check()?;
+        self.check_open()?;
         self.host.truncate(&self.handle, len as f64)
     }
 
     pub(super) async fn sync(&self) -> Result<(), JsValue> {
-        self.check()?;
-        settled(self.host.sync(&self.handle)).await.map(drop)
+        self.check_open()?;
+        resolve(self.host.sync(&self.handle)).await.map(drop)
     }
 }
 
@@ -97,28 +97,28 @@ impl HostReader {
         Self { file, len }
     }
 
-    /// The bytes: files are read synchronously.
+    /// Reads `len` bytes at `offset`, synchronously.
     pub(crate) fn read(&self, offset: u64, len: u32) -> Result<Bytes> {
-        const DOING: &str = "reading";
+        const OPERATION: &str = "reading";
         let fail = |error: Error| error.on(self.file.object()).at(offset);
         let end = offset.checked_add(u64::from(len));
         if end.is_none_or(|end| end > self.len) {
             let detail = format!("cannot read {len} bytes: the file ends at {}", self.len);
-            return Err(fail(Error::corrupt(DOING, detail)));
+            return Err(fail(Error::corrupt(OPERATION, detail)));
         }
         if self.file.abandoned.get() {
             return Err(fail(Error::new(
                 ErrorKind::Closed,
-                DOING,
+                OPERATION,
                 "the storage has been released",
             )));
         }
         let host = &self.file.host;
         let bytes = host.read(&self.file.handle, offset as f64, len);
-        let bytes = bytes.map_err(|thrown| fail(failure(DOING, &thrown)))?;
+        let bytes = bytes.map_err(|thrown| fail(host_error(OPERATION, &thrown)))?;
         if bytes.length() != len {
             let detail = format!("short read: got {} of {len} bytes", bytes.length());
-            return Err(fail(Error::corrupt(DOING, detail)));
+            return Err(fail(Error::corrupt(OPERATION, detail)));
         }
         Ok(bytes.to_vec().into())
     }

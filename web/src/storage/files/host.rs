@@ -1,4 +1,4 @@
-//! The host of the files: a JavaScript object, so that the module itself imports nothing from Node.
+//! Bindings to `FileHost`, a JavaScript object that provides file I/O, so that the module itself imports nothing from Node.
 
 use js_sys::{Array, Uint8Array};
 use trilith::{Error, ErrorKind};
@@ -111,21 +111,21 @@ extern "C" {
     pub(super) fn release(this: &FileHost) -> Result<(), JsValue>;
 }
 
-/// A method's result, or what its promise resolves to.
-pub(super) async fn settled(returned: Result<JsValue, JsValue>) -> Result<JsValue, JsValue> {
+/// Awaits a host method's result if it is a promise.
+pub(super) async fn resolve(returned: Result<JsValue, JsValue>) -> Result<JsValue, JsValue> {
     match returned?.dyn_into::<js_sys::Promise>() {
         Ok(promise) => JsFuture::from(promise).await,
         Err(value) => Ok(value),
     }
 }
 
-/// The engine's error for a value that was thrown while `doing` something.
-pub(super) fn failure(doing: &'static str, thrown: &JsValue) -> Error {
+/// Converts a JavaScript exception thrown during `operation` to an engine error.
+pub(super) fn host_error(operation: &'static str, thrown: &JsValue) -> Error {
     let text = |name| property(thrown, name).as_string().unwrap_or_default();
     let (code, message) = (text("code"), text("message"));
-    let doing = match code.as_str() {
-        "EBLOCKED" => crate::storage::doing::REFUSED,
-        _ => doing,
+    let operation = match code.as_str() {
+        "EBLOCKED" => crate::storage::operation::REJECTED,
+        _ => operation,
     };
     let kind = match code.as_str() {
         "ENOSPC" | "EDQUOT" | "EFBIG" => ErrorKind::Full,
@@ -134,11 +134,11 @@ pub(super) fn failure(doing: &'static str, thrown: &JsValue) -> Error {
         "lost" => ErrorKind::Lost,
         _ => ErrorKind::Failed,
     };
-    Error::new(kind, doing, message)
+    Error::new(kind, operation, message)
 }
 
-/// The list from [`FileHost::load`], as names and lengths.
-pub(super) fn listed(contents: &JsValue) -> Vec<(String, u64)> {
+/// Returns the file names and lengths in the result of [`FileHost::load`].
+pub(super) fn file_list(contents: &JsValue) -> Vec<(String, u64)> {
     let files = property(contents, "files").dyn_into::<Array>();
     let files = files.unwrap_or_default();
     let length = |at| files.get(at).as_f64().unwrap_or_default() as u64;

@@ -14,18 +14,18 @@ use js_sys::{Array, Uint8Array};
 use trilith::{Contents, Error, ErrorKind, Object, Result, Storage as _, Writer as _};
 use wasm_bindgen::prelude::*;
 
-pub use append::{HostWriter, Settle};
+pub use append::{DurabilityFuture, HostWriter};
 pub use file::HostReader;
 pub use host::FileHost;
 
-use super::table::Table;
+use super::vec_map::VecMap;
 use crate::host::property;
-use append::Appended;
+use append::Appender;
 use file::HostFile;
-use host::{failure, listed, settled};
+use host::{file_list, host_error, resolve};
 use names::{name_of, object_of};
 
-/// The storage in one directory. See [`trilith::Storage`]; clones share it.
+/// A [`trilith::Storage`] in one directory. Clones share the same state.
 #[derive(Clone)]
 pub struct HostFiles(Rc<Shared>);
 
@@ -33,21 +33,21 @@ struct Shared {
     host: FileHost,
     loaded: Cell<bool>,
     abandoned: Rc<Cell<bool>>,
-    objects: RefCell<Table<Object, Rc<Entry>>>,
+    objects: RefCell<VecMap<Object, Rc<Entry>>>,
 }
 
-/// An existing object.
+/// The state of one stored object.
 #[derive(Default)]
 struct Entry {
     len: Rc<Cell<u64>>,
-    /// The open file, as long as it is in use.
+    /// The open file, while a reader or writer uses it.
     file: RefCell<Weak<HostFile>>,
-    /// The writer, as long as there is one.
-    writer: RefCell<Weak<Appended>>,
+    /// The current writer, if any.
+    writer: RefCell<Weak<Appender>>,
 }
 
 impl Entry {
-    /// Ends the object's writer.
+    /// Invalidates the object's writer, if any.
     fn retire(&self) {
         if let Some(writer) = self.writer.take().upgrade() {
             writer.retire();
@@ -64,7 +64,7 @@ impl Drop for Shared {
 }
 
 impl HostFiles {
-    /// The storage behind `host`. A function that releases it is added to `releases`.
+    /// Creates a storage on `host`, and appends the host's `release` function to `releases`.
     pub fn new(host: FileHost, releases: &Array) -> Self {
         if let Some(release) = property(&host, "release").dyn_ref::<js_sys::Function>() {
             releases.push(&release.bind0(&host));
@@ -96,7 +96,7 @@ impl HostFiles {
         self.0.objects.borrow().get(object).cloned()
     }
 
-    fn keep(&self, handle: JsValue, object: Object, entry: &Entry) -> Rc<HostFile> {
+    fn register_file(&self, handle: JsValue, object: Object, entry: &Entry) -> Rc<HostFile> {
         let (host, abandoned) = (self.0.host.clone(), self.0.abandoned.clone());
         let file = Rc::new(HostFile::new(
             host,
@@ -109,29 +109,29 @@ impl HostFiles {
         file
     }
 
-    /// The object's file, which is opened if it is not open yet.
+    /// Returns the object's file, opening it if necessary.
     async fn file(
         &self,
         object: &Object,
-        doing: &'static str,
+        operation: &'static str,
     ) -> Result<(Rc<HostFile>, Rc<Entry>)> {
         let Some(entry) = self.entry(object) else {
             let detail = "no such file";
-            return Err(Error::new(ErrorKind::Missing, doing, detail).on(object.clone()));
+            return Err(Error::new(ErrorKind::Missing, operation, detail).on(object.clone()));
         };
         let open = entry.file.borrow().upgrade();
         if let Some(file) = open {
             return Ok((file, entry));
         }
-        let handle = settled(self.0.host.open(&name_of(object))).await;
-        let handle = handle.map_err(|thrown| failure(doing, &thrown).on(object.clone()))?;
+        let handle = resolve(self.0.host.open(&name_of(object))).await;
+        let handle = handle.map_err(|thrown| host_error(operation, &thrown).on(object.clone()))?;
         // Another task may have opened it meanwhile.
         let open = entry.file.borrow().upgrade();
         if let Some(file) = open {
             let _ = self.0.host.close(&handle);
             return Ok((file, entry));
         }
-        Ok((self.keep(handle, object.clone(), &entry), entry))
+        Ok((self.register_file(handle, object.clone(), &entry), entry))
     }
 
     fn writer(&self, file: Rc<HostFile>, entry: &Entry, len: u64) -> HostWriter {
@@ -141,17 +141,21 @@ impl HostFiles {
     }
 
     pub(super) async fn load(&self) -> Result<Contents> {
-        const DOING: &str = "opening the store";
+        const OPERATION: &str = "opening the store";
         if self.0.loaded.get() {
-            return Err(Error::new(ErrorKind::Locked, DOING, "it is already open"));
+            return Err(Error::new(
+                ErrorKind::Locked,
+                OPERATION,
+                "it is already open",
+            ));
         }
-        let found = settled(self.0.host.load()).await;
-        let found = found.map_err(|thrown| failure(DOING, &thrown))?;
+        let contents = resolve(self.0.host.load()).await;
+        let contents = contents.map_err(|thrown| host_error(OPERATION, &thrown))?;
         self.0.loaded.set(true);
-        let meta = property(&found, "meta").dyn_into::<Uint8Array>().ok();
-        let boot = property(&found, "boot").as_string();
+        let meta = property(&contents, "meta").dyn_into::<Uint8Array>().ok();
+        let boot = property(&contents, "boot").as_string();
         let mut objects = self.0.objects.borrow_mut();
-        for (name, len) in listed(&found) {
+        for (name, len) in file_list(&contents) {
             if let Some(object) = object_of(&name) {
                 let entry = Rc::new(Entry::default());
                 entry.len.set(len);
@@ -170,47 +174,49 @@ impl HostFiles {
 
     pub(super) async fn commit(&self, meta: Bytes) -> Result<()> {
         self.check_loaded()?;
-        let done = settled(self.0.host.commit(&Uint8Array::from(&meta[..]))).await;
-        done.map(drop)
-            .map_err(|thrown| failure("writing the manifest", &thrown))
+        let result = resolve(self.0.host.commit(&Uint8Array::from(&meta[..]))).await;
+        result
+            .map(drop)
+            .map_err(|thrown| host_error("writing the manifest", &thrown))
     }
 
     pub(super) async fn create(&self, object: Object) -> Result<HostWriter> {
         self.check_loaded()?;
         object.check_name()?;
-        if let Some(before) = self.entry(&object) {
-            before.retire();
+        if let Some(previous) = self.entry(&object) {
+            previous.retire();
         }
-        let handle = settled(self.0.host.create(&name_of(&object))).await;
+        let handle = resolve(self.0.host.create(&name_of(&object))).await;
         let handle =
-            handle.map_err(|thrown| failure("creating the file", &thrown).on(object.clone()))?;
+            handle.map_err(|thrown| host_error("creating the file", &thrown).on(object.clone()))?;
         let entry = Rc::new(Entry::default());
         self.0
             .objects
             .borrow_mut()
             .insert(object.clone(), entry.clone());
-        let file = self.keep(handle, object, &entry);
+        let file = self.register_file(handle, object, &entry);
         Ok(self.writer(file, &entry, 0))
     }
 
-    pub(super) async fn resume(&self, object: Object, cut_at: u64) -> Result<HostWriter> {
-        const DOING: &str = "reopening the file";
+    pub(super) async fn resume(&self, object: Object, truncate_at: u64) -> Result<HostWriter> {
+        const OPERATION: &str = "reopening the file";
         self.check_loaded()?;
-        let (file, entry) = self.file(&object, DOING).await?;
+        let (file, entry) = self.file(&object, OPERATION).await?;
         entry.retire();
         let len = file.written.get();
-        if len < cut_at {
-            let detail = format!("file is truncated: {len} bytes, expected {cut_at}");
-            return Err(Error::corrupt(DOING, detail).on(object).at(len));
+        if len < truncate_at {
+            let detail = format!("file is truncated: {len} bytes, expected {truncate_at}");
+            return Err(Error::corrupt(OPERATION, detail).on(object).at(len));
         }
-        let fail = |thrown: JsValue| failure(DOING, &thrown).on(object.clone());
-        file.truncate(cut_at).map_err(fail)?;
-        // The whole file, not the cut alone: what an earlier process only wrote counts as synced now.
+        let fail = |thrown: JsValue| host_error(OPERATION, &thrown).on(object.clone());
+        file.truncate(truncate_at).map_err(fail)?;
+        // Sync the whole file, not only the truncation: bytes that an earlier process left unsynced count as synced from
+        // now on.
         file.sync().await.map_err(fail)?;
-        settled(self.0.host.sync_name(&file.name()))
+        resolve(self.0.host.sync_name(&file.name()))
             .await
             .map_err(fail)?;
-        Ok(self.writer(file, &entry, cut_at))
+        Ok(self.writer(file, &entry, truncate_at))
     }
 
     pub(super) async fn open(&self, object: &Object) -> Result<HostReader> {
@@ -221,11 +227,11 @@ impl HostFiles {
     pub(super) async fn replace(&self, from: Object, to: Object) -> Result<()> {
         self.check_loaded()?;
         to.check_name()?;
-        if let Some(before) = self.entry(&to) {
-            before.retire();
+        if let Some(previous) = self.entry(&to) {
+            previous.retire();
         }
-        let done = settled(self.0.host.rename(&name_of(&from), &name_of(&to))).await;
-        done.map_err(|thrown| failure("renaming the file", &thrown).on(from.clone()))?;
+        let result = resolve(self.0.host.rename(&name_of(&from), &name_of(&to))).await;
+        result.map_err(|thrown| host_error("renaming the file", &thrown).on(from.clone()))?;
         let mut objects = self.0.objects.borrow_mut();
         if let Some(entry) = objects.remove(&from) {
             if let Some(file) = entry.file.borrow().upgrade() {
@@ -243,9 +249,9 @@ impl HostFiles {
                 continue;
             };
             entry.retire();
-            match settled(self.0.host.remove(&name_of(&object))).await {
-                Err(thrown) if failure("", &thrown).kind() != ErrorKind::Missing => {
-                    return Err(failure("removing the file", &thrown).on(object));
+            match resolve(self.0.host.remove(&name_of(&object))).await {
+                Err(thrown) if host_error("", &thrown).kind() != ErrorKind::Missing => {
+                    return Err(host_error("removing the file", &thrown).on(object));
                 }
                 _ => {}
             }
@@ -258,33 +264,33 @@ impl HostFiles {
         bytes.unwrap_or_default() as u64
     }
 
-    pub(super) async fn room(&self) -> Result<Option<u64>> {
-        let room = settled(self.0.host.room()).await;
-        let room = room.map_err(|thrown| failure("checking free space", &thrown))?;
-        Ok(room.as_f64().map(|room| room as u64))
+    pub(super) async fn free_space(&self) -> Result<Option<u64>> {
+        let free_space = resolve(self.0.host.room()).await;
+        let free_space = free_space.map_err(|thrown| host_error("checking free space", &thrown))?;
+        Ok(free_space.as_f64().map(|free_space| free_space as u64))
     }
 
-    /// Copies everything to another directory, whose blob is written last.
+    /// Copies the objects to another directory, and writes its manifest last.
     pub(super) async fn checkpoint(
         &self,
         to: String,
         objects: Vec<(Object, u64)>,
         meta: Bytes,
     ) -> Result<()> {
-        const DOING: &str = "creating a checkpoint";
-        const PIECE_BYTES: u64 = 1 << 20;
+        const OPERATION: &str = "creating a checkpoint";
+        const COPY_BUFFER_BYTES: u64 = 1 << 20;
         let host = self.0.host.beside(&to);
         let copy = Self::new(
-            host.map_err(|thrown| failure(DOING, &thrown))?,
+            host.map_err(|thrown| host_error(OPERATION, &thrown))?,
             &Array::new(),
         );
-        let there = copy.load().await?;
-        if there.meta.is_some() {
+        let existing = copy.load().await?;
+        if existing.meta.is_some() {
             let detail = format!("{to:?} already contains a store");
-            return Err(Error::new(ErrorKind::Invalid, DOING, detail));
+            return Err(Error::new(ErrorKind::Invalid, OPERATION, detail));
         }
         copy.remove(
-            there
+            existing
                 .objects
                 .into_iter()
                 .map(|(object, _)| object)
@@ -298,9 +304,9 @@ impl HostFiles {
                 .await?;
             let mut at = 0;
             while at < len {
-                let piece = (len - at).min(PIECE_BYTES);
-                writer.append(&reader.read(at, piece as u32)?)?;
-                at += piece;
+                let count = (len - at).min(COPY_BUFFER_BYTES);
+                writer.append(&reader.read(at, count as u32)?)?;
+                at += count;
             }
             writer.settle(len, trilith::Durability::Synced).await?;
         }

@@ -1,10 +1,9 @@
-//! The names of objects' files: the same as in the native storage, so that each can open the other's stores.
+//! File names of objects. They match the native storage's, so that each can open the other's stores.
 
 use trilith::Object;
 
 const ARCHIVE: &str = "archive/";
 
-/// The name of the file for `object`.
 pub(super) fn name_of(object: &Object) -> String {
     match object {
         Object::Table(id) => format!("{id:06}.table"),
@@ -13,7 +12,7 @@ pub(super) fn name_of(object: &Object) -> String {
     }
 }
 
-/// The object in the file `name`; `None` for a file that is not the store's.
+/// Parses a file name. Returns `None` for a file that does not belong to the store.
 pub(super) fn object_of(name: &str) -> Option<Object> {
     if let Some(name) = name.strip_prefix(ARCHIVE) {
         let object = Object::Archive(name.into());

@@ -1,4 +1,4 @@
-//! Copies the store to a second database, whose meta blob is written last.
+//! Checkpoints: copies the store to a second database, and writes its manifest last.
 
 use bytes::Bytes;
 use js_sys::Uint8Array;
@@ -7,13 +7,12 @@ use wasm_bindgen::JsValue;
 
 use super::queue::Request;
 use super::read::RowReader;
-use super::rows::ROW_BYTES;
+use super::rows::MAX_ROW_BYTES;
 use super::transaction::Mode;
 use super::{IndexedDb, name_of};
 
-const DOING: &str = "creating a checkpoint";
-/// Rows that are copied with one transaction.
-const ROWS_AT_ONCE: usize = 16;
+const OPERATION: &str = "creating a checkpoint";
+const ROWS_PER_TRANSACTION: usize = 16;
 
 impl IndexedDb {
     pub(in crate::storage) async fn checkpoint(
@@ -24,17 +23,17 @@ impl IndexedDb {
     ) -> Result<()> {
         let releases = self.0.releases.clone();
         let copy = Self::new(to, 0, self.0.open_timeout, releases, JsValue::UNDEFINED);
-        let there = copy.load().await?;
-        if there.meta.is_some() {
+        let existing = copy.load().await?;
+        if existing.meta.is_some() {
             return Err(Error::new(
                 ErrorKind::Invalid,
-                DOING,
+                OPERATION,
                 format!("{:?} already contains a store", copy.0.name),
             ));
         }
-        // Objects without a blob are left from an attempt that was not completed.
+        // Objects without a manifest are left over from an incomplete checkpoint.
         copy.remove(
-            there
+            existing
                 .objects
                 .into_iter()
                 .map(|(object, _)| object)
@@ -50,25 +49,25 @@ impl IndexedDb {
     }
 
     async fn copy_object(&self, copy: &Self, object: &Object, len: u64) -> Result<()> {
-        let file = self.find(object, DOING)?;
+        let file = self.find(object, OPERATION)?;
         if file.len.get() < len {
             let detail = format!("file has {} bytes, expected {len}", file.len.get());
-            return Err(Error::corrupt(DOING, detail).at(file.len.get()));
+            return Err(Error::corrupt(OPERATION, detail).at(file.len.get()));
         }
         let reader = RowReader::new(file, self.0.connection.clone());
         let id = copy.0.next_file.replace(copy.0.next_file.get() + 1);
         let mut at = 0;
         let mut requests = Vec::new();
         loop {
-            let row = (len - at).min(ROW_BYTES as u64);
-            if row > 0 {
-                let bytes = reader.read_at(at, row as u32).await?;
+            let row_len = (len - at).min(MAX_ROW_BYTES as u64);
+            if row_len > 0 {
+                let bytes = reader.read_at(at, row_len as u32).await?;
                 requests.push(Request::PutRow {
                     file: id,
                     start: at,
                     bytes: Uint8Array::from(&bytes[..]),
                 });
-                at += row;
+                at += row_len;
             }
             if at == len {
                 requests.push(Request::PutObject {
@@ -77,11 +76,11 @@ impl IndexedDb {
                     len,
                 });
             }
-            if requests.len() >= ROWS_AT_ONCE || at == len {
+            if requests.len() >= ROWS_PER_TRANSACTION || at == len {
                 let written = copy
-                    .change(std::mem::take(&mut requests), Mode::Relaxed)
+                    .submit(std::mem::take(&mut requests), Mode::Relaxed)
                     .await;
-                written.map_err(|failure| failure.into_error(DOING))?;
+                written.map_err(|failure| failure.into_error(OPERATION))?;
             }
             if at == len {
                 return Ok(());

@@ -1,4 +1,4 @@
-//! The connection to the database: opening it, reopening it when it breaks, and giving it up.
+//! The database connection: opening, reconnecting after failures, and closing permanently.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -9,39 +9,39 @@ use trilith::{Error, ErrorKind, Result, Runtime as _};
 use wasm_bindgen::prelude::*;
 use web_sys::{IdbDatabase, IdbFactory, IdbOpenDbRequest, IdbVersionChangeEvent};
 
-use super::failure::{Failure, doing};
+use super::failure::{Failure, operation};
 use super::observer::Observer;
-use super::transaction::{Mode, OBJECTS, ROWS, STORE, Transaction, result_of};
+use super::transaction::{METADATA, Mode, OBJECTS, ROWS, Transaction, result_of};
 use crate::host::{Slot, SlotWaker, WebRuntime, global, runtime::Sleep, slot};
 
-/// The only version of the database's layout. It is never raised: another open tab could not follow.
+/// The database's schema version. It must never be raised, because other open tabs could not follow an upgrade.
 const VERSION: u32 = 1;
-/// The key of the database's identity, which tells it from a later database of the same name.
+/// The key of the database's identity, which distinguishes it from a later database of the same name.
 pub(super) const IDENTITY: &str = "identity";
-/// The pause after a refusal to open the database again; doubled after each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
+/// The delay after the first failed attempt to reopen the database. It doubles after each further failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
 
-/// A connection that is reopened as long as that can succeed.
+/// A database connection that reconnects until it fails permanently.
 pub(super) struct Connection {
     name: String,
     open_timeout: Duration,
     /// Functions that close open connections, for use after the instance has panicked.
     releases: Array,
-    database: RefCell<Option<Live>>,
-    /// Why it is never opened again.
-    gone: RefCell<Option<Error>>,
+    database: RefCell<Option<OpenDatabase>>,
+    /// The error that closed the connection permanently.
+    fatal_error: RefCell<Option<Error>>,
     identity: Cell<Option<u128>>,
-    /// The tasks that wait for the reopening that is in progress.
+    /// Tasks waiting for the reconnection in progress.
     reopening: RefCell<Vec<SlotWaker<Result<(), Failure>>>>,
     pub(super) observer: Observer,
 }
 
-struct Live {
+struct OpenDatabase {
     database: IdbDatabase,
     _callbacks: [Closure<dyn FnMut()>; 2],
 }
 
-impl Drop for Live {
+impl Drop for OpenDatabase {
     fn drop(&mut self) {
         self.database.set_onversionchange(None);
         self.database.set_onclose(None);
@@ -61,7 +61,7 @@ impl Connection {
             open_timeout,
             releases,
             database: RefCell::default(),
-            gone: RefCell::default(),
+            fatal_error: RefCell::default(),
             identity: Cell::new(observer.identity()),
             reopening: RefCell::default(),
             observer,
@@ -78,38 +78,38 @@ impl Connection {
         self.connect(true).await?;
         let identity = match self.read_identity().await? {
             Some(identity) => identity,
-            None => self.make_identity().await?,
+            None => self.create_identity().await?,
         };
         self.identity.set(Some(identity));
         Ok(())
     }
 
-    /// Gives up a database that was deleted or has another owner.
-    pub(super) fn lose(&self, error: &Error) {
-        if self.gone.borrow().is_none() {
+    /// Notifies the observer and closes permanently, because the database was deleted or taken over.
+    pub(super) fn mark_lost(&self, error: &Error) {
+        if self.fatal_error.borrow().is_none() {
             self.observer.lost(error);
         }
-        self.give_up(error.clone());
+        self.close(error.clone());
     }
 
-    /// Closes it for good; later requests get `error`.
-    pub(super) fn give_up(&self, error: Error) {
-        self.gone.borrow_mut().get_or_insert(error);
+    /// Closes the connection permanently. Later requests fail with `error`.
+    pub(super) fn close(&self, error: Error) {
+        self.fatal_error.borrow_mut().get_or_insert(error);
         self.database.take();
     }
 
-    /// Begins a transaction on the present connection.
+    /// Begins a transaction on the current connection.
     pub(super) fn begin(&self, mode: Mode) -> Result<Transaction, Failure> {
-        if let Some(error) = &*self.gone.borrow() {
-            return Err(Failure::Gone(error.clone()));
+        if let Some(error) = &*self.fatal_error.borrow() {
+            return Err(Failure::Fatal(error.clone()));
         }
         match &*self.database.borrow() {
-            Some(live) => Transaction::begin(&live.database, mode),
+            Some(open) => Transaction::begin(&open.database, mode),
             None => Err(Failure::Broken("the connection is closed".into())),
         }
     }
 
-    /// Opens the same database again. Concurrent callers share one attempt, which goes on if none of them waits.
+    /// Reopens the same database. Concurrent callers share one attempt, which continues even if none of them awaits it.
     pub(super) fn reopen(self: &Rc<Self>) -> Slot<Result<(), Failure>> {
         let (done, waker) = slot();
         let mut waiting = self.reopening.borrow_mut();
@@ -128,44 +128,45 @@ impl Connection {
         done
     }
 
-    /// This may take as long as the first opening: a browser that is still cleaning up refuses at first.
+    /// Retries with backoff for up to `open_timeout`: a browser that is still cleaning up rejects the first attempts.
     async fn retry_opening(self: &Rc<Self>) -> Result<(), Failure> {
         let runtime = WebRuntime;
-        let until = runtime.monotonic() + self.open_timeout;
-        let mut pause = FIRST_PAUSE;
+        let deadline = runtime.monotonic() + self.open_timeout;
+        let mut backoff = INITIAL_BACKOFF;
         loop {
-            if let Some(error) = &*self.gone.borrow() {
-                return Err(Failure::Gone(error.clone()));
+            if let Some(error) = &*self.fatal_error.borrow() {
+                return Err(Failure::Fatal(error.clone()));
             }
             self.database.take();
-            let Err(error) = self.find_again().await else {
+            let Err(error) = self.reconnect().await else {
                 return Ok(());
             };
-            let is_refused = error.doing() == doing::REFUSED && error.kind() == ErrorKind::Failed;
-            if !is_refused || runtime.monotonic() + pause > until {
-                if error.doing() == doing::DELETED {
-                    self.lose(&error);
+            let is_rejected =
+                error.doing() == operation::REJECTED && error.kind() == ErrorKind::Failed;
+            if !is_rejected || runtime.monotonic() + backoff > deadline {
+                if error.doing() == operation::DELETED {
+                    self.mark_lost(&error);
                 }
-                return Err(Failure::Gone(error));
+                return Err(Failure::Fatal(error));
             }
-            runtime.sleep(pause).await;
-            pause *= 2;
+            runtime.sleep(backoff).await;
+            backoff *= 2;
         }
     }
 
-    async fn find_again(self: &Rc<Self>) -> Result<()> {
+    async fn reconnect(self: &Rc<Self>) -> Result<()> {
         self.connect(false).await?;
-        let known = self.identity.get();
-        if known.is_some() && self.read_identity().await? == known {
+        let expected = self.identity.get();
+        if expected.is_some() && self.read_identity().await? == expected {
             return Ok(());
         }
-        Err(deleted())
+        Err(deleted_error())
     }
 
-    async fn connect(self: &Rc<Self>, may_make: bool) -> Result<()> {
+    async fn connect(self: &Rc<Self>, may_create: bool) -> Result<()> {
         let request = open_request(&self.name)?;
         let (opened, waker) = slot();
-        let made = Rc::new(Cell::new(false));
+        let is_new = Rc::new(Cell::new(false));
         let on_success = {
             let (request, waker) = (request.clone(), waker.clone());
             Closure::<dyn FnMut()>::new(move || waker.set(Ok(request.result())))
@@ -180,10 +181,10 @@ impl Connection {
             })
         };
         let on_upgrade = {
-            let (request, made) = (request.clone(), made.clone());
+            let (request, is_new) = (request.clone(), is_new.clone());
             Closure::<dyn FnMut(IdbVersionChangeEvent)>::new(move |_: IdbVersionChangeEvent| {
-                made.set(true);
-                if (!may_make || make_stores(&request).is_err())
+                is_new.set(true);
+                if (!may_create || create_stores(&request).is_err())
                     && let Some(transaction) = request.transaction()
                 {
                     let _ = transaction.abort();
@@ -193,22 +194,22 @@ impl Connection {
         request.set_onsuccess(Some(on_success.as_ref().unchecked_ref()));
         request.set_onerror(Some(on_error.as_ref().unchecked_ref()));
         request.set_onupgradeneeded(Some(on_upgrade.as_ref().unchecked_ref()));
-        let opened = match or_timeout(opened, self.open_timeout).await {
+        let opened = match with_timeout(opened, self.open_timeout).await {
             Some(opened) => opened,
             None => {
                 close_when_opened(&request);
                 return Err(Error::new(
                     ErrorKind::Locked,
-                    doing::BLOCKED,
+                    operation::BLOCKED,
                     format!("timed out after {} ms", self.open_timeout.as_millis()),
                 ));
             }
         };
         let database = match opened {
             Ok(Ok(database)) => database.unchecked_into::<IdbDatabase>(),
-            Err(_) if made.get() && !may_make => return Err(deleted()),
-            Ok(Err(error)) => return Err(refused(error.dyn_ref())),
-            Err(error) => return Err(refused(error.as_ref())),
+            Err(_) if is_new.get() && !may_create => return Err(deleted_error()),
+            Ok(Err(error)) => return Err(open_error(error.dyn_ref())),
+            Err(error) => return Err(open_error(error.as_ref())),
         };
         self.adopt(database)
     }
@@ -218,40 +219,44 @@ impl Connection {
             let this = Rc::downgrade(self);
             Closure::<dyn FnMut()>::new(move || this.upgrade().iter().for_each(handle))
         };
-        // Clearing the site's data closes the connection. An idle store has to find out too.
+        // Clearing the site's data closes the connection. Reopen at once, so that an idle store detects it too.
         let on_close = handler(|this| drop(this.reopen()));
         let on_version_change = handler(|this| {
             let detail = "the connection was closed after a versionchange event";
-            this.lose(&Error::new(ErrorKind::Lost, doing::VERSION_CHANGE, detail));
+            this.mark_lost(&Error::new(
+                ErrorKind::Lost,
+                operation::VERSION_CHANGE,
+                detail,
+            ));
         });
         database.set_onclose(Some(on_close.as_ref().unchecked_ref()));
         database.set_onversionchange(Some(on_version_change.as_ref().unchecked_ref()));
         let names = database.object_store_names();
-        let has_ours = [STORE, OBJECTS, ROWS]
+        let has_stores = [METADATA, OBJECTS, ROWS]
             .iter()
             .all(|name| names.contains(name));
         let close: js_sys::Function = js_sys::Reflect::get(&database, &"close".into())
             .unwrap_or_default()
             .unchecked_into();
         self.releases.push(&close.bind0(&database));
-        let live = Live {
+        let open = OpenDatabase {
             database,
             _callbacks: [on_close, on_version_change],
         };
-        if let Some(error) = &*self.gone.borrow() {
+        if let Some(error) = &*self.fatal_error.borrow() {
             return Err(error.clone());
         }
-        if !has_ours {
+        if !has_stores {
             return Err(Error::new(
                 ErrorKind::Invalid,
-                doing::REFUSED,
+                operation::REJECTED,
                 format!(
                     "the IndexedDB database {:?} is not a Trilith store",
                     self.name
                 ),
             ));
         }
-        *self.database.borrow_mut() = Some(live);
+        *self.database.borrow_mut() = Some(open);
         Ok(())
     }
 
@@ -259,50 +264,50 @@ impl Connection {
         let read = async {
             let transaction = self.begin(Mode::Read)?;
             let request = transaction.get(IDENTITY)?;
-            transaction.read(&request).await?;
+            transaction.await_results(&request).await?;
             result_of(&request)
         };
         let found: Result<JsValue, Failure> = read.await;
-        let found = found.map_err(|failure| failure.into_error(doing::REFUSED))?;
+        let found = found.map_err(|failure| failure.into_error(operation::REJECTED))?;
         let bytes = found.dyn_ref::<Uint8Array>().map(Uint8Array::to_vec);
         Ok(bytes.and_then(|bytes| Some(u128::from_le_bytes(bytes.try_into().ok()?))))
     }
 
-    async fn make_identity(&self) -> Result<u128> {
+    async fn create_identity(&self) -> Result<u128> {
         let identity = u128::from(WebRuntime.seed()) << 64 | u128::from(WebRuntime.seed());
         let write = async {
             let transaction = self.begin(Mode::Strict)?;
             transaction.put(IDENTITY, &Uint8Array::from(&identity.to_le_bytes()[..]))?;
-            transaction.end().await
+            transaction.commit().await
         };
         let written: Result<(), Failure> = write.await;
-        written.map_err(|failure| failure.into_error(doing::REFUSED))?;
+        written.map_err(|failure| failure.into_error(operation::REJECTED))?;
         Ok(identity)
     }
 }
 
-fn deleted() -> Error {
+fn deleted_error() -> Error {
     Error::new(
         ErrorKind::Lost,
-        doing::DELETED,
+        operation::DELETED,
         "the database and all its data were deleted while the store was open",
     )
 }
 
-fn refused(error: Option<&web_sys::DomException>) -> Error {
+fn open_error(error: Option<&web_sys::DomException>) -> Error {
     let Some(error) = error else {
-        return Error::new(ErrorKind::Failed, doing::REFUSED, "access was denied");
+        return Error::new(ErrorKind::Failed, operation::REJECTED, "access was denied");
     };
     match error.name().as_str() {
         "VersionError" => Error::new(
             ErrorKind::Newer,
-            doing::REFUSED,
+            operation::REJECTED,
             "the database was created by a newer version of this package, or by another application",
         ),
-        "QuotaExceededError" => Failure::Quota.into_error(doing::REFUSED),
+        "QuotaExceededError" => Failure::Quota.into_error(operation::REJECTED),
         name => Error::new(
             ErrorKind::Failed,
-            doing::REFUSED,
+            operation::REJECTED,
             format!(
                 "the browser rejected the request, as some do in private windows ({name}: {})",
                 error.message()
@@ -316,18 +321,18 @@ fn open_request(name: &str) -> Result<IdbOpenDbRequest> {
     let Ok(factory) = factory.dyn_into::<IdbFactory>() else {
         return Err(Error::new(
             ErrorKind::Failed,
-            doing::REFUSED,
+            operation::REJECTED,
             "IndexedDB is not available in this environment",
         ));
     };
     factory
         .open_with_u32(name, VERSION)
-        .map_err(|error| refused(error.dyn_ref()))
+        .map_err(|error| open_error(error.dyn_ref()))
 }
 
-fn make_stores(request: &IdbOpenDbRequest) -> Result<(), JsValue> {
+fn create_stores(request: &IdbOpenDbRequest) -> Result<(), JsValue> {
     let database = request.result()?.unchecked_into::<IdbDatabase>();
-    for name in [STORE, OBJECTS, ROWS] {
+    for name in [METADATA, OBJECTS, ROWS] {
         database.create_object_store(name)?;
     }
     Ok(())
@@ -335,7 +340,7 @@ fn make_stores(request: &IdbOpenDbRequest) -> Result<(), JsValue> {
 
 /// Closes a database that is opened after its caller has stopped waiting.
 fn close_when_opened(request: &IdbOpenDbRequest) {
-    // The closures are left to the garbage collector, as the time of their call is unknown.
+    // The closures are left to the garbage collector, because they may be called at any time.
     let opened = request.clone();
     let close = Closure::once_into_js(move || {
         if let Ok(database) = opened.result() {
@@ -343,10 +348,10 @@ fn close_when_opened(request: &IdbOpenDbRequest) {
         }
     });
     let ignore = Closure::once_into_js(|event: web_sys::Event| event.prevent_default());
-    // No database is created after that.
-    let made = request.clone();
+    // Abort an upgrade, so that no database is created after the timeout.
+    let upgrading = request.clone();
     let abort = Closure::once_into_js(move || {
-        if let Some(transaction) = made.transaction() {
+        if let Some(transaction) = upgrading.transaction() {
             let _ = transaction.abort();
         }
     });
@@ -355,7 +360,7 @@ fn close_when_opened(request: &IdbOpenDbRequest) {
     request.set_onupgradeneeded(Some(abort.unchecked_ref()));
 }
 
-async fn or_timeout<T>(wait: Slot<T>, timeout: Duration) -> Option<T> {
+async fn with_timeout<T>(wait: Slot<T>, timeout: Duration) -> Option<T> {
     let (mut wait, mut sleep) = (wait, Sleep::new(timeout));
     std::future::poll_fn(|context| {
         use std::pin::Pin;

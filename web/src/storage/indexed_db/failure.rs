@@ -1,39 +1,38 @@
-//! Turns the browser's errors into the engine's, each with what can be done about it.
+//! Converts browser errors to engine errors that suggest a remedy.
 
 use trilith::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 use web_sys::DomException;
 
-/// What errors give as the failed activity, if the reason has a name of its own: see
-/// [`reason_of`](crate::store).
-pub(crate) mod doing {
-    /// Another tab keeps the database from being opened.
+/// Error contexts that also identify a cause. `error::reason_of` maps each to the `reason` that JavaScript sees.
+pub(crate) mod operation {
+    /// Another tab blocks the database from being opened.
     pub(crate) const BLOCKED: &str = "waiting for another tab to release the database";
-    /// The browser refuses to open it.
-    pub(crate) const REFUSED: &str = "opening the database";
-    /// It has been deleted while it was open.
+    /// The browser rejected the open request.
+    pub(crate) const REJECTED: &str = "opening the database";
+    /// The database was deleted while it was open.
     pub(crate) const DELETED: &str = "reconnecting to the database";
-    /// Another tab wants to delete it or to change its version.
+    /// Another tab is deleting or upgrading the database.
     pub(crate) const VERSION_CHANGE: &str = "accessing the database";
-    /// Another store has opened it.
+    /// Another store has taken over the database.
     pub(crate) const TAKEOVER: &str = "checking the owner of the database";
-    /// There is no room.
+    /// The storage quota is exhausted.
     pub(crate) const QUOTA: &str = "committing a transaction";
 }
 
-/// Why a transaction or a request failed.
+/// The cause of a failed transaction or request.
 #[derive(Clone, Debug)]
 pub(super) enum Failure {
-    /// No room is left.
+    /// The storage quota is exhausted.
     Quota,
-    /// The connection is closed, or may be: worth another attempt with a new one.
+    /// The connection is, or may be, closed. Retry on a new one.
     Broken(String),
-    /// The connection has been given up for good.
-    Gone(Error),
+    /// The connection has failed permanently.
+    Fatal(Error),
 }
 
 impl Failure {
-    pub(super) fn of(error: &JsValue) -> Self {
+    pub(super) fn from_js(error: &JsValue) -> Self {
         let Some(exception) = error.dyn_ref::<DomException>() else {
             return Self::Broken(format!("{error:?}"));
         };
@@ -43,19 +42,19 @@ impl Failure {
         }
     }
 
-    pub(super) fn into_error(self, doing: &'static str) -> Error {
+    pub(super) fn into_error(self, operation: &'static str) -> Error {
         match self {
             Self::Quota => Error::new(
                 ErrorKind::Full,
-                self::doing::QUOTA,
+                self::operation::QUOTA,
                 "the browser's storage quota for this site is exhausted",
             ),
             Self::Broken(detail) => Error::new(
                 ErrorKind::Failed,
-                doing,
+                operation,
                 format!("{detail} (the store may have to be reopened)"),
             ),
-            Self::Gone(error) => error,
+            Self::Fatal(error) => error,
         }
     }
 }

@@ -1,54 +1,54 @@
-//! Reads a database's contents when it is loaded: its objects, where their rows begin, and rows without an object.
+//! Loads a database's index: its objects, their row offsets, and orphaned rows.
 
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
 use trilith::{Contents, Object, Result};
 use wasm_bindgen::prelude::*;
 
-use super::super::table::Table;
+use super::super::vec_map::VecMap;
 use super::failure::Failure;
 use super::queue::{META, Request};
 use super::rows::File;
-use super::transaction::{Mode, OBJECTS, ROWS, STORE, list_of, result_of, row_key};
+use super::transaction::{METADATA, Mode, OBJECTS, ROWS, list_of, result_of, row_key};
 use super::{IndexedDb, object_of};
 
-const DOING: &str = "loading the store";
+const OPERATION: &str = "loading the store";
 
-/// Everything except the rows' bytes, in one transaction.
-struct Found {
+/// The database's contents except the row data, read in one transaction.
+struct Catalog {
     meta: JsValue,
     names: Array,
     values: Array,
-    /// Where the rows of each file begin.
-    starts: Table<u64, Vec<u64>>,
+    /// The start offsets of each file's rows.
+    starts: VecMap<u64, Vec<u64>>,
 }
 
 impl IndexedDb {
     pub(super) async fn read_contents(&self) -> Result<Contents> {
-        let found = self.find_all().await;
-        let mut found = found.map_err(|failure| failure.into_error(DOING))?;
+        let catalog = self.read_catalog().await;
+        let mut catalog = catalog.map_err(|failure| failure.into_error(OPERATION))?;
         let mut files = Vec::new();
-        let mut last_file = found.starts.iter().last().map_or(0, |(file, _)| *file);
-        for (name, value) in found.names.iter().zip(found.values.iter()) {
-            let (Some(object), Some((file, len))) = (object_named(&name), pair(&value)) else {
+        let mut last_file = catalog.starts.iter().last().map_or(0, |(file, _)| *file);
+        for (name, value) in catalog.names.iter().zip(catalog.values.iter()) {
+            let (Some(object), Some((file, len))) = (parse_object_name(&name), pair(&value)) else {
                 continue;
             };
-            let starts = found.starts.remove(&file).unwrap_or_default();
+            let starts = catalog.starts.remove(&file).unwrap_or_default();
             last_file = last_file.max(file);
             files.push(self.new_file(object, file, starts, len));
         }
         self.0.next_file.set(last_file + 1);
-        self.measure(&files)
+        self.load_segment_lengths(&files)
             .await
-            .map_err(|failure| failure.into_error(DOING))?;
-        self.remove_orphans(found.starts.iter().map(|(file, _)| *file).collect());
+            .map_err(|failure| failure.into_error(OPERATION))?;
+        self.remove_orphans(catalog.starts.iter().map(|(file, _)| *file).collect());
         let mut objects = self.0.objects.borrow_mut();
         for file in files {
             let object = file.object.borrow().clone();
             objects.insert(object, file);
         }
         Ok(Contents {
-            meta: found
+            meta: catalog
                 .meta
                 .dyn_ref::<Uint8Array>()
                 .map(|meta| Bytes::from(meta.to_vec())),
@@ -56,37 +56,40 @@ impl IndexedDb {
                 .iter()
                 .map(|(object, file)| (object.clone(), file.len.get()))
                 .collect(),
-            // A page cannot tell whether the machine was restarted.
+            // A page cannot detect a machine restart.
             host_epoch: None,
         })
     }
 
-    async fn find_all(&self) -> Result<Found, Failure> {
+    async fn read_catalog(&self) -> Result<Catalog, Failure> {
         let transaction = self.0.connection.begin(Mode::Read)?;
-        let fail = |error: JsValue| Failure::of(&error);
+        let fail = |error: JsValue| Failure::from_js(&error);
         let objects = transaction.store(OBJECTS)?;
-        let meta = transaction.store(STORE)?.get(&META.into()).map_err(fail)?;
+        let meta = transaction
+            .store(METADATA)?
+            .get(&META.into())
+            .map_err(fail)?;
         let names = objects.get_all_keys().map_err(fail)?;
         let values = objects.get_all().map_err(fail)?;
         let rows = transaction.store(ROWS)?.get_all_keys().map_err(fail)?;
-        transaction.read(&rows).await?;
-        let mut starts = Table::default();
-        let mut of_file = (0, Vec::new());
-        // In order of the file.
+        transaction.await_results(&rows).await?;
+        let mut starts = VecMap::default();
+        let mut current = (0, Vec::new());
+        // Keys are sorted by file ID.
         for key in list_of(&rows)?.iter() {
             let Some((file, start)) = pair(&key) else {
                 continue;
             };
-            if file != of_file.0 {
-                let (file, starts_of) = std::mem::replace(&mut of_file, (file, Vec::new()));
-                starts.insert(file, starts_of);
+            if file != current.0 {
+                let (file, offsets) = std::mem::replace(&mut current, (file, Vec::new()));
+                starts.insert(file, offsets);
             }
-            of_file.1.push(start);
+            current.1.push(start);
         }
-        starts.insert(of_file.0, of_file.1);
-        // The initial value: no file has this number.
+        starts.insert(current.0, current.1);
+        // Remove the placeholder from the initial `current`: no file has ID 0.
         starts.remove(&0);
-        Ok(Found {
+        Ok(Catalog {
             meta: result_of(&meta)?,
             names: list_of(&names)?,
             values: list_of(&values)?,
@@ -94,24 +97,28 @@ impl IndexedDb {
         })
     }
 
-    /// The length of a segment follows from its rows; that of any other object was stored with them.
-    async fn measure(&self, files: &[std::rc::Rc<File>]) -> Result<(), Failure> {
+    /// Derives each segment's length from its last row. Other objects store their length explicitly.
+    async fn load_segment_lengths(&self, files: &[std::rc::Rc<File>]) -> Result<(), Failure> {
         let transaction = self.0.connection.begin(Mode::Read)?;
         let rows = transaction.store(ROWS)?;
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for file in files {
             let is_segment = matches!(*file.object.borrow(), Object::Segment(_));
             let last = file.starts.borrow().last().copied();
             if let Some(last) = last.filter(|_| is_segment) {
                 let request = rows.get(&row_key(file.id, last));
-                asked.push((file, last, request.map_err(|error| Failure::of(&error))?));
+                requests.push((
+                    file,
+                    last,
+                    request.map_err(|error| Failure::from_js(&error))?,
+                ));
             }
         }
-        let Some((_, _, last)) = asked.last() else {
+        let Some((_, _, last)) = requests.last() else {
             return Ok(());
         };
-        transaction.read(last).await?;
-        for (file, last, request) in asked {
+        transaction.await_results(last).await?;
+        for (file, last, request) in requests {
             let row = result_of(&request)?;
             let len = row.dyn_ref::<Uint8Array>().map_or(0, Uint8Array::length);
             file.len.set(last + u64::from(len));
@@ -125,17 +132,17 @@ impl IndexedDb {
             .map(|file| Request::DeleteRows { file, from: 0 })
             .collect();
         if !requests.is_empty() {
-            // If this fails, the next load finds them again.
-            drop(self.change(requests, Mode::Relaxed));
+            // If this fails, the next load retries.
+            drop(self.submit(requests, Mode::Relaxed));
         }
     }
 }
 
-fn object_named(name: &JsValue) -> Option<Object> {
+fn parse_object_name(name: &JsValue) -> Option<Object> {
     object_of(&name.as_string()?)
 }
 
-/// Two numbers.
+/// Parses a JavaScript array of two numbers.
 fn pair(value: &JsValue) -> Option<(u64, u64)> {
     let array = value.dyn_ref::<Array>()?;
     let number = |at| array.get(at).as_f64().map(|number| number as u64);

@@ -6,14 +6,14 @@
 //! rows      [file, offset] -> Uint8Array, 128 KiB at most
 //! ```
 //!
-//! A file is a number that is never reused. An object that is replaced gets another file, so that readers of the old
-//! one can continue; files without an object are removed with their last reader, or when the store is loaded. The
-//! length of a segment is that of its rows.
+//! A file is identified by a number that is never reused. A replaced object gets a new file, so that readers of the old one
+//! can continue. Orphaned files are removed when their last reader is dropped, or when the store is loaded. A segment's
+//! length is derived from its rows.
 //!
 //! Small appends are stored as short rows, called fragments. The transaction that brings them to 16 KiB replaces them
 //! with one row (`write`). The rows of a file never overlap and leave no gaps.
 //!
-//! One transaction at a time writes everything, and all waiting tasks share it (`queue`).
+//! Only one write transaction runs at a time, and it batches the writes of all waiting tasks (`queue`).
 
 mod checkpoint;
 mod connection;
@@ -36,20 +36,20 @@ use js_sys::{Array, Uint8Array};
 use trilith::{Contents, Error, ErrorKind, Object, Result};
 use wasm_bindgen::JsValue;
 
-pub(crate) use failure::doing;
+pub(crate) use failure::operation;
 pub use read::RowReader;
-pub use write::{RowWriter, Settle};
+pub use write::{DurabilityFuture, RowWriter};
 
-use super::table::Table;
-use crate::host::{Hold, Slot, SlotWaker, slot};
+use super::vec_map::VecMap;
+use crate::host::{Slot, SlotWaker, WebLock, slot};
 use connection::Connection;
 use failure::Failure;
 use observer::Observer;
 use queue::{Job, Queue, Request};
-use rows::{Cache, File};
+use rows::{File, RowCache};
 use transaction::Mode;
 
-/// The storage in one database. See [`trilith::Storage`]; clones share it.
+/// A [`trilith::Storage`] in one IndexedDB database. Clones share the same state.
 #[derive(Clone)]
 pub struct IndexedDb(Rc<Shared>);
 
@@ -58,11 +58,11 @@ struct Shared {
     open_timeout: Duration,
     connection: Rc<Connection>,
     queue: Rc<Queue>,
-    cache: Rc<Cache>,
+    cache: Rc<RowCache>,
     releases: Array,
-    hold: RefCell<Option<Hold>>,
+    lock: RefCell<Option<WebLock>>,
     loaded: Cell<bool>,
-    objects: RefCell<Table<Object, Rc<File>>>,
+    objects: RefCell<VecMap<Object, Rc<File>>>,
     next_file: Cell<u64>,
 }
 
@@ -85,7 +85,7 @@ fn object_of(name: &str) -> Option<Object> {
     }
 }
 
-/// Requests whose result a task waits for.
+/// A queued group of requests, whose result a task awaits.
 struct Change {
     requests: Vec<Request>,
     mode: Mode,
@@ -98,15 +98,15 @@ impl Job for Change {
         self.mode
     }
 
-    fn done(&self, result: Result<(), Failure>) {
+    fn complete(&self, result: Result<(), Failure>) {
         self.done.set(result);
     }
 }
 
 impl IndexedDb {
-    /// The storage in the database `name`, which [`trilith::Storage::load`] creates if necessary. Rows that were read
-    /// are cached, up to `cache_bytes`. Functions that release the storage are added to `releases`. `observer` is a
-    /// `DatabaseObserver` or `undefined`.
+    /// Creates a storage for the database `name`, which [`trilith::Storage::load`] creates if necessary. Caches up to
+    /// `cache_bytes` of rows, and appends its release functions to `releases`. `observer` is a `DatabaseObserver` or
+    /// `undefined`.
     pub fn new(
         name: impl Into<String>,
         cache_bytes: usize,
@@ -126,9 +126,9 @@ impl IndexedDb {
             open_timeout,
             queue: Rc::new(Queue::new(connection.clone())),
             connection,
-            cache: Rc::new(Cache::new(cache_bytes)),
+            cache: Rc::new(RowCache::new(cache_bytes)),
             releases,
-            hold: RefCell::default(),
+            lock: RefCell::default(),
             loaded: Cell::new(false),
             objects: RefCell::default(),
             next_file: Cell::new(1),
@@ -139,16 +139,16 @@ impl IndexedDb {
     pub fn abandon(&self) {
         let detail = "the storage has been released";
         let error = Error::new(ErrorKind::Closed, "accessing the store", detail);
-        self.0.connection.give_up(error);
-        self.0.hold.take();
+        self.0.connection.close(error);
+        self.0.lock.take();
     }
 
-    /// Transactions that were committed.
+    /// Returns the number of committed transactions.
     pub fn committed(&self) -> u64 {
         self.0.queue.committed.get()
     }
 
-    fn change(&self, requests: Vec<Request>, mode: Mode) -> Slot<Result<(), Failure>> {
+    fn submit(&self, requests: Vec<Request>, mode: Mode) -> Slot<Result<(), Failure>> {
         let (done, waker) = slot();
         self.0.queue.add(Rc::new(Change {
             requests,
@@ -171,9 +171,9 @@ impl IndexedDb {
         })
     }
 
-    fn find(&self, object: &Object, doing: &'static str) -> Result<Rc<File>> {
+    fn find(&self, object: &Object, operation: &'static str) -> Result<Rc<File>> {
         let found = self.0.objects.borrow().get(object).cloned();
-        found.ok_or_else(|| missing(doing, object))
+        found.ok_or_else(|| missing(operation, object))
     }
 
     fn check_loaded(&self) -> Result<()> {
@@ -188,7 +188,7 @@ impl IndexedDb {
         ))
     }
 
-    /// Marks a file that no object has any more, and ends its writer.
+    /// Marks a file as orphaned, and invalidates its writer.
     fn drop_file(&self, file: &Rc<File>) {
         file.removed.set(true);
         self.retire(file);
@@ -204,7 +204,8 @@ impl IndexedDb {
     fn writer(&self, file: Rc<File>, row_start: u64, tail: Vec<u8>, synced: u64) -> RowWriter {
         let writer = RowWriter::new(file.clone(), self.0.queue.clone(), row_start, tail, synced);
         *file.writer.borrow_mut() = Rc::downgrade(writer.shared());
-        // The object was removed or replaced while the caller waited. No transaction would ever answer this writer.
+        // The object was removed or replaced while the caller waited, so no transaction would ever complete this writer's
+        // appends.
         if file.removed.get() {
             self.retire(&file);
         }
@@ -212,7 +213,7 @@ impl IndexedDb {
     }
 
     pub(super) async fn load(&self) -> Result<Contents> {
-        if self.0.loaded.get() || self.0.hold.borrow().is_some() {
+        if self.0.loaded.get() || self.0.lock.borrow().is_some() {
             return Err(Error::new(
                 ErrorKind::Locked,
                 "loading the store",
@@ -220,20 +221,20 @@ impl IndexedDb {
             ));
         }
         let connection = &self.0.connection;
-        let fail = |failure: Failure| failure.into_error(doing::REFUSED);
+        let fail = |failure: Failure| failure.into_error(operation::REJECTED);
         let must_exist = connection.identity().is_some();
         if must_exist {
-            // Before the lock, which the owner of a newer database may hold.
+            // Reopen before taking the lock, which the owner of a newer database may hold.
             connection.reopen().await.map_err(fail)?;
         }
-        let lock = format!("trilith:{}", self.0.name);
-        let hold = Hold::take(&lock, &self.0.releases).await?;
+        let lock_name = format!("trilith:{}", self.0.name);
+        let lock = WebLock::acquire(&lock_name, &self.0.releases).await?;
         if !must_exist {
             connection.open().await?;
         }
         self.0.queue.owner.claim().await.map_err(fail)?;
         let contents = self.read_contents().await?;
-        *self.0.hold.borrow_mut() = Some(hold);
+        *self.0.lock.borrow_mut() = Some(lock);
         self.0.loaded.set(true);
         Ok(contents)
     }
@@ -241,8 +242,8 @@ impl IndexedDb {
     pub(super) async fn commit(&self, meta: Bytes) -> Result<()> {
         self.check_loaded()?;
         let meta = Request::PutMeta(Uint8Array::from(&meta[..]));
-        let done = self.change(vec![meta], Mode::Strict).await;
-        done.map_err(|failure| failure.into_error("writing the manifest"))
+        let result = self.submit(vec![meta], Mode::Strict).await;
+        result.map_err(|failure| failure.into_error("writing the manifest"))
     }
 
     pub(super) async fn create(&self, object: Object) -> Result<RowWriter> {
@@ -255,17 +256,17 @@ impl IndexedDb {
             file: id,
             len: 0,
         };
-        let before = self
+        let previous = self
             .0
             .objects
             .borrow_mut()
             .insert(object.clone(), file.clone());
-        if let Some(before) = before {
-            self.drop_file(&before);
+        if let Some(previous) = previous {
+            self.drop_file(&previous);
         }
-        let done = self.change(vec![request], Mode::Relaxed).await;
-        done.map_err(|failure| {
-            // Otherwise the name is gone already, or belongs to a newer file.
+        let result = self.submit(vec![request], Mode::Relaxed).await;
+        result.map_err(|failure| {
+            // If the file was removed, its name is already gone or belongs to a newer file.
             if !file.removed.get() {
                 self.0.objects.borrow_mut().remove(&object);
             }
@@ -274,23 +275,23 @@ impl IndexedDb {
         Ok(self.writer(file, 0, Vec::new(), 0))
     }
 
-    pub(super) async fn resume(&self, object: Object, cut_at: u64) -> Result<RowWriter> {
-        const DOING: &str = "reopening the file";
+    pub(super) async fn resume(&self, object: Object, truncate_at: u64) -> Result<RowWriter> {
+        const OPERATION: &str = "reopening the file";
         self.check_loaded()?;
-        let file = self.find(&object, DOING)?;
+        let file = self.find(&object, OPERATION)?;
         self.retire(&file);
-        // After this change, every earlier one has been committed or has failed.
-        let _ = self.change(Vec::new(), Mode::Relaxed).await;
+        // A barrier: once this empty change completes, all earlier ones have committed or failed.
+        let _ = self.submit(Vec::new(), Mode::Relaxed).await;
         let len = file.len.get();
-        if cut_at > len {
-            let detail = format!("file is truncated: {len} bytes, expected {cut_at}");
-            return Err(Error::corrupt(DOING, detail).on(object).at(len));
+        if truncate_at > len {
+            let detail = format!("file is truncated: {len} bytes, expected {truncate_at}");
+            return Err(Error::corrupt(OPERATION, detail).on(object).at(len));
         }
-        let row_start = file.reopen_row(cut_at);
+        let row_start = file.reopen_row(truncate_at);
         let reader = RowReader::new(file.clone(), self.0.connection.clone());
-        let tail = reader.read(row_start, cut_at).await?;
-        if cut_at == len && matches!(object, Object::Segment(_)) {
-            // There is nothing to cut, so this needs no space: the log can be resumed even if the disk is full.
+        let tail = reader.read(row_start, truncate_at).await?;
+        if truncate_at == len && matches!(object, Object::Segment(_)) {
+            // Nothing to truncate, so this needs no free space: the WAL can be resumed even if the disk is full.
             return Ok(self.writer(file, row_start, tail.to_vec(), 0));
         }
         let mut requests = vec![Request::DeleteRows {
@@ -307,14 +308,14 @@ impl IndexedDb {
         requests.push(Request::PutObject {
             name: name_of(&object),
             file: file.id,
-            len: cut_at,
+            len: truncate_at,
         });
-        let done = self.change(requests, Mode::Strict).await;
-        done.map_err(|failure| failure.into_error(DOING).on(object))?;
-        file.cache.forget_from(file.id, row_start);
-        file.len.set(cut_at);
-        file.cut_rows(row_start, !tail.is_empty());
-        Ok(self.writer(file, row_start, tail.to_vec(), cut_at))
+        let result = self.submit(requests, Mode::Strict).await;
+        result.map_err(|failure| failure.into_error(OPERATION).on(object))?;
+        file.cache.invalidate_from(file.id, row_start);
+        file.len.set(truncate_at);
+        file.truncate_rows(row_start, !tail.is_empty());
+        Ok(self.writer(file, row_start, tail.to_vec(), truncate_at))
     }
 
     pub(super) fn open(&self, object: &Object) -> Result<RowReader> {
@@ -323,10 +324,10 @@ impl IndexedDb {
     }
 
     pub(super) async fn replace(&self, from: Object, to: Object) -> Result<()> {
-        const DOING: &str = "renaming the file";
+        const OPERATION: &str = "renaming the file";
         self.check_loaded()?;
         to.check_name()?;
-        let file = self.find(&from, DOING)?;
+        let file = self.find(&from, OPERATION)?;
         let mut requests = vec![Request::PutObject {
             name: name_of(&to),
             file: file.id,
@@ -337,16 +338,16 @@ impl IndexedDb {
                 name: name_of(&from),
             });
         }
-        let done = self.change(requests, Mode::Strict).await;
-        done.map_err(|failure| failure.into_error(DOING).on(from.clone()))?;
+        let result = self.submit(requests, Mode::Strict).await;
+        result.map_err(|failure| failure.into_error(OPERATION).on(from.clone()))?;
         *file.object.borrow_mut() = to.clone();
-        let before = {
+        let previous = {
             let mut objects = self.0.objects.borrow_mut();
             objects.remove(&from);
             objects.insert(to, file.clone())
         };
-        if let Some(before) = before.filter(|before| before.id != file.id) {
-            self.drop_file(&before);
+        if let Some(previous) = previous.filter(|previous| previous.id != file.id) {
+            self.drop_file(&previous);
         }
         Ok(())
     }
@@ -364,15 +365,15 @@ impl IndexedDb {
                 removed.push(file);
             }
         }
-        let done = self.change(requests, Mode::Relaxed).await;
-        done.map_err(|failure| failure.into_error("removing files"))
+        let result = self.submit(requests, Mode::Relaxed).await;
+        result.map_err(|failure| failure.into_error("removing files"))
     }
 
-    pub(super) async fn room(&self) -> Result<Option<u64>> {
-        Ok(crate::host::room().await)
+    pub(super) async fn free_space(&self) -> Result<Option<u64>> {
+        Ok(crate::host::free_bytes().await)
     }
 }
 
-fn missing(doing: &'static str, object: &Object) -> Error {
-    Error::new(ErrorKind::Missing, doing, "no such file").on(object.clone())
+fn missing(operation: &'static str, object: &Object) -> Error {
+    Error::new(ErrorKind::Missing, operation, "no such file").on(object.clone())
 }

@@ -1,4 +1,4 @@
-//! Reports to the package's TypeScript who owns the database, so that it can stop serving from memory.
+//! Reports changes in the database's ownership to the package's TypeScript, so that it can stop serving from memory.
 
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ impl Observer {
 
     pub(super) async fn sleep(&self, time: Duration) {
         match self.call("sleep", &[(time.as_millis() as f64).into()]) {
-            Some(slept) => drop(JsFuture::from(slept.unchecked_into::<Promise>()).await),
+            Some(promise) => drop(JsFuture::from(promise.unchecked_into::<Promise>()).await),
             None => WebRuntime.sleep(time).await,
         }
     }

@@ -1,4 +1,4 @@
-//! Fencing: only the store that opened the database last can write to it, whatever the Web Locks say.
+//! Fencing: only the store that opened the database last can write to it, regardless of Web Locks.
 //!
 //! A store puts a random token into the database before it reads anything, and a write transaction checks that token
 //! first. The check makes a small transaction a third slower, so in a burst of writes one check is a lease for the
@@ -17,42 +17,42 @@ use trilith::{Error, ErrorKind, Runtime as _};
 use wasm_bindgen::prelude::*;
 
 use super::connection::Connection;
-use super::failure::{Failure, doing};
+use super::failure::{Failure, operation};
 use super::transaction::{Mode, Transaction, result_of};
 use crate::host::WebRuntime;
 
 /// The key of the owner's token.
-const OWNER: &str = "owner";
+const OWNER_KEY: &str = "owner";
 /// The key of the start of the last lease, in Unix milliseconds.
-const LEASE: &str = "lease";
+const LEASE_KEY: &str = "lease";
 /// Transactions begin without a check for this long after the start of a lease.
-const LEASE_USE: Duration = Duration::from_millis(100);
+const LEASE_DURATION: Duration = Duration::from_millis(100);
 /// A successor reads nothing for this long after the start of a lease.
 const LEASE_EXPIRY: Duration = Duration::from_millis(200);
 
-/// What a write transaction contains.
+/// The contents of a write transaction, which determine how it is fenced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteKind {
-    /// Only deletions. Nothing is added to them, as they have to succeed when the quota is exhausted.
+    /// Only deletions. No token or lease is written with them, as they must succeed when the quota is exhausted.
     Deletion,
     /// The manifest. It is always checked and ends the lease, so a store that was closed can be opened without waiting.
     Manifest,
     Data,
 }
 
-/// A successor measures a lease by the wall clock, and waits for the rest by the monotonic one. The owner has to obey
-/// both: the wall clock can be set, and the monotonic clock stops while the machine is suspended.
+/// A reading of both clocks. A successor measures a lease's age by the wall clock, and waits out the rest by the monotonic
+/// one. The owner must respect both: the wall clock can be set, and the monotonic clock stops during a suspend.
 #[derive(Clone, Copy)]
 struct Timestamp {
     monotonic: Duration,
     wall: Duration,
 }
 
-/// A store's claim to its database.
+/// A store's ownership of its database: the fencing token and the lease.
 pub(super) struct Owner {
     connection: Rc<Connection>,
     token: String,
-    /// False while the quota leaves no space for the token. The database then has none.
+    /// False while the quota leaves no space for the token, in which case the database has no token.
     is_stored: Cell<bool>,
     lease_start: Cell<Option<Timestamp>>,
     last_check: Cell<Option<Timestamp>>,
@@ -80,8 +80,8 @@ impl Owner {
         let observer = &self.connection.observer;
         observer.claimed(identity, &self.token, previous);
         let age = lease_start.map(|start| self.now().wall.saturating_sub(start));
-        if let Some(rest) = age.and_then(|age| LEASE_EXPIRY.checked_sub(age)) {
-            observer.sleep(rest).await;
+        if let Some(remaining) = age.and_then(|age| LEASE_EXPIRY.checked_sub(age)) {
+            observer.sleep(remaining).await;
         }
         Ok(())
     }
@@ -89,13 +89,13 @@ impl Owner {
     /// Returns the previous token and the start of the last lease.
     async fn replace_token(&self, has_space: bool) -> Result<(JsValue, Option<Duration>), Failure> {
         let transaction = self.connection.begin(Mode::Relaxed)?;
-        let (previous, lease) = (transaction.get(OWNER)?, transaction.get(LEASE)?);
+        let (previous, lease) = (transaction.get(OWNER_KEY)?, transaction.get(LEASE_KEY)?);
         if has_space {
-            transaction.put(OWNER, &self.token.as_str().into())?;
+            transaction.put(OWNER_KEY, &self.token.as_str().into())?;
         } else {
-            transaction.delete(OWNER)?;
+            transaction.delete(OWNER_KEY)?;
         }
-        transaction.end().await?;
+        transaction.commit().await?;
         self.is_stored.set(has_space);
         let lease_start_ms = result_of(&lease)?.as_f64();
         let lease_start = lease_start_ms.map(|ms| Duration::from_millis(ms as u64));
@@ -110,14 +110,15 @@ impl Owner {
         issue: &dyn Fn(&Transaction) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let transaction = self.connection.begin(mode)?;
-        // The clocks are read only now that the transaction has its place in the order.
-        if kind == WriteKind::Manifest || !self.is_within(self.lease_start.get(), LEASE_USE) {
+        // Read the clocks only after `begin` has fixed the transaction's position in the order.
+        if kind == WriteKind::Manifest || !self.is_within(self.lease_start.get(), LEASE_DURATION) {
             return self.write_checked(transaction, kind, issue).await;
         }
         transaction.commit_with(issue).await?;
         if !self.is_within(self.lease_start.get(), LEASE_EXPIRY) {
-            // It took so long that a successor may have missed it.
-            self.check(&self.connection.begin(Mode::Read)?).await?;
+            // The commit outlasted the lease, so a successor may have missed it.
+            self.check_token(&self.connection.begin(Mode::Read)?)
+                .await?;
         }
         Ok(())
     }
@@ -130,7 +131,7 @@ impl Owner {
     ) -> Result<(), Failure> {
         self.lease_start.set(None);
         self.connection.observer.checking(transaction.as_ref());
-        self.check(&transaction).await?;
+        self.check_token(&transaction).await?;
         if kind == WriteKind::Deletion {
             return transaction.commit_with(issue).await;
         }
@@ -139,12 +140,12 @@ impl Owner {
         let lease_start = (is_burst && kind == WriteKind::Data).then_some(now);
         let issue_all = |transaction: &Transaction| {
             if !self.is_stored.get() {
-                transaction.put(OWNER, &self.token.as_str().into())?;
+                transaction.put(OWNER_KEY, &self.token.as_str().into())?;
             }
             if let Some(start) = lease_start {
-                transaction.put(LEASE, &(start.wall.as_millis() as f64).into())?;
+                transaction.put(LEASE_KEY, &(start.wall.as_millis() as f64).into())?;
             } else if kind == WriteKind::Manifest {
-                transaction.delete(LEASE)?;
+                transaction.delete(LEASE_KEY)?;
             }
             issue(transaction)
         };
@@ -154,18 +155,18 @@ impl Owner {
         Ok(())
     }
 
-    /// Gives up the connection unless the token is this store's. Returns while the transaction still takes requests.
-    async fn check(&self, transaction: &Transaction) -> Result<(), Failure> {
-        let request = transaction.get(OWNER)?;
-        transaction.read(&request).await?;
+    /// Fails and closes the connection unless the stored token is this store's. The transaction is still active on return.
+    async fn check_token(&self, transaction: &Transaction) -> Result<(), Failure> {
+        let request = transaction.get(OWNER_KEY)?;
+        transaction.await_results(&request).await?;
         let found = result_of(&request)?.as_string();
         if found.map_or(!self.is_stored.get(), |token| token == self.token) {
             return Ok(());
         }
         let detail = "another tab or worker has taken over the store";
-        let error = Error::new(ErrorKind::Lost, doing::TAKEOVER, detail);
-        self.connection.lose(&error);
-        Err(Failure::Gone(error))
+        let error = Error::new(ErrorKind::Lost, operation::TAKEOVER, detail);
+        self.connection.mark_lost(&error);
+        Err(Failure::Fatal(error))
     }
 
     fn now(&self) -> Timestamp {

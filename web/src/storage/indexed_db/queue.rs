@@ -1,8 +1,7 @@
-//! Pending writes, and the one transaction at a time that carries them out.
+//! The write queue, which batches pending jobs into one transaction at a time.
 //!
-//! All jobs that wait when a transaction begins share it; later ones share the next. A transaction is atomic, so a
-//! change is described once and can be repeated: if the connection broke and it is unknown whether the transaction was
-//! committed, the same rows are put again.
+//! All jobs queued when a transaction begins share it; later ones share the next. A transaction is atomic, so a change is
+//! planned once and can be retried: if the connection broke and the outcome is unknown, the same rows are written again.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,15 +12,15 @@ use wasm_bindgen::prelude::*;
 use super::connection::Connection;
 use super::failure::Failure;
 use super::owner::{Owner, WriteKind};
-use super::rows::ROW_BYTES;
-use super::transaction::{Mode, OBJECTS, ROWS, STORE, Transaction, row_key, row_range};
+use super::rows::MAX_ROW_BYTES;
+use super::transaction::{METADATA, Mode, OBJECTS, ROWS, Transaction, row_key, row_range};
 
-/// The key of the meta blob.
+/// The key of the manifest.
 pub(super) const META: &str = "meta";
-/// A key that is put when there is nothing else to put, so that the transaction is not empty.
+/// A dummy key, written so that a transaction that only syncs is not empty.
 const SYNC: &str = "sync";
 
-/// One request.
+/// One put or delete in a write transaction.
 #[derive(Clone, Debug)]
 pub(super) enum Request {
     PutRow {
@@ -42,28 +41,28 @@ pub(super) enum Request {
         name: String,
     },
     PutMeta(Uint8Array),
-    /// Makes earlier writes survive a loss of power.
+    /// Makes earlier writes survive power loss.
     Sync,
 }
 
 /// A change that is written atomically.
 pub(super) trait Job {
-    /// What to write, and whether it must survive a loss of power. Called once, when its transaction begins.
+    /// Appends the job's requests, and returns the durability that it needs. Called once, when its transaction begins.
     fn plan(&self, requests: &mut Vec<Request>) -> Mode;
 
-    /// Takes the result.
-    fn done(&self, result: Result<(), Failure>);
+    /// Receives the transaction's result.
+    fn complete(&self, result: Result<(), Failure>);
 }
 
-/// The jobs in order.
+/// A FIFO queue of write jobs.
 pub(super) struct Queue {
     connection: Rc<Connection>,
     pub(super) owner: Owner,
     jobs: RefCell<Vec<Rc<dyn Job>>>,
     running: Cell<bool>,
-    /// There was not enough space, and no large row has been written since.
-    pub(super) is_short: Cell<bool>,
-    /// Transactions that were committed.
+    /// Whether the quota was exceeded, and no full-size row has been written since.
+    pub(super) is_low_on_space: Cell<bool>,
+    /// The number of committed transactions.
     pub(super) committed: Cell<u64>,
 }
 
@@ -74,7 +73,7 @@ impl Queue {
             connection,
             jobs: RefCell::default(),
             running: Cell::new(false),
-            is_short: Cell::new(false),
+            is_low_on_space: Cell::new(false),
             committed: Cell::new(0),
         }
     }
@@ -106,43 +105,43 @@ impl Queue {
             }
             match self.write(&requests, mode).await {
                 Err(Failure::Quota) if jobs.len() > 1 => {
-                    // Small jobs may still succeed.
+                    // Retry each job separately: small ones may still fit.
                     let mut start = 0;
                     for (job, &end) in jobs.iter().zip(&ends) {
-                        job.done(self.write(&requests[start..end], mode).await);
+                        job.complete(self.write(&requests[start..end], mode).await);
                         start = end;
                     }
                 }
                 result => {
                     for job in jobs {
-                        job.done(result.clone());
+                        job.complete(result.clone());
                     }
                 }
             }
         }
     }
 
-    /// Writes all of it or nothing; repeats it once with a new connection if the old one broke.
+    /// Writes `requests` atomically. Retries once on a new connection if the old one broke.
     async fn write(&self, requests: &[Request], mode: Mode) -> Result<(), Failure> {
         if requests.is_empty() {
             return Ok(());
         }
-        let result = match self.try_to_write(requests, mode).await {
+        let result = match self.try_write(requests, mode).await {
             Err(Failure::Broken(_)) => {
                 self.connection.reopen().await?;
-                self.try_to_write(requests, mode).await
+                self.try_write(requests, mode).await
             }
             result => result,
         };
         match &result {
-            Err(Failure::Quota) => self.is_short.set(true),
-            Ok(()) if requests.iter().any(Request::is_large) => self.is_short.set(false),
+            Err(Failure::Quota) => self.is_low_on_space.set(true),
+            Ok(()) if requests.iter().any(Request::is_large) => self.is_low_on_space.set(false),
             _ => {}
         }
         result
     }
 
-    async fn try_to_write(&self, requests: &[Request], mode: Mode) -> Result<(), Failure> {
+    async fn try_write(&self, requests: &[Request], mode: Mode) -> Result<(), Failure> {
         let issue = |transaction: &Transaction| issue_all(requests, transaction);
         self.owner.write(mode, kind_of(requests), &issue).await?;
         self.committed.set(self.committed.get() + 1);
@@ -162,18 +161,20 @@ fn kind_of(requests: &[Request]) -> WriteKind {
 }
 
 fn issue_all(requests: &[Request], transaction: &Transaction) -> Result<(), Failure> {
-    let (mut rows, mut objects, mut small) = (None, None, None);
+    let (mut rows, mut objects, mut metadata) = (None, None, None);
     for request in requests {
         let (store, name) = match request {
             Request::PutRow { .. } | Request::DeleteRows { .. } => (&mut rows, ROWS),
             Request::PutObject { .. } | Request::DeleteObject { .. } => (&mut objects, OBJECTS),
-            Request::PutMeta(_) | Request::Sync => (&mut small, STORE),
+            Request::PutMeta(_) | Request::Sync => (&mut metadata, METADATA),
         };
         let store = match store {
             Some(store) => store,
             None => store.insert(transaction.store(name)?),
         };
-        request.issue(store).map_err(|error| Failure::of(&error))?;
+        request
+            .issue(store)
+            .map_err(|error| Failure::from_js(&error))?;
     }
     Ok(())
 }
@@ -184,7 +185,7 @@ impl Request {
     }
 
     fn is_large(&self) -> bool {
-        matches!(self, Self::PutRow { bytes, .. } if bytes.length() as usize == ROW_BYTES)
+        matches!(self, Self::PutRow { bytes, .. } if bytes.length() as usize == MAX_ROW_BYTES)
     }
 
     fn issue(&self, store: &web_sys::IdbObjectStore) -> Result<(), JsValue> {

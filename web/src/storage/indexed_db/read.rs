@@ -1,4 +1,4 @@
-//! Reads one object: from cached rows, and otherwise with one transaction for the missing ones.
+//! Reads an object from cached rows, or else from the database in one transaction.
 
 use std::rc::Rc;
 
@@ -30,15 +30,15 @@ impl RowReader {
         }
     }
 
-    /// The bytes from `offset` to `end`, of any length.
+    /// Reads the bytes from `offset` to `end`, without a length limit.
     pub(super) async fn read(&self, offset: u64, end: u64) -> Result<Bytes> {
-        match self.at_hand(offset, end) {
+        match self.read_cached(offset, end) {
             Some(bytes) => Ok(bytes),
             None => self.fetch(offset, end).await,
         }
     }
 
-    fn check(&self, offset: u64, len: u32) -> Result<u64> {
+    fn check_bounds(&self, offset: u64, len: u32) -> Result<u64> {
         match offset.checked_add(u64::from(len)) {
             Some(end) if end <= self.len => Ok(end),
             _ => Err(self.corrupt(
@@ -58,8 +58,8 @@ impl RowReader {
         self.file.object.borrow().clone()
     }
 
-    /// The bytes, if every row of them is in memory.
-    fn at_hand(&self, offset: u64, end: u64) -> Option<Bytes> {
+    /// Returns the bytes from `offset` to `end` if all their rows are in memory.
+    fn read_cached(&self, offset: u64, end: u64) -> Option<Bytes> {
         let len = (end - offset) as usize;
         // The open row is in the writer's memory.
         let writer = self.file.writer.borrow().upgrade();
@@ -68,7 +68,7 @@ impl RowReader {
         {
             return Some(bytes);
         }
-        let rows = self.file.rows_of(offset, end);
+        let rows = self.file.rows_in(offset, end);
         let rows: Option<Vec<_>> = rows
             .into_iter()
             .map(|start| Some((start, self.file.cache.get(self.file.id, start)?)))
@@ -77,9 +77,9 @@ impl RowReader {
     }
 
     async fn fetch(&self, offset: u64, end: u64) -> Result<Bytes> {
-        let rows = match self.try_to_fetch(offset, end).await {
+        let rows = match self.try_fetch(offset, end).await {
             Err(Failure::Broken(_)) => match self.connection.reopen().await {
-                Ok(()) => self.try_to_fetch(offset, end).await,
+                Ok(()) => self.try_fetch(offset, end).await,
                 Err(failure) => Err(failure),
             },
             rows => rows,
@@ -100,8 +100,8 @@ impl RowReader {
         })
     }
 
-    async fn try_to_fetch(&self, offset: u64, end: u64) -> Result<Vec<(u64, Bytes)>, Failure> {
-        let starts = self.file.rows_of(offset, end);
+    async fn try_fetch(&self, offset: u64, end: u64) -> Result<Vec<(u64, Bytes)>, Failure> {
+        let starts = self.file.rows_in(offset, end);
         let Some(&first) = starts.first() else {
             return Ok(Vec::new());
         };
@@ -110,8 +110,8 @@ impl RowReader {
         let request = transaction
             .store(ROWS)?
             .get_all_with_key(&range)
-            .map_err(|error| Failure::of(&error))?;
-        transaction.read(&request).await?;
+            .map_err(|error| Failure::from_js(&error))?;
+        transaction.await_results(&request).await?;
         // Fragments are not among `starts`, so the offsets follow from the lengths.
         let mut expected = starts.iter().peekable();
         let mut rows = Vec::new();
@@ -138,27 +138,27 @@ impl Reader for RowReader {
     }
 
     fn read_now(&self, offset: u64, len: u32) -> Option<Result<Bytes>> {
-        match self.check(offset, len) {
-            Ok(end) => self.at_hand(offset, end).map(Ok),
+        match self.check_bounds(offset, len) {
+            Ok(end) => self.read_cached(offset, end).map(Ok),
             Err(error) => Some(Err(error)),
         }
     }
 
     async fn read_at(&self, offset: u64, len: u32) -> Result<Bytes> {
-        let end = self.check(offset, len)?;
+        let end = self.check_bounds(offset, len)?;
         self.read(offset, end).await
     }
 }
 
-/// Bytes of rows that follow each other, copied: a slice would keep whole rows alive. `None` if any is missing.
+/// Copies `offset..end` out of consecutive rows, because a slice would keep whole rows alive. `None` if a row is missing.
 fn assemble(rows: &[(u64, Bytes)], offset: u64, end: u64) -> Option<Bytes> {
     let mut bytes = BytesMut::with_capacity((end - offset) as usize);
     let mut at = offset;
     for (start, row) in rows {
         let from = usize::try_from(at.checked_sub(*start)?).ok()?;
-        let upto = row.len().min(end.checked_sub(*start)? as usize);
-        bytes.extend_from_slice(row.get(from..upto)?);
-        at = start + upto as u64;
+        let to = row.len().min(end.checked_sub(*start)? as usize);
+        bytes.extend_from_slice(row.get(from..to)?);
+        at = start + to as u64;
     }
     (at == end).then(|| bytes.freeze())
 }

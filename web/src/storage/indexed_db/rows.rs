@@ -1,4 +1,4 @@
-//! One object as rows of bytes: where each begins, and the cache of rows.
+//! The layout of an object as rows of bytes, and the row cache.
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -9,10 +9,10 @@ use trilith::Object;
 use super::failure::Failure;
 use super::queue::{Job, Queue, Request};
 use super::transaction::Mode;
-use super::write::Appended;
+use super::write::Appender;
 
-/// The longest row. Larger ones gain nothing, and are read whole.
-pub(super) const ROW_BYTES: usize = 128 << 10;
+/// Larger rows would gain nothing, and a row is always read whole.
+pub(super) const MAX_ROW_BYTES: usize = 128 << 10;
 /// A row of this length is closed. Until then it is open, and is stored as fragments. Shorter rows would slow down
 /// opening a store, which reads the whole WAL.
 pub(super) const ROW_CLOSED_BYTES: usize = 16 << 10;
@@ -20,27 +20,26 @@ pub(super) const ROW_CLOSED_BYTES: usize = 16 << 10;
 /// write therefore rewrites half of this on average.
 pub(super) const FRAGMENT_CLOSED_BYTES: usize = 1 << 10;
 
-/// An object's bytes in the database. Lives as long as it is in use or has a name.
+/// An object's data in the database. Exists while it has a name, a reader or a writer.
 pub(super) struct File {
     pub(super) id: u64,
-    /// Its name, which a replacement changes.
+    /// The object that the file belongs to. `replace` changes it.
     pub(super) object: RefCell<Object>,
-    /// Where its rows begin, in order. Omits the fragments that a writer may merge, so that a concurrent read never
-    /// depends on their keys.
+    /// The start offsets of the rows, ascending. Omits the fragments that a writer may merge, so that a concurrent read
+    /// never depends on their keys.
     pub(super) starts: RefCell<Vec<u64>>,
-    /// Bytes that are in the database.
+    /// The number of bytes committed to the database.
     pub(super) len: Cell<u64>,
-    /// No object has it any more: its rows are removed with the last reader.
+    /// Whether the file is orphaned. Its rows are then deleted when the last reader is dropped.
     pub(super) removed: Cell<bool>,
-    /// Its writer.
-    pub(super) writer: RefCell<Weak<Appended>>,
-    pub(super) cache: Rc<Cache>,
+    pub(super) writer: RefCell<Weak<Appender>>,
+    pub(super) cache: Rc<RowCache>,
     pub(super) queue: Rc<Queue>,
 }
 
 impl File {
-    /// The rows with the bytes of a range: where each begins, and an upper bound of the last one's end.
-    pub(super) fn rows_of(&self, offset: u64, end: u64) -> Vec<u64> {
+    /// Returns the start offsets of the rows that overlap `offset..end`.
+    pub(super) fn rows_in(&self, offset: u64, end: u64) -> Vec<u64> {
         let starts = self.starts.borrow();
         let first = starts
             .partition_point(|&start| start <= offset)
@@ -52,8 +51,8 @@ impl File {
             .to_vec()
     }
 
-    /// The start of the open row for a writer that continues at `end`. It takes in the short rows before `end`, which
-    /// are the fragments of an earlier writer.
+    /// Returns the start of the open row for a writer that resumes at `end`. The open row absorbs the short rows before
+    /// `end`, which are an earlier writer's fragments.
     pub(super) fn reopen_row(&self, end: u64) -> u64 {
         let mut starts = self.starts.borrow_mut();
         let closed = starts.partition_point(|&start| start + ROW_CLOSED_BYTES as u64 <= end);
@@ -63,22 +62,22 @@ impl File {
                 open
             }
             _ if end == self.len.get() => end,
-            // A long row is cut.
+            // The truncation falls inside a closed row.
             _ => starts[..closed].last().copied().unwrap_or(0),
         }
     }
 
-    /// Forgets the rows from `start` on, except for one that begins there if it `is_kept`.
-    pub(super) fn cut_rows(&self, start: u64, is_kept: bool) {
+    /// Drops the row offsets from `start` on. With `keep_first`, a row remains at `start`.
+    pub(super) fn truncate_rows(&self, start: u64, keep_first: bool) {
         let mut starts = self.starts.borrow_mut();
         starts.retain(|&row| row < start);
-        if is_kept {
+        if keep_first {
             starts.push(start);
         }
     }
 
     /// Records a row that is now in the database.
-    pub(super) fn note_row(&self, start: u64) {
+    pub(super) fn record_row(&self, start: u64) {
         let mut starts = self.starts.borrow_mut();
         if starts.last().is_none_or(|&last| last < start) {
             starts.push(start);
@@ -88,9 +87,9 @@ impl File {
 
 impl Drop for File {
     fn drop(&mut self) {
-        self.cache.forget_from(self.id, 0);
+        self.cache.invalidate_from(self.id, 0);
         if self.removed.get() && !crate::panic::is_poisoned() {
-            // If this fails, the next load finds and removes them.
+            // If this fails, the next load removes the orphaned rows.
             self.queue.add(Rc::new(Removal(self.id)));
         }
     }
@@ -107,12 +106,12 @@ impl Job for Removal {
         Mode::Relaxed
     }
 
-    fn done(&self, _result: Result<(), Failure>) {}
+    fn complete(&self, _result: Result<(), Failure>) {}
 }
 
-/// Recently used rows: a row has many of the engine's blocks, and each read takes a transaction.
-pub(super) struct Cache {
-    /// The most recently used is the last. There are few, as most rows are long.
+/// An LRU cache of rows. A row holds many SSTable blocks, and each miss costs a transaction.
+pub(super) struct RowCache {
+    /// In LRU order, most recent last. A list suffices, because most rows are long and few fit.
     rows: RefCell<Vec<Row>>,
     capacity: usize,
 }
@@ -123,7 +122,7 @@ struct Row {
     bytes: Bytes,
 }
 
-impl Cache {
+impl RowCache {
     pub(super) fn new(capacity: usize) -> Self {
         Self {
             rows: RefCell::default(),
@@ -144,19 +143,19 @@ impl Cache {
         let rows = &mut *self.rows.borrow_mut();
         rows.retain(|row| row.start != start || row.file != file);
         rows.push(Row { file, start, bytes });
-        let mut held: usize = rows.iter().map(Row::cost).sum();
-        let mut dropped = 0;
-        while held > self.capacity
-            && let Some(row) = rows.get(dropped)
+        let mut total: usize = rows.iter().map(Row::cost).sum();
+        let mut evicted = 0;
+        while total > self.capacity
+            && let Some(row) = rows.get(evicted)
         {
-            held -= row.cost();
-            dropped += 1;
+            total -= row.cost();
+            evicted += 1;
         }
-        rows.drain(..dropped);
+        rows.drain(..evicted);
     }
 
-    /// Forgets the rows of a file from `from` on, which are out of date.
-    pub(super) fn forget_from(&self, file: u64, from: u64) {
+    /// Evicts the stale rows of `file` that start at or after `from`.
+    pub(super) fn invalidate_from(&self, file: u64, from: u64) {
         self.rows
             .borrow_mut()
             .retain(|row| row.file != file || row.start < from);
@@ -164,7 +163,7 @@ impl Cache {
 }
 
 impl Row {
-    /// Short rows count as longer ones, which limits their number.
+    /// The row's charge against the capacity. The minimum charge bounds the number of short rows.
     fn cost(&self) -> usize {
         self.bytes.len().max(ROW_CLOSED_BYTES)
     }

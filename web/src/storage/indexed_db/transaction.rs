@@ -1,9 +1,9 @@
-//! One transaction: all requests are issued at once. A writing one is then committed, and only its end is awaited; a
-//! reading one is awaited until its last request has its result. Results come in the order of the requests, but a
-//! committed transaction may be complete before them: large values are fetched from files.
+//! IndexedDB transactions. All requests are issued at once. A write transaction is then committed, and only its completion
+//! is awaited; a read transaction is awaited until its last request has a result. Results arrive in request order, but a
+//! committed transaction may complete before them, because large values are fetched from files.
 //!
-//! Nothing but a request of its own is awaited before `commit`: a transaction ends by itself as soon as the event loop
-//! has no request of it left.
+//! Before `commit`, await only the transaction's own requests: it auto-commits as soon as control returns to the event loop
+//! with none pending.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,16 +15,16 @@ use web_sys::{IdbDatabase, IdbKeyRange, IdbObjectStore, IdbRequest, IdbTransacti
 use super::failure::Failure;
 use crate::host::{Slot, slot};
 
-/// Small values: the meta blob, the database's identity, and its owner.
-pub(super) const STORE: &str = "store";
-/// The objects: name -> [file, length].
+/// The object store for metadata: the manifest, the database's identity, and its owner.
+pub(super) const METADATA: &str = "store";
+/// The object store that maps names to files: name -> [file, length].
 pub(super) const OBJECTS: &str = "objects";
-/// Their bytes: [file, offset] -> Uint8Array.
+/// The object store for file data: [file, offset] -> Uint8Array.
 pub(super) const ROWS: &str = "rows";
 
 #[wasm_bindgen]
 extern "C" {
-    // web-sys has the durability only behind an unstable cfg.
+    // web-sys has the `durability` option only behind an unstable cfg.
     #[wasm_bindgen(extends = IdbDatabase)]
     type Database;
     #[wasm_bindgen(method, catch, js_name = transaction)]
@@ -36,23 +36,23 @@ extern "C" {
     ) -> Result<IdbTransaction, JsValue>;
     #[wasm_bindgen(extends = IdbTransaction)]
     type Committing;
-    // Old browsers do not have it: they commit a little later, by themselves.
+    // Old browsers lack `commit`, and auto-commit a little later.
     #[wasm_bindgen(method, catch)]
     fn commit(this: &Committing) -> Result<(), JsValue>;
 }
 
-/// The purpose of a transaction.
+/// A transaction's access mode and durability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Read,
-    /// Survives the tab.
+    /// A write that survives the tab's closing or crash.
     Relaxed,
-    /// Survives a loss of power.
+    /// A write that survives power loss.
     Strict,
 }
 
 thread_local! {
-    static STORES: Array = [STORE, OBJECTS, ROWS].iter().map(|name| JsValue::from_str(name)).collect();
+    static STORES: Array = [METADATA, OBJECTS, ROWS].iter().map(|name| JsValue::from_str(name)).collect();
     static OPTIONS: [JsValue; 2] = ["relaxed", "strict"].map(|durability| {
         let options = js_sys::Object::new();
         let _ = js_sys::Reflect::set(&options, &"durability".into(), &durability.into());
@@ -68,43 +68,42 @@ pub(super) struct Transaction {
 impl Transaction {
     pub(super) fn begin(database: &IdbDatabase, mode: Mode) -> Result<Self, Failure> {
         let database = database.unchecked_ref::<Database>();
-        let inner = STORES.with(|stores| match mode {
-            Mode::Read => database.transaction_with(stores, "readonly", &JsValue::UNDEFINED),
-            Mode::Relaxed => {
-                OPTIONS.with(|all| database.transaction_with(stores, "readwrite", &all[0]))
-            }
-            Mode::Strict => {
-                OPTIONS.with(|all| database.transaction_with(stores, "readwrite", &all[1]))
-            }
-        });
+        let inner =
+            STORES.with(|stores| match mode {
+                Mode::Read => database.transaction_with(stores, "readonly", &JsValue::UNDEFINED),
+                Mode::Relaxed => OPTIONS
+                    .with(|options| database.transaction_with(stores, "readwrite", &options[0])),
+                Mode::Strict => OPTIONS
+                    .with(|options| database.transaction_with(stores, "readwrite", &options[1])),
+            });
         match inner {
             Ok(inner) => Ok(Self { inner }),
-            Err(error) => Err(Failure::of(&error)),
+            Err(error) => Err(Failure::from_js(&error)),
         }
     }
 
     pub(super) fn store(&self, name: &str) -> Result<IdbObjectStore, Failure> {
         self.inner
             .object_store(name)
-            .map_err(|error| Failure::of(&error))
+            .map_err(|error| Failure::from_js(&error))
     }
 
-    /// Requests a small value.
+    /// Requests a metadata value.
     pub(super) fn get(&self, key: &str) -> Result<IdbRequest, Failure> {
-        let request = self.store(STORE)?.get(&key.into());
-        request.map_err(|error| Failure::of(&error))
+        let request = self.store(METADATA)?.get(&key.into());
+        request.map_err(|error| Failure::from_js(&error))
     }
 
-    /// Stores a small value.
+    /// Stores a metadata value.
     pub(super) fn put(&self, key: &str, value: &JsValue) -> Result<(), Failure> {
-        let request = self.store(STORE)?.put_with_key(value, &key.into());
-        request.map(drop).map_err(|error| Failure::of(&error))
+        let request = self.store(METADATA)?.put_with_key(value, &key.into());
+        request.map(drop).map_err(|error| Failure::from_js(&error))
     }
 
-    /// Deletes a small value.
+    /// Deletes a metadata value.
     pub(super) fn delete(&self, key: &str) -> Result<(), Failure> {
-        let request = self.store(STORE)?.delete(&key.into());
-        request.map(drop).map_err(|error| Failure::of(&error))
+        let request = self.store(METADATA)?.delete(&key.into());
+        request.map(drop).map_err(|error| Failure::from_js(&error))
     }
 
     /// Commits all the requests that `issue` makes, or none if it fails.
@@ -116,11 +115,11 @@ impl Transaction {
             let _ = self.inner.abort();
             return Err(failure);
         }
-        self.end().await
+        self.commit().await
     }
 
-    /// Commits. Ready when that is done or has failed.
-    pub(super) fn end(self) -> Ending {
+    /// Commits the transaction. The future resolves when the commit completes or fails.
+    pub(super) fn commit(self) -> Completion {
         // Fails only if the transaction has ended already, which its events report.
         let _ = self.inner.unchecked_ref::<Committing>().commit();
         let (done, waker) = slot();
@@ -134,11 +133,11 @@ impl Transaction {
         };
         self.inner
             .set_oncomplete(Some(on_complete.as_ref().unchecked_ref()));
-        Ending::new(self.inner, None, done, on_complete, on_abort)
+        Completion::new(self.inner, None, done, on_complete, on_abort)
     }
 
-    /// Ready when the last of its requests has its result, and so have those before it.
-    pub(super) fn read(&self, last: &IdbRequest) -> Ending {
+    /// Returns a future that resolves when `last`, and therefore every earlier request, has a result.
+    pub(super) fn await_results(&self, last: &IdbRequest) -> Completion {
         let (done, waker) = slot();
         let on_success = {
             let waker = waker.clone();
@@ -148,14 +147,14 @@ impl Transaction {
             let (inner, last) = (self.inner.clone(), last.clone());
             Closure::<dyn FnMut()>::new(move || {
                 waker.set(Err(match last.error() {
-                    Ok(Some(error)) => Failure::of(&error),
+                    Ok(Some(error)) => Failure::from_js(&error),
                     _ => failure_of(&inner),
                 }));
             })
         };
         last.set_onsuccess(Some(on_success.as_ref().unchecked_ref()));
         last.set_onerror(Some(on_failure.as_ref().unchecked_ref()));
-        Ending::new(
+        Completion::new(
             self.inner.clone(),
             Some(last.clone()),
             done,
@@ -173,13 +172,13 @@ impl AsRef<IdbTransaction> for Transaction {
 
 fn failure_of(transaction: &IdbTransaction) -> Failure {
     match transaction.error() {
-        Some(error) => Failure::of(&error),
+        Some(error) => Failure::from_js(&error),
         None => Failure::Broken("the transaction was aborted".into()),
     }
 }
 
-/// The end of a transaction. Dropping it abandons the wait.
-pub(super) struct Ending {
+/// A future for the completion of a transaction or of its last request. Dropping it removes the event handlers.
+pub(super) struct Completion {
     inner: IdbTransaction,
     /// The request whose events are awaited.
     last: Option<IdbRequest>,
@@ -188,7 +187,7 @@ pub(super) struct Ending {
     on_failure: Closure<dyn FnMut()>,
 }
 
-impl Ending {
+impl Completion {
     fn new(
         inner: IdbTransaction,
         last: Option<IdbRequest>,
@@ -210,7 +209,7 @@ impl Ending {
     }
 }
 
-impl Future for Ending {
+impl Future for Completion {
     type Output = Result<(), Failure>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -218,7 +217,7 @@ impl Future for Ending {
     }
 }
 
-impl Drop for Ending {
+impl Drop for Completion {
     fn drop(&mut self) {
         self.inner.set_oncomplete(None);
         self.inner.set_onabort(None);
@@ -234,18 +233,17 @@ impl Drop for Ending {
 /// The result of a request that has succeeded.
 pub(super) fn result_of(request: &IdbRequest) -> Result<JsValue, Failure> {
     request.result().map_err(|error| match request.error() {
-        Ok(Some(error)) => Failure::of(&error),
-        _ => Failure::of(&error),
+        Ok(Some(error)) => Failure::from_js(&error),
+        _ => Failure::from_js(&error),
     })
 }
 
-/// The same for a list.
+/// Returns the result of a successful request as an array.
 pub(super) fn list_of(request: &IdbRequest) -> Result<Array, Failure> {
     let result = result_of(request)?.dyn_into::<Array>();
     result.map_err(|result| Failure::Broken(format!("expected an array result, got {result:?}")))
 }
 
-/// The key of a row.
 pub(super) fn row_key(file: u64, start: u64) -> JsValue {
     Array::of2(
         &JsValue::from_f64(file as f64),
@@ -254,12 +252,12 @@ pub(super) fn row_key(file: u64, start: u64) -> JsValue {
     .into()
 }
 
-/// The rows of `file` from `first` on, up to `last` or to its end.
+/// Returns the key range of the rows of `file` from `first` to `last`, or to the end of the file.
 pub(super) fn row_range(file: u64, first: u64, last: Option<u64>) -> Result<IdbKeyRange, Failure> {
     let last = match last {
         Some(last) => row_key(file, last),
         // An array is greater than any number.
         None => Array::of2(&JsValue::from_f64(file as f64), &Array::new()).into(),
     };
-    IdbKeyRange::bound(&row_key(file, first), &last).map_err(|error| Failure::of(&error))
+    IdbKeyRange::bound(&row_key(file, first), &last).map_err(|error| Failure::from_js(&error))
 }

@@ -1,4 +1,4 @@
-//! Appends to one object: into memory at once, into the database with the next transaction.
+//! Appends to one object: bytes are buffered in memory, and written with the next transaction.
 
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;
@@ -12,47 +12,47 @@ use trilith::{Durability, Error, ErrorKind, Object, Result, Writer};
 use super::failure::Failure;
 use super::name_of;
 use super::queue::{Job, Queue, Request};
-use super::rows::{FRAGMENT_CLOSED_BYTES, File, ROW_BYTES, ROW_CLOSED_BYTES};
+use super::rows::{FRAGMENT_CLOSED_BYTES, File, MAX_ROW_BYTES, ROW_CLOSED_BYTES};
 use super::transaction::Mode;
 
-/// Bytes that are written even if no task waits for them, which limits the memory of a writer.
-const BUFFER_FULL: usize = 1 << 20;
+/// A buffer of this size is written even if no task waits for it, which bounds a writer's memory.
+const MAX_BUFFER_BYTES: usize = 1 << 20;
 /// A longer append rewrites the open row. That happens only a few times per row, and is cheaper than a merge.
 const MAX_FRAGMENTED_APPEND_BYTES: u64 = 2 << 10;
 
 /// Appends to one object. See [`trilith::Writer`].
-pub struct RowWriter(Rc<Appended>);
+pub struct RowWriter(Rc<Appender>);
 
 /// The state that a writer shares with the tasks that wait on it.
-pub(super) struct Appended {
+pub(super) struct Appender {
     file: Rc<File>,
     queue: Rc<Queue>,
     state: RefCell<State>,
-    /// It is in the queue.
+    /// Whether this job is in the write queue.
     queued: Cell<bool>,
 }
 
 struct State {
     /// The start of the open row.
     row_start: u64,
-    /// All bytes from there on.
+    /// All bytes from `row_start` on.
     bytes: Vec<u8>,
     /// The start of the open row's last fragment, which the next append extends.
     fragment_start: u64,
-    /// The database may have keys after `row_start`.
+    /// Whether the database may have fragments after `row_start`.
     is_fragmented: bool,
     end: u64,
     written: u64,
     synced: u64,
-    /// The state after the present transaction, if it succeeds.
-    planned: Option<Planned>,
+    /// The state after the in-flight transaction, if it succeeds.
+    planned: Option<WritePlan>,
     /// The end of the bytes that must be synced.
-    wanted_synced: u64,
+    sync_target: u64,
     waiting: Vec<Waker>,
-    failed: Option<Error>,
+    error: Option<Error>,
 }
 
-struct Planned {
+struct WritePlan {
     end: u64,
     row_start: u64,
     fragment_start: u64,
@@ -65,7 +65,7 @@ impl Writer for RowWriter {
     fn append(&mut self, bytes: &[u8]) -> Result<u64> {
         let (end, is_full) = {
             let state = &mut *self.0.state.borrow_mut();
-            if let Some(error) = &state.failed {
+            if let Some(error) = &state.error {
                 return Err(error.clone());
             }
             state.bytes.extend_from_slice(bytes);
@@ -74,7 +74,7 @@ impl Writer for RowWriter {
                 .planned
                 .as_ref()
                 .map_or(state.written, |plan| plan.end);
-            (state.end, state.end - planned >= BUFFER_FULL as u64)
+            (state.end, state.end - planned >= MAX_BUFFER_BYTES as u64)
         };
         if is_full {
             self.0.enqueue();
@@ -84,20 +84,20 @@ impl Writer for RowWriter {
 
     #[allow(
         refining_impl_trait,
-        reason = "the enum of all storages names the future"
+        reason = "`WebWriter` needs the concrete future type"
     )]
-    fn settle(&self, upto: u64, to: Durability) -> Settle {
-        Settle {
-            appended: self.0.clone(),
-            upto,
-            to,
+    fn settle(&self, offset: u64, durability: Durability) -> DurabilityFuture {
+        DurabilityFuture {
+            appender: self.0.clone(),
+            offset,
+            durability,
         }
     }
 }
 
 impl RowWriter {
-    /// Continues after the file's bytes, of which the last `tail` are its open row. Those before `synced` are known to
-    /// survive a loss of power.
+    /// Creates a writer that appends after `tail`, the bytes of the open row. The first `synced` bytes of the file are
+    /// known to survive power loss.
     pub(super) fn new(
         file: Rc<File>,
         queue: Rc<Queue>,
@@ -106,7 +106,7 @@ impl RowWriter {
         synced: u64,
     ) -> Self {
         let end = row_start + tail.len() as u64;
-        Self(Rc::new(Appended {
+        Self(Rc::new(Appender {
             file,
             queue,
             state: RefCell::new(State {
@@ -120,27 +120,27 @@ impl RowWriter {
                 written: end,
                 synced,
                 planned: None,
-                wanted_synced: 0,
+                sync_target: 0,
                 waiting: Vec::new(),
-                failed: None,
+                error: None,
             }),
             queued: Cell::new(false),
         }))
     }
 
-    pub(super) fn shared(&self) -> &Rc<Appended> {
+    pub(super) fn shared(&self) -> &Rc<Appender> {
         &self.0
     }
 }
 
-impl Appended {
+impl Appender {
     fn enqueue(self: &Rc<Self>) {
         if !self.queued.replace(true) {
             self.queue.add(self.clone());
         }
     }
 
-    /// Ends this writer: the object has another one, or none any more.
+    /// Invalidates this writer, because its object was reopened, replaced or removed.
     pub(super) fn retire(&self) {
         let error = Error::new(
             ErrorKind::Closed,
@@ -155,7 +155,7 @@ impl Appended {
             let state = &mut *self.state.borrow_mut();
             let object = self.file.object.borrow().clone();
             state
-                .failed
+                .error
                 .get_or_insert(error.on(object).at(state.written));
             state.bytes = Vec::new();
             std::mem::take(&mut state.waiting)
@@ -163,7 +163,7 @@ impl Appended {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Bytes of the open row, which are in memory.
+    /// Reads from the open row's buffer. Returns `None` if the range is not entirely in it.
     pub(super) fn read(&self, offset: u64, len: usize) -> Option<Bytes> {
         let state = self.state.borrow();
         let from = usize::try_from(offset.checked_sub(state.row_start)?).ok()?;
@@ -171,37 +171,42 @@ impl Appended {
         Some(Bytes::copy_from_slice(bytes))
     }
 
-    fn has_settled(&self, state: &State, upto: u64, to: Durability) -> Option<Result<()>> {
-        let settled = match to {
+    fn durability_result(
+        &self,
+        state: &State,
+        offset: u64,
+        durability: Durability,
+    ) -> Option<Result<()>> {
+        let reached = match durability {
             Durability::Written => state.written,
             Durability::Synced => state.synced,
         };
-        if settled >= upto {
+        if reached >= offset {
             return Some(Ok(()));
         }
-        if let Some(error) = &state.failed {
+        if let Some(error) = &state.error {
             return Some(Err(error.clone()));
         }
-        (upto > state.end).then(|| {
-            let detail = format!("offset {upto} is beyond the end at {}", state.end);
+        (offset > state.end).then(|| {
+            let detail = format!("offset {offset} is beyond the end at {}", state.end);
             let object = self.file.object.borrow().clone();
             Err(Error::new(ErrorKind::Invalid, "syncing", detail).on(object))
         })
     }
 }
 
-impl Job for Appended {
+impl Job for Appender {
     fn plan(&self, requests: &mut Vec<Request>) -> Mode {
         self.queued.set(false);
         let state = &mut *self.state.borrow_mut();
-        if state.failed.is_some() || self.file.removed.get() {
+        if state.error.is_some() || self.file.removed.get() {
             return Mode::Relaxed;
         }
-        let mode = match state.wanted_synced > state.synced {
+        let mode = match state.sync_target > state.synced {
             true => Mode::Strict,
             false => Mode::Relaxed,
         };
-        let mut planned = Planned {
+        let mut planned = WritePlan {
             end: state.end,
             row_start: state.row_start,
             fragment_start: state.fragment_start,
@@ -210,8 +215,8 @@ impl Job for Appended {
             mode,
         };
         if state.end > state.written {
-            let is_short = self.queue.is_short.get();
-            plan_rows(&self.file, state, &mut planned, requests, is_short);
+            let is_low_on_space = self.queue.is_low_on_space.get();
+            plan_rows(&self.file, state, &mut planned, requests, is_low_on_space);
             let object = self.file.object.borrow();
             // The length of a segment follows from its rows, which saves a request for each single write.
             if !matches!(*object, Object::Segment(_)) {
@@ -228,7 +233,7 @@ impl Job for Appended {
         mode
     }
 
-    fn done(&self, result: Result<(), Failure>) {
+    fn complete(&self, result: Result<(), Failure>) {
         let result = result.map_err(|failure| failure.into_error("writing"));
         let waiting = {
             let state = &mut *self.state.borrow_mut();
@@ -236,18 +241,18 @@ impl Job for Appended {
                 return;
             };
             if let Err(error) = result {
-                state.failed.get_or_insert_with(|| {
+                state.error.get_or_insert_with(|| {
                     error
                         .on(self.file.object.borrow().clone())
                         .at(state.written)
                 });
                 state.bytes = Vec::new();
             } else {
-                // The database has changed, even if this writer was ended meanwhile.
+                // The database has changed, even if this writer was invalidated meanwhile.
                 planned
                     .rows
                     .iter()
-                    .for_each(|&start| self.file.note_row(start));
+                    .for_each(|&start| self.file.record_row(start));
                 self.file.len.set(planned.end);
                 let closed = (planned.row_start - state.row_start) as usize;
                 state.bytes.drain(..closed.min(state.bytes.len()));
@@ -265,20 +270,20 @@ impl Job for Appended {
     }
 }
 
-/// Cuts the bytes in memory into rows. A small append to a short row writes only the last fragment; otherwise the
-/// whole row replaces its fragments. If there `is_no_room`, nothing is merged and nothing stays open: a replaced row
-/// still takes up space for a while.
+/// Splits the buffered bytes into rows. A small append to a short row writes only the last fragment; otherwise the whole
+/// row replaces its fragments. With `is_low_on_space`, nothing is merged and no row stays open, because a replaced row
+/// still occupies space for a while.
 fn plan_rows(
     file: &File,
     state: &State,
-    planned: &mut Planned,
+    planned: &mut WritePlan,
     requests: &mut Vec<Request>,
-    is_no_room: bool,
+    is_low_on_space: bool,
 ) {
     let is_table = matches!(*file.object.borrow(), Object::Table(_));
     let is_large = state.end - state.written > MAX_FRAGMENTED_APPEND_BYTES;
-    let is_merged = (is_large || state.bytes.len() >= ROW_CLOSED_BYTES) && !is_no_room;
-    let mut start = match is_merged {
+    let should_merge = (is_large || state.bytes.len() >= ROW_CLOSED_BYTES) && !is_low_on_space;
+    let mut start = match should_merge {
         true => state.row_start,
         false => state.fragment_start,
     };
@@ -288,9 +293,9 @@ fn plan_rows(
             from: start + 1,
         });
     }
-    file.cache.forget_from(file.id, state.row_start);
+    file.cache.invalidate_from(file.id, state.row_start);
     let unwritten = &state.bytes[(start - state.row_start) as usize..];
-    for row in unwritten.chunks(ROW_BYTES) {
+    for row in unwritten.chunks(MAX_ROW_BYTES) {
         requests.push(Request::PutRow {
             file: file.id,
             start,
@@ -300,7 +305,7 @@ fn plan_rows(
             file.cache.put(file.id, start, Bytes::copy_from_slice(row));
         }
         let end = start + row.len() as u64;
-        let is_closed = row.len() >= ROW_CLOSED_BYTES || is_no_room;
+        let is_closed = row.len() >= ROW_CLOSED_BYTES || is_low_on_space;
         planned.is_fragmented = start > planned.row_start && !is_closed;
         if !planned.is_fragmented {
             planned.rows.push(start);
@@ -316,23 +321,23 @@ fn plan_rows(
     }
 }
 
-/// The wait for some bytes to reach a durability.
-pub struct Settle {
-    appended: Rc<Appended>,
-    upto: u64,
-    to: Durability,
+/// A future that completes when the bytes up to an offset have reached a durability level.
+pub struct DurabilityFuture {
+    appender: Rc<Appender>,
+    offset: u64,
+    durability: Durability,
 }
 
-impl Future for Settle {
+impl Future for DurabilityFuture {
     type Output = Result<()>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         let this = &*self;
-        let appended = &this.appended;
+        let appender = &this.appender;
         {
-            let state = &mut *appended.state.borrow_mut();
-            if let Some(settled) = appended.has_settled(state, this.upto, this.to) {
-                return Poll::Ready(settled);
+            let state = &mut *appender.state.borrow_mut();
+            if let Some(result) = appender.durability_result(state, this.offset, this.durability) {
+                return Poll::Ready(result);
             }
             if !state
                 .waiting
@@ -341,18 +346,18 @@ impl Future for Settle {
             {
                 state.waiting.push(context.waker().clone());
             }
-            if this.to == Durability::Synced {
-                state.wanted_synced = state.wanted_synced.max(this.upto);
+            if this.durability == Durability::Synced {
+                state.sync_target = state.sync_target.max(this.offset);
             }
-            // The present transaction may be enough.
+            // The in-flight transaction may already cover this offset.
             if let Some(planned) = &state.planned
-                && planned.end >= this.upto
-                && (this.to == Durability::Written || planned.mode == Mode::Strict)
+                && planned.end >= this.offset
+                && (this.durability == Durability::Written || planned.mode == Mode::Strict)
             {
                 return Poll::Pending;
             }
         }
-        appended.enqueue();
+        appender.enqueue();
         Poll::Pending
     }
 }

@@ -8,11 +8,12 @@ use trilith::command::{
 use trilith::db::Changes;
 use trilith::ring::Mode;
 use trilith_fuzz::keyspace::{
-    COMMANDS, KEYSPACES, NOW_MS, PATCH, TINY, VARIANTS, build_step, commands, range, upkeep,
+    COMMANDS, KEYSPACES, NOW_MS, PATCH_FLAG, TINY_LIMITS, VARIANTS, build_increment, commands,
+    maintenance_payloads, range,
 };
 
 use super::write;
-use crate::{Outcome, words};
+use crate::{SeedResult, split_args};
 
 const VARIANT_NAMES: [&str; VARIANTS.len()] = [
     "field-deadlines",
@@ -42,7 +43,7 @@ const REQUESTS: [(&str, &str); 9] = [
     ("publish", "PUBLISH c m; SPUBLISH c m; PUBSUB NUMSUB c; SWAPDB 0 1"),
 ];
 
-pub fn write_all() -> Outcome {
+pub fn write_all() -> SeedResult {
     requests()?;
     logged_commands()?;
     entries()?;
@@ -51,17 +52,17 @@ pub fn write_all() -> Outcome {
 }
 
 /// The index of a variant's large form in [`KEYSPACES`]. Its packed form precedes it.
-pub fn large(variant: usize) -> usize {
+pub fn large_index(variant: usize) -> usize {
     2 * (COMMANDS.len() + variant) + 1
 }
 
-/// Inline commands, whose mutations need no matching change of a length.
-fn requests() -> Outcome {
-    let inline = |name: &str, which: usize, lines: &str| {
+/// Writes requests as inline commands, which have no length prefixes for a mutation to invalidate.
+fn requests() -> SeedResult {
+    let inline = |name: &str, keyspace_index: usize, lines: &str| {
         write(
             "resp",
             name,
-            &[which as u8],
+            &[keyspace_index as u8],
             lines.replace("; ", "\n") + "\n",
         )
     };
@@ -70,7 +71,7 @@ fn requests() -> Outcome {
     }
     for (variant, (row, _, lines)) in VARIANTS.into_iter().enumerate() {
         let lines = format!("{lines}; {}", COMMANDS[row].1);
-        inline(VARIANT_NAMES[variant], large(variant), &lines)?;
+        inline(VARIANT_NAMES[variant], large_index(variant), &lines)?;
     }
     let after = |is_restarted| Position::After {
         key: Some("k".into()),
@@ -108,33 +109,33 @@ pub fn transaction(commands: impl IntoIterator<Item = Command>) -> Command {
     Command::Exec(Transaction::new(vec![watched], commands.into_iter().collect()).into())
 }
 
-pub fn encoded(command: &Command) -> Vec<u8> {
+pub fn encode(command: &Command) -> Vec<u8> {
     let mut out = Vec::new();
     command.encode(&mut out);
     out
 }
 
-fn logged_commands() -> Outcome {
-    let mut all = vec![
+fn logged_commands() -> SeedResult {
+    let mut cases = vec![
         ("publish", publish()),
         ("swap", Command::SwapDatabases([0, 1])),
-        ("watch", Command::Watch(words("k {k}b")).in_database(2)),
+        ("watch", Command::Watch(split_args("k {k}b")).in_database(2)),
         ("conditional", transaction(commands(CONDITIONAL))),
     ];
     for (name, (_, _, lines)) in VARIANT_NAMES.into_iter().zip(VARIANTS) {
-        all.push((name, transaction(commands(lines))));
+        cases.push((name, transaction(commands(lines))));
         let mut file = [encode::STANDALONE, b"\r\n"].concat();
         lines
             .split("; ")
-            .for_each(|line| encode::command(&mut file, &words(line)));
+            .for_each(|line| encode::command(&mut file, &split_args(line)));
         write("aof", name, &[2], file)?;
     }
     let bounds = Bounds {
-        limits: TINY,
+        limits: TINY_LIMITS,
         ..Bounds::with_quota(Quota::Memory(1 << 20))
     };
-    for (name, command) in all {
-        write("command_decode", name, &[], encoded(&command))?;
+    for (name, command) in cases {
+        write("command_decode", name, &[], encode(&command))?;
         write(
             "payload",
             name,
@@ -145,14 +146,14 @@ fn logged_commands() -> Outcome {
     Ok(())
 }
 
-fn entries() -> Outcome {
+fn entries() -> SeedResult {
     for (name, payload) in ["prune", "expire-fields", "evict"]
         .into_iter()
-        .zip(upkeep())
+        .zip(maintenance_payloads())
     {
         write("payload", name, &[], payload)?;
     }
-    write("payload", "build-step", &[], build_step(1))?;
+    write("payload", "build-step", &[], build_increment(1))?;
     let mut receipts = Vec::new();
     for result in [&b""[..], b"result"] {
         Receipt {
@@ -162,7 +163,7 @@ fn entries() -> Outcome {
         }
         .encode(&mut receipts);
     }
-    let set = crate::command("SET k v").ok_or("SET is a command")?;
+    let set = crate::parse_command("SET k v").ok_or("SET is a command")?;
     let authored = Author::attach(Author::new(9), bounded_payload(&set, None));
     write(
         "payload",
@@ -172,16 +173,16 @@ fn entries() -> Outcome {
     )
 }
 
-fn effects() -> Outcome {
+fn effects() -> SeedResult {
     let scope = Scope {
         has_journal: true,
         logs_effects: true,
         ..Scope::at(Mode::Cluster, NOW_MS, 1)
     };
     let mut changes = Changes::default();
-    let mut state = State::new(&KEYSPACES[large(0)], &mut changes, scope);
+    let mut state = State::new(&KEYSPACES[large_index(0)], &mut changes, scope);
     for command in commands("HEXPIRE k 5 FIELDS 1 e9; SET {k}s v EX 5") {
-        apply(&command, &mut state).map_err(|halt| format!("{halt:?}"))?;
+        apply(&command, &mut state).map_err(|abort| format!("{abort:?}"))?;
     }
     for (_, payload) in effect_payloads(&state, &[]) {
         write("payload", "effects", &[], payload)?;
@@ -214,13 +215,17 @@ fn effects() -> Outcome {
     )
 }
 
-/// The first and the last two records of each kind. The list of detached subtrees is among the newest nodes.
-fn records() -> Outcome {
-    /// The range, the kind, the collection's id, and the byte that distinguishes buckets from other nodes.
+/// Writes the first record and the last two of each kind. The list of detached subtrees is among the newest chunks.
+fn records() -> SeedResult {
+    /// Length of the key prefix that holds the range, the kind, the collection's id, and the byte that distinguishes
+    /// buckets from other chunks.
     const KIND_BYTES: usize = 12;
     for (variant, name) in VARIANT_NAMES.into_iter().enumerate() {
-        let which = large(variant);
-        let (keys, mut keyspace) = (fuzz::keys(&KEYSPACES[which]), KEYSPACES[which].clone());
+        let keyspace_index = large_index(variant);
+        let (keys, mut keyspace) = (
+            fuzz::keys(&KEYSPACES[keyspace_index]),
+            KEYSPACES[keyspace_index].clone(),
+        );
         let kind = |at: usize| keys.get(at).map(|key| &key[..key.len().min(KIND_BYTES)]);
         for (at, record) in fuzz::records(&mut keyspace).into_iter().enumerate() {
             if !record.is_empty()
@@ -229,7 +234,7 @@ fn records() -> Outcome {
                 write(
                     "records",
                     &format!("{name}-{at}"),
-                    &[which as u8, at.try_into()?],
+                    &[keyspace_index as u8, at.try_into()?],
                     record,
                 )?;
             }
@@ -237,11 +242,11 @@ fn records() -> Outcome {
         write(
             "records",
             &format!("{name}-patch"),
-            &[which as u8 | PATCH, 5],
+            &[keyspace_index as u8 | PATCH_FLAG, 5],
             [0; 32],
         )?;
     }
-    let packed = large(0) - 1;
+    let packed = large_index(0) - 1;
     let record = fuzz::records(&mut KEYSPACES[packed].clone())[0].clone();
     write(
         "records",

@@ -7,11 +7,11 @@ use trilith::lsm::manifest::{Manifest, StagedSnapshot};
 use trilith::random::Random;
 use trilith_fuzz::keyspace::{FIELD_DEADLINE_MS, KEYSPACES, NOW_MS};
 
-use super::data::large;
+use super::data::large_index;
 use super::write;
-use crate::{Outcome, command, table_meta};
+use crate::{SeedResult, parse_command, table_meta};
 
-pub fn write_all() -> Outcome {
+pub fn write_all() -> SeedResult {
     values()?;
     manifest()?;
     backup()?;
@@ -19,17 +19,17 @@ pub fn write_all() -> Outcome {
     write("follow", "takeover", &[0], r#""WritersStopped""#)
 }
 
-/// The type and the value that DUMP returns for `k` in a keyspace.
-fn dumped(which: usize) -> Outcome<Vec<u8>> {
-    let dump = command("DUMP k").ok_or("DUMP is a command")?;
-    match KEYSPACES[which].clone().run(&dump, NOW_MS) {
+/// Returns the DUMP payload of `k` in a keyspace, without the version and checksum.
+fn dump_payload(keyspace_index: usize) -> SeedResult<Vec<u8>> {
+    let dump = parse_command("DUMP k").ok_or("DUMP is a command")?;
+    match KEYSPACES[keyspace_index].clone().run(&dump, NOW_MS) {
         Reply::Bulk(payload) => Ok(payload[..payload.len() - 10].to_vec()),
         reply => Err(format!("{reply:?}").into()),
     }
 }
 
-/// Values of RDB versions 12 and 80. DUMP writes only the first two encodings.
-fn values() -> Outcome {
+/// Writes values of RDB versions 12 and 80. DUMP produces only the first two encodings.
+fn values() -> SeedResult {
     let deadline = &FIELD_DEADLINE_MS.to_le_bytes()[..];
     let listpack = &[
         b"\x18\x18\0\0\0\x03\0\x82e1\x03\x81v\x02\xf4",
@@ -45,8 +45,8 @@ fn values() -> Outcome {
     ];
     let valkey = [b"\x16\x02\x02e1\x01v", deadline, b"\x02e2\x01w", &[0xff; 8]];
     for (name, version, value) in [
-        ("field-deadlines", 12, dumped(large(0) - 1)?),
-        ("claims", 12, dumped(large(3) - 1)?),
+        ("field-deadlines", 12, dump_payload(large_index(0) - 1)?),
+        ("claims", 12, dump_payload(large_index(3) - 1)?),
         ("active-time", 12, consumer.concat()),
         (
             "listpack-deadlines",
@@ -90,7 +90,7 @@ fn values() -> Outcome {
     Ok(())
 }
 
-fn manifest() -> Outcome {
+fn manifest() -> SeedResult {
     let staged = StagedSnapshot {
         range: 0,
         progress: b"\x07\x02\x09\x01\0\0\0next"[..].into(),
@@ -107,7 +107,7 @@ fn manifest() -> Outcome {
     write("manifest", "staged-standalone", &[], manifest.encode())
 }
 
-fn backup() -> Outcome {
+fn backup() -> SeedResult {
     let file = |number: u32, start: &str, end: Option<&str>| {
         serde_json::json!({
             "range": 0, "span": {"number": number, "start": start, "end": end, "begun_ms": 1},
@@ -136,21 +136,21 @@ const SETTINGS: [(&str, u8, &str); 7] = [
     ("acl-file", 3, "user default on nopass ~* &* +@all\nuser u on >p %R~a* &c -@all +get +client|id (+set ~b)\n"),
 ];
 
-fn settings() -> Outcome {
-    for (name, how, text) in SETTINGS {
-        write("settings", name, &[how], text)?;
+fn settings() -> SeedResult {
+    for (name, selector, text) in SETTINGS {
+        write("settings", name, &[selector], text)?;
     }
     // The template has every setting with its default, as a comment.
     let template = trilith_server::server::template();
     let comments = template.lines().filter_map(|line| line.strip_prefix("# "));
     let is_setting = |line: &&str| line.split(' ').nth(1) == Some("=") && !line.ends_with("\"\"");
     let lines: Vec<_> = comments.filter(is_setting).collect();
-    for (number, some) in lines.chunks(10).enumerate() {
+    for (number, group) in lines.chunks(10).enumerate() {
         write(
             "settings",
             &format!("defaults-{number}"),
             &[0],
-            some.join("\n"),
+            group.join("\n"),
         )?;
     }
     Ok(())

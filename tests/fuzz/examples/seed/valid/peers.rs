@@ -19,15 +19,15 @@ use trilith::ring::{LogId, Mode, NodeId};
 use trilith_frontend::broadcast::Broadcast;
 use trilith_frontend::scripting::ScriptKind;
 use trilith_fuzz::keyspace::{KEYSPACES, commands};
-use trilith_fuzz::node::map;
+use trilith_fuzz::node::cluster_map;
 use trilith_session::pubsub::Announcement;
 
-use super::data::{encoded, large, transaction};
+use super::data::{encode, large_index, transaction};
 use super::write;
 use crate::bus::{member, put_frame};
-use crate::{Outcome, words};
+use crate::{SeedResult, split_args};
 
-pub fn write_all() -> Outcome {
+pub fn write_all() -> SeedResult {
     packet("forwarding", forwarding(), &[])?;
     packet("pages", pages(), &[])?;
     packet("notices", notices(), &[])?;
@@ -46,7 +46,7 @@ pub fn write_all() -> Outcome {
         vec![PeerMessage::MapGossip],
         &[(5, &resume), (3, b"\x04\0\0\0newsrain")],
     )?;
-    let standalone = map(3).with_mode(Mode::Standalone);
+    let standalone = cluster_map(3).with_mode(Mode::Standalone);
     write("cluster", "standalone", &[0], encode_map(&standalone))?;
     write(
         "cluster",
@@ -72,8 +72,8 @@ pub fn write_all() -> Outcome {
     broadcasts()
 }
 
-/// Writes a packet after other frames, so that it is understood only if they are.
-fn packet(name: &str, said: Vec<PeerMessage>, frames: &[(u8, &[u8])]) -> Outcome {
+/// Writes a seed whose packet follows `frames`, so that the packet is decoded only if those frames are valid.
+fn packet(name: &str, messages: Vec<PeerMessage>, frames: &[(u8, &[u8])]) -> SeedResult {
     let mut out = Vec::new();
     for (kind, payload) in frames {
         put_frame(&mut out, *kind, payload);
@@ -82,7 +82,7 @@ fn packet(name: &str, said: Vec<PeerMessage>, frames: &[(u8, &[u8])]) -> Outcome
         from: NodeId(1),
         to: NodeId(2),
         map_version: 5,
-        messages: said,
+        messages,
     }) {
         put_frame(&mut out, 0, &bytes);
     }
@@ -91,22 +91,22 @@ fn packet(name: &str, said: Vec<PeerMessage>, frames: &[(u8, &[u8])]) -> Outcome
 
 fn forwarding() -> Vec<PeerMessage> {
     let (request, range, term) = (7, 3, Some(2));
-    let asked = |kind| PeerMessage::RequestInTerm {
+    let forward = |kind| PeerMessage::RequestInTerm {
         forwarded: ForwardedRequest {
             request,
             range,
             payload: "first".into(),
             min_replicas: 2,
         },
-        more_writes: words("second third"),
+        more_writes: split_args("second third"),
         kind,
         term,
     };
-    let answered = |outcome| PeerMessage::Response { request, outcome };
+    let response = |outcome| PeerMessage::Response { request, outcome };
     let status = |status| PeerMessage::Status { request, status };
     vec![
-        asked(RequestKind::Write),
-        asked(RequestKind::Call),
+        forward(RequestKind::Write),
+        forward(RequestKind::Call),
         PeerMessage::Inquiry(Inquiry {
             range,
             term,
@@ -114,8 +114,8 @@ fn forwarding() -> Vec<PeerMessage> {
         }),
         status(RequestStatus::InProgress),
         status(RequestStatus::Ended { last: 9 }),
-        answered(effect::Outcome::Returned("result".into())),
-        answered(effect::Outcome::Batch {
+        response(effect::Outcome::Returned("result".into())),
+        response(effect::Outcome::Batch {
             replies: replies(),
             first: LogId::default(),
             is_rest_unknown: true,
@@ -182,27 +182,31 @@ fn health() -> Vec<PeerMessage> {
         range: 3,
         deadline,
     };
-    let mut said = vec![PeerMessage::Health(report.into()), extend];
-    said.extend(forwarding().into_iter().filter_map(|said| match said {
-        PeerMessage::RequestInTerm {
-            forwarded: asked,
-            more_writes: more,
-            kind,
-            term,
-        } => Some(PeerMessage::RequestWithDeadline {
-            forwarded: asked,
-            more_writes: more,
-            kind,
-            term,
-            deadline,
-        }),
-        _ => None,
-    }));
-    said
+    let mut messages = vec![PeerMessage::Health(report.into()), extend];
+    messages.extend(
+        forwarding()
+            .into_iter()
+            .filter_map(|message| match message {
+                PeerMessage::RequestInTerm {
+                    forwarded,
+                    more_writes,
+                    kind,
+                    term,
+                } => Some(PeerMessage::RequestWithDeadline {
+                    forwarded,
+                    more_writes,
+                    kind,
+                    term,
+                    deadline,
+                }),
+                _ => None,
+            }),
+    );
+    messages
 }
 
-fn replacements() -> Outcome {
-    let mut replaced = map(3);
+fn replacements() -> SeedResult {
+    let mut replaced = cluster_map(3);
     replaced.semantics = SEMANTICS_0_3;
     replaced.replacements.after_ms = 600_000;
     (replaced.replacements.replaced).insert(NodeId(9), Some(NodeId(2)));
@@ -217,7 +221,8 @@ fn replacements() -> Outcome {
         ("retire", Proposal::Retire(NodeId(2))),
         ("replace-after", Proposal::ReplaceAfter(600_000)),
     ];
-    (proposals.iter()).try_for_each(|(name, it)| write("cluster", name, &[1], encode_proposal(it)))
+    (proposals.iter())
+        .try_for_each(|(name, proposal)| write("cluster", name, &[1], encode_proposal(proposal)))
 }
 
 fn replication() -> Vec<PeerMessage> {
@@ -237,7 +242,7 @@ fn replication() -> Vec<PeerMessage> {
         },
         Body::HandoverDeclined,
     ];
-    let said = |body| {
+    let to_message = |body| {
         PeerMessage::Replica(Message {
             range: 3,
             from: member(random),
@@ -246,7 +251,7 @@ fn replication() -> Vec<PeerMessage> {
             body,
         })
     };
-    bodies.map(said).into()
+    bodies.map(to_message).into()
 }
 
 fn replies() -> Vec<Reply> {
@@ -262,15 +267,15 @@ fn replies() -> Vec<Reply> {
     ]
 }
 
-fn payload(name: &str, how: u8, value: impl Serialize) -> Outcome {
-    write("cluster", name, &[how], postcard::to_allocvec(&value)?)
+fn payload(name: &str, selector: u8, value: impl Serialize) -> SeedResult {
+    write("cluster", name, &[selector], postcard::to_allocvec(&value)?)
 }
 
-fn script(source: impl Serialize) -> Outcome<Vec<u8>> {
+fn script(source: impl Serialize) -> SeedResult<Vec<u8>> {
     let limits = (Duration::from_secs(5), 1_u32 << 20, false, false);
     Ok(postcard::to_allocvec(&(
         source,
-        words("EVALSHA ab 1 k v"),
+        split_args("EVALSHA ab 1 k v"),
         1_u8,
         0_u8,
         Some("user"),
@@ -278,24 +283,24 @@ fn script(source: impl Serialize) -> Outcome<Vec<u8>> {
     ))?)
 }
 
-fn calls() -> Outcome {
+fn calls() -> SeedResult {
     let options = ((2_u8, 2_u8, false, true), 9_u64, false);
     let scripts = vec![
         (0_u8, script((1_u8, "return 1"))?),
         (0, script((2_u8, 5_u64))?),
     ];
     payload("scripts", 6, (0_u8, scripts, options))?;
-    let exec = encoded(&transaction(commands("GET k; INCR k")));
+    let exec = encode(&transaction(commands("GET k; INCR k")));
     let exec = (1_u8, exec, vec![(1_u8, script(0_u8)?)], vec![1_u128 << 64]);
     payload("transaction", 6, (0_u8, vec![exec], options))?;
-    payload("watch", 6, (1_u8, 1_u128 << 64, 0_u8, words("a b")))
+    payload("watch", 6, (1_u8, 1_u128 << 64, 0_u8, split_args("a b")))
 }
 
-fn results() -> Outcome {
+fn results() -> SeedResult {
     payload(
         "job-result",
         7,
-        (0_u8, replies(), NodeId(1), words("output"), false),
+        (0_u8, replies(), NodeId(1), split_args("output"), false),
     )?;
     let fingerprints = Reply::Array(vec![Reply::Null, Reply::text("0123456789abcdef")]);
     payload("watch-result", 8, (NodeId(1), fingerprints))?;
@@ -310,7 +315,7 @@ fn results() -> Outcome {
     let page = vec![Reply::text("a"), Reply::text("b")];
     let pages: Vec<_> = [page, Vec::new()].into_iter().cycle().take(9).collect();
     payload("pages", 11, (Reply::Array(replies()), pages))?;
-    let hash = fuzz::records(&mut KEYSPACES[large(0) - 1].clone())[0].clone();
+    let hash = fuzz::records(&mut KEYSPACES[large_index(0) - 1].clone())[0].clone();
     payload(
         "snapshot-part",
         12,
@@ -318,13 +323,13 @@ fn results() -> Outcome {
     )
 }
 
-fn broadcasts() -> Outcome {
-    let subscribers = |number| Broadcast::Subscribers {
+fn broadcasts() -> SeedResult {
+    let subscribers = |sequence| Broadcast::Subscribers {
         node: 1,
         run_id: 2,
         announcement: Announcement {
-            sequence: number,
-            starts_snapshot: number == 1,
+            sequence,
+            starts_snapshot: sequence == 1,
             counts: ["news", "n*", "shard"].map(|name| vec![(name.into(), 3)]),
         },
     };

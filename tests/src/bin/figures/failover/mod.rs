@@ -1,8 +1,8 @@
-//! How long writes stop in the ranges of a node that is killed, or stopped as a service manager does.
+//! Measures write unavailability in the ranges that a node leads when it is killed, or stopped with SIGTERM.
 
-mod killed;
+mod kill;
 mod load;
-mod stopped;
+mod shutdown;
 
 use std::io;
 use std::path::Path;
@@ -11,11 +11,11 @@ use std::time::Instant;
 use serde_json::{Value, json};
 use trilith_tests::{Cluster, ClusterOptions, ServerOptions};
 
-use crate::figures::{Outcome, median_and_worst, milliseconds};
+use crate::cluster_status;
+use crate::metrics::{BenchOutput, format_ms, median_and_max};
 use crate::options::{Appendfsync, Quorum};
 use crate::progress::Progress;
 use crate::router::RANGE_COUNT;
-use crate::survey;
 use crate::table::Table;
 
 /// Three nodes under light load, one of which dies in each round.
@@ -55,17 +55,17 @@ pub struct Options {
     pause_ms: u64,
 }
 
-/// What one round showed.
+/// The results of one failover round.
 struct Round {
-    /// For each range of the node that died, how long it took no writes, in milliseconds.
-    ranges: Vec<f64>,
-    /// From the node's new start until all is in place again, in milliseconds.
-    settled: f64,
-    /// More figures, for programs.
-    more: Value,
+    /// The write unavailability of each range that the failed node led.
+    downtimes_ms: Vec<f64>,
+    /// The time from the node's restart until the cluster has converged.
+    converge_ms: f64,
+    /// Additional metrics for the JSON output.
+    details: Value,
 }
 
-pub fn run(options: &Options) -> io::Result<Outcome> {
+pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let progress = Progress::new(options.rounds * options.appendfsync.len());
     let mut table = Table::new(&[
         "appendfsync",
@@ -79,69 +79,69 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
         "worst",
     ]);
     let mut remarks = String::new();
-    let mut found = Vec::new();
+    let mut results = Vec::new();
     for &policy in &options.appendfsync {
         let directory = tempfile::tempdir()?;
         let (rounds, load) = measure(options, policy, directory.path(), &progress)?;
-        let ranges: Vec<f64> = rounds
+        let downtimes_ms: Vec<f64> = rounds
             .iter()
-            .flat_map(|round| round.ranges.clone())
+            .flat_map(|round| round.downtimes_ms.clone())
             .collect();
         let worst: Vec<f64> = rounds
             .iter()
-            .map(|round| median_and_worst(&round.ranges).1)
+            .map(|round| median_and_max(&round.downtimes_ms).1)
             .collect();
-        let settled: Vec<f64> = rounds.iter().map(|round| round.settled).collect();
-        let (median, highest) = median_and_worst(&ranges);
-        table.row(vec![
+        let converge_ms: Vec<f64> = rounds.iter().map(|round| round.converge_ms).collect();
+        let (median, highest) = median_and_max(&downtimes_ms);
+        table.add_row(vec![
             policy.name().into(),
             rounds.len().to_string(),
-            ranges.len().to_string(),
-            milliseconds(median),
-            milliseconds(nine_tenths(&ranges)),
-            milliseconds(highest),
-            milliseconds(median_and_worst(&worst).0),
-            milliseconds(median_and_worst(&settled).0),
-            milliseconds(median_and_worst(&settled).1),
+            downtimes_ms.len().to_string(),
+            format_ms(median),
+            format_ms(p90(&downtimes_ms)),
+            format_ms(highest),
+            format_ms(median_and_max(&worst).0),
+            format_ms(median_and_max(&converge_ms).0),
+            format_ms(median_and_max(&converge_ms).1),
         ]);
         remarks.push_str(&load.text(policy.name()));
-        found.push(json!({
+        results.push(json!({
             "appendfsync": policy.name(),
             "median_ms": median,
-            "p90_ms": nine_tenths(&ranges),
+            "p90_ms": p90(&downtimes_ms),
             "worst_ms": highest,
             "rounds": rounds.iter().map(Round::json).collect::<Vec<_>>(),
             "load": load.json(),
         }));
     }
-    let what = match options.planned {
+    let title = match options.planned {
         true => "The longest time in which a range of a node that was stopped took no writes",
         false => "From the kill to the first acknowledged write in each range of the node",
     };
-    Ok(Outcome {
-        text: format!("{what}\n\n{}\n{remarks}", table.text()),
-        json: json!({"planned": options.planned, "failover": found}),
+    Ok(BenchOutput {
+        text: format!("{title}\n\n{}\n{remarks}", table.text()),
+        json: json!({"planned": options.planned, "failover": results}),
     })
 }
 
-fn nine_tenths(figures: &[f64]) -> f64 {
-    let mut figures = figures.to_vec();
-    figures.sort_by(f64::total_cmp);
-    figures
-        .get(figures.len() * 9 / 10)
+fn p90(samples: &[f64]) -> f64 {
+    let mut samples = samples.to_vec();
+    samples.sort_by(f64::total_cmp);
+    samples
+        .get(samples.len() * 9 / 10)
         .copied()
         .unwrap_or(f64::NAN)
 }
 
 impl Round {
     fn json(&self) -> Value {
-        let (median, worst) = median_and_worst(&self.ranges);
+        let (median, worst) = median_and_max(&self.downtimes_ms);
         json!({
-            "ranges": self.ranges.len(),
+            "ranges": self.downtimes_ms.len(),
             "median_ms": median,
             "worst_ms": worst,
-            "settled_ms": self.settled,
-            "more": self.more,
+            "settled_ms": self.converge_ms,
+            "more": self.details,
         })
     }
 }
@@ -151,8 +151,8 @@ fn measure(
     policy: Appendfsync,
     directory: &Path,
     progress: &Progress,
-) -> io::Result<(Vec<Round>, load::Figures)> {
-    progress.say(format!("starting three nodes under {}", policy.name()));
+) -> io::Result<(Vec<Round>, load::LoadStats)> {
+    progress.set_message(format!("starting three nodes under {}", policy.name()));
     let Quorum { n, w, r } = options.quorum;
     let mut cluster = ClusterOptions::default()
         .quorum(n, w, r)
@@ -168,56 +168,55 @@ fn measure(
     for number in 0..options.rounds {
         let victim = number % nodes.len();
         let mut round = match options.planned {
-            true => stopped::round(&mut cluster, victim, options.pause_ms)?,
-            false => killed::round(&mut cluster, victim)?,
+            true => shutdown::round(&mut cluster, victim, options.pause_ms)?,
+            false => kill::round(&mut cluster, victim)?,
         };
-        round.settled = take_back(&mut cluster, victim)?;
-        let (median, worst) = median_and_worst(&round.ranges);
-        progress.say(format!(
+        round.converge_ms = restart_and_converge(&mut cluster, victim)?;
+        let (median, worst) = median_and_max(&round.downtimes_ms);
+        progress.set_message(format!(
             "{}, round {}: {} ranges, median {}, worst {}, settled after {}",
             policy.name(),
             number + 1,
-            round.ranges.len(),
-            milliseconds(median),
-            milliseconds(worst),
-            milliseconds(round.settled)
+            round.downtimes_ms.len(),
+            format_ms(median),
+            format_ms(worst),
+            format_ms(round.converge_ms)
         ));
-        progress.step();
+        progress.advance();
         rounds.push(round);
     }
     Ok((rounds, load.stop()))
 }
 
-/// Starts the node again and waits until all is in place and leaders are spread as before, in milliseconds.
-fn take_back(cluster: &mut Cluster, victim: usize) -> io::Result<f64> {
+/// Restarts the node, and returns the milliseconds until the cluster has converged and its leaders are balanced.
+fn restart_and_converge(cluster: &mut Cluster, victim: usize) -> io::Result<f64> {
     let start = Instant::now();
     cluster.restart(victim)?;
-    survey::await_settled(cluster, start, leaders_are_even, |_| {})?;
-    let took = start.elapsed();
-    // A copy that is behind would make the next round another measurement.
-    survey::run(cluster, &["status", "--watch"])?;
-    Ok(took.as_secs_f64() * 1e3)
+    cluster_status::await_converged(cluster, start, are_leaders_balanced, |_| {})?;
+    let elapsed = start.elapsed();
+    // A lagging replica would distort the next round.
+    cluster_status::run_cli(cluster, &["status", "--watch"])?;
+    Ok(elapsed.as_secs_f64() * 1e3)
 }
 
-/// Whether every member leads its share. Ranges go back to whom placement prefers some time after all is in place.
-fn leaders_are_even(status: &Value) -> bool {
+/// Whether the members lead nearly equal numbers of ranges. Leadership returns to the preferred nodes some time after the
+/// replicas have converged.
+fn are_leaders_balanced(status: &Value) -> bool {
     let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
-    let led: Vec<u64> = members
+    let leader_counts: Vec<u64> = members
         .iter()
         .filter_map(|member| member["masters"].as_u64())
         .collect();
-    let (least, most) = (led.iter().min(), led.iter().max());
-    least
-        .zip(most)
-        .is_some_and(|(least, most)| most - least <= 2)
+    let (min, max) = (leader_counts.iter().min(), leader_counts.iter().max());
+    min.zip(max).is_some_and(|(min, max)| max - min <= 2)
 }
 
-/// The ranges that a node leads, by its own word.
+/// Returns the ranges that a node reports it leads.
 fn led_ranges(cluster: &Cluster, node: usize) -> io::Result<Vec<usize>> {
     let ranges = cluster.ranges(node)?;
     let ranges = ranges.as_array().map_or(&[][..], Vec::as_slice);
     let led_ranges = ranges.iter().filter(|range| range["role"] == "master");
     let numbers = led_ranges.filter_map(|range| usize::try_from(range["range"].as_u64()?).ok());
-    // Meta is one range more.
+    // Exclude the meta range.
     Ok(numbers.filter(|number| *number < RANGE_COUNT).collect())
 }

@@ -1,7 +1,7 @@
-//! The keys: which values they may have, filling them, and reading them at the end.
+//! The data set: tracks each key's possible values, writes the initial values, and verifies a sample at the end.
 //!
-//! A value tells its key and the number of the write that it comes from. A key may have any value from its last
-//! acknowledged write to its last that was sent.
+//! A value contains its key and the sequence number of its write. A key may hold any value from its last acknowledged write
+//! to its last sent write.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,34 +12,32 @@ use serde_json::{Value, json};
 use trilith::random::Random;
 use trilith_tests::{Client, Cluster, Reply};
 
-use crate::figures::thousands;
-use crate::router::{ask_map, range_of_key};
+use crate::metrics::format_thousands;
+use crate::router::{fetch_leaders, range_of_key};
 
-/// How many commands are sent in one piece.
-const BATCH: usize = 256;
+const BATCH_COMMANDS: usize = 256;
 
-/// How many threads fill.
-const FILLERS: u32 = 4;
+const FILL_THREADS: u32 = 4;
 
-/// How many wrong values are told one by one.
-const TOLD: usize = 5;
+/// Maximum number of wrong values that the report lists.
+const MAX_REPORTED: usize = 5;
 
-/// All keys.
+/// The write history of every key, indexed by key number.
 pub struct Keys {
-    keys: Vec<Key>,
+    keys: Vec<KeyState>,
     value_bytes: usize,
 }
 
 #[derive(Default)]
-struct Key {
+struct KeyState {
     sent: AtomicU32,
     acknowledged: AtomicU32,
-    busy: AtomicBool,
+    in_flight: AtomicBool,
 }
 
 impl Keys {
     pub fn new(count: u32, value_bytes: usize) -> Self {
-        let keys = (0..count).map(|_| Key::default()).collect();
+        let keys = (0..count).map(|_| KeyState::default()).collect();
         Self { keys, value_bytes }
     }
 
@@ -47,31 +45,31 @@ impl Keys {
         self.keys.len() as u32
     }
 
-    /// Takes a key for a write of which no other is on its way. The number of the write.
-    pub fn take(&self, key: u32) -> Option<u32> {
+    /// Starts a write to a key, and returns its sequence number. Returns `None` if another write to the key is in flight.
+    pub fn begin_write(&self, key: u32) -> Option<u32> {
         let key = &self.keys[key as usize];
-        let taken = key.busy.swap(true, Relaxed);
-        (!taken).then(|| key.sent.fetch_add(1, Relaxed) + 1)
+        let was_in_flight = key.in_flight.swap(true, Relaxed);
+        (!was_in_flight).then(|| key.sent.fetch_add(1, Relaxed) + 1)
     }
 
-    /// The write was acknowledged, or it is not known what became of it.
-    pub fn give_back(&self, key: u32, acknowledged: Option<u32>) {
+    /// Ends the write to a key. `acknowledged` is its sequence number, or `None` if its outcome is unknown.
+    pub fn end_write(&self, key: u32, acknowledged: Option<u32>) {
         let key = &self.keys[key as usize];
         if let Some(write) = acknowledged {
             key.acknowledged.store(write, Relaxed);
         }
-        key.busy.store(false, Relaxed);
+        key.in_flight.store(false, Relaxed);
     }
 
-    /// What `write` sets a key to.
+    /// Returns the value that write number `write` stores in a key.
     pub fn value(&self, key: u32, write: u32) -> Vec<u8> {
         let mut value = format!("{key}:{write}:").into_bytes();
         value.resize(self.value_bytes.max(value.len()), b'.');
         value
     }
 
-    fn may_be(&self, key: u32, value: &[u8]) -> bool {
-        let Key {
+    fn is_valid_value(&self, key: u32, value: &[u8]) -> bool {
+        let KeyState {
             sent, acknowledged, ..
         } = &self.keys[key as usize];
         let mut writes = acknowledged.load(Relaxed)..=sent.load(Relaxed);
@@ -79,33 +77,33 @@ impl Keys {
     }
 }
 
-pub fn name(key: u32) -> Vec<u8> {
+pub fn key_name(key: u32) -> Vec<u8> {
     format!("key:{key:010}").into_bytes()
 }
 
-/// Writes every key, straight to the node that leads it.
+/// Writes the initial value of every key directly to its leader.
 pub fn fill(keys: &Keys, nodes: &[SocketAddr]) -> io::Result<()> {
     scope(|scope| {
-        let fill = |number| scope.spawn(move || fill_part(keys, nodes, number));
-        let fillers: Vec<_> = (0..FILLERS).map(fill).collect();
-        let ended = |_| io::Error::other("a filler ended");
+        let fill = |number| scope.spawn(move || fill_partition(keys, nodes, number));
+        let fillers: Vec<_> = (0..FILL_THREADS).map(fill).collect();
+        let panic_error = |_| io::Error::other("a filler ended");
         fillers
             .into_iter()
-            .try_for_each(|filler| filler.join().map_err(ended)?)
+            .try_for_each(|filler| filler.join().map_err(panic_error)?)
     })
 }
 
-fn fill_part(keys: &Keys, nodes: &[SocketAddr], number: u32) -> io::Result<()> {
+fn fill_partition(keys: &Keys, nodes: &[SocketAddr], number: u32) -> io::Result<()> {
     let connect = |node: &SocketAddr| Client::connect(*node);
     let mut clients = nodes.iter().map(connect).collect::<io::Result<Vec<_>>>()?;
-    let map = ask_map(&mut Client::connect(nodes[0])?)?;
+    let leaders = fetch_leaders(&mut Client::connect(nodes[0])?)?;
     let mut batches = vec![Vec::new(); nodes.len()];
-    for key in (number..keys.count()).step_by(FILLERS as usize) {
-        let name = name(key);
-        let leader = map[range_of_key(&name)];
+    for key in (number..keys.count()).step_by(FILL_THREADS as usize) {
+        let name = key_name(key);
+        let leader = leaders[range_of_key(&name)];
         let node = nodes.iter().position(|node| *node == leader).unwrap_or(0);
         batches[node].push(vec![b"SET".to_vec(), name, keys.value(key, 0)]);
-        if batches[node].len() == BATCH {
+        if batches[node].len() == BATCH_COMMANDS {
             fill_batch(&mut clients[node], &mut batches[node])?;
         }
     }
@@ -124,77 +122,79 @@ fn fill_batch(client: &mut Client, batch: &mut Vec<Vec<Vec<u8>>>) -> io::Result<
     Ok(())
 }
 
-/// What was found at the end.
-pub struct Check {
+/// The result of the final verification of the data set.
+pub struct Verification {
     expected: u32,
     counted: i64,
     read: usize,
-    wrong: usize,
-    some_wrong: Vec<String>,
+    mismatches: usize,
+    examples: Vec<String>,
 }
 
-/// Counts all keys, and reads some by way of any node.
-pub fn check(keys: &Keys, cluster: &Cluster, sample: usize) -> io::Result<Check> {
-    let mut check = Check {
+/// Counts all keys, and verifies a random sample, reading through each node in turn.
+pub fn verify(keys: &Keys, cluster: &Cluster, sample: usize) -> io::Result<Verification> {
+    let mut verification = Verification {
         expected: keys.count(),
         counted: 0,
         read: 0,
-        wrong: 0,
-        some_wrong: Vec::new(),
+        mismatches: 0,
+        examples: Vec::new(),
     };
     let nodes = cluster.running();
     for &node in &nodes {
         match cluster.connect(node)?.call(&["DBSIZE"])? {
-            Reply::Integer(size) => check.counted += size,
+            Reply::Integer(size) => verification.counted += size,
             other => return Err(io::Error::other(format!("DBSIZE: {other:?}"))),
         }
     }
     let mut random = Random::new(3);
-    let mut at = 0;
-    while check.read < sample {
-        let count = BATCH.min(sample - check.read);
+    let mut batch_index = 0;
+    while verification.read < sample {
+        let count = BATCH_COMMANDS.min(sample - verification.read);
         let numbers: Vec<u32> = (0..count)
             .map(|_| random.below(u64::from(keys.count())) as u32)
             .collect();
         let gets: Vec<_> = numbers
             .iter()
-            .map(|key| vec![b"GET".to_vec(), name(*key)])
+            .map(|key| vec![b"GET".to_vec(), key_name(*key)])
             .collect();
-        let replies = cluster.connect(nodes[at % nodes.len()])?.pipeline(&gets)?;
-        at += 1;
+        let replies = cluster
+            .connect(nodes[batch_index % nodes.len()])?
+            .pipeline(&gets)?;
+        batch_index += 1;
         for (key, reply) in numbers.into_iter().zip(replies) {
-            check.look_at(keys, key, &reply);
+            verification.record_read(keys, key, &reply);
         }
     }
-    Ok(check)
+    Ok(verification)
 }
 
-impl Check {
-    fn look_at(&mut self, keys: &Keys, key: u32, reply: &Reply) {
+impl Verification {
+    fn record_read(&mut self, keys: &Keys, key: u32, reply: &Reply) {
         self.read += 1;
-        let right = match reply {
-            Reply::Bulk(value) => keys.may_be(key, value),
+        let is_valid = match reply {
+            Reply::Bulk(value) => keys.is_valid_value(key, value),
             _ => false,
         };
-        if right {
+        if is_valid {
             return;
         }
-        self.wrong += 1;
-        if self.some_wrong.len() < TOLD {
-            self.some_wrong.push(format!("key {key}: {reply:?}"));
+        self.mismatches += 1;
+        if self.examples.len() < MAX_REPORTED {
+            self.examples.push(format!("key {key}: {reply:?}"));
         }
     }
 
     pub fn text(&self) -> String {
         let mut text = format!(
             "{} of {} keys are there; of {} that were read {} are wrong",
-            thousands(self.counted as f64),
-            thousands(f64::from(self.expected)),
-            thousands(self.read as f64),
-            self.wrong
+            format_thousands(self.counted as f64),
+            format_thousands(f64::from(self.expected)),
+            format_thousands(self.read as f64),
+            self.mismatches
         );
-        for wrong in &self.some_wrong {
-            text.push_str(&format!("\n  {wrong}"));
+        for example in &self.examples {
+            text.push_str(&format!("\n  {example}"));
         }
         text
     }
@@ -204,8 +204,8 @@ impl Check {
             "expected": self.expected,
             "counted": self.counted,
             "read": self.read,
-            "wrong": self.wrong,
-            "some_wrong": self.some_wrong,
+            "wrong": self.mismatches,
+            "some_wrong": self.examples,
         })
     }
 }

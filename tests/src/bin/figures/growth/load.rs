@@ -1,5 +1,5 @@
-//! An open loop of writes: each is sent when it is due, however many wait for a reply, and its latency counts from
-//! when it was due.
+//! An open-loop write load. Each write is sent on schedule regardless of pending replies, and its latency is measured from
+//! its scheduled time.
 
 use std::collections::HashMap;
 use std::io;
@@ -11,34 +11,33 @@ use std::thread::{JoinHandle, sleep, spawn};
 use std::time::{Duration, Instant};
 
 use trilith::random::Random;
-use trilith_tests::client::Replies;
+use trilith_tests::client::ReplyReader;
 use trilith_tests::{Client, Reply};
 
-use super::keys::{Keys, name};
+use super::keys::{Keys, key_name};
 use super::node::{Node, Request};
-use super::phase::Figures;
-use crate::router::{Map, ask_map, moved_to, range_of_key};
+use super::phase::PhaseStats;
+use crate::router::{LeaderTable, fetch_leaders, moved_to, range_of_key};
 
-/// How often what is due is sent.
+/// The interval at which scheduled writes are sent.
 const TICK: Duration = Duration::from_millis(1);
 
-/// How many redirects a request follows.
-const REDIRECTS_MOST: u8 = 16;
+const MAX_REDIRECTS: u8 = 16;
 
-/// How long the last requests may take when the load ends.
-const LAST: Duration = Duration::from_secs(30);
+/// How long to wait for pending requests when a phase or the load ends.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a client waits before it connects again.
-const REST: Duration = Duration::from_millis(20);
+/// The delay before reconnecting. Also the time allowed for the sender thread to catch up.
+const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
-/// The clients.
+/// The open-loop load generator: one sender thread, and one reader thread per connection.
 pub struct Load {
     keys: Arc<Keys>,
     nodes: RwLock<Vec<Arc<Node>>>,
-    map: Mutex<Map>,
+    leaders: Mutex<LeaderTable>,
     connections: usize,
-    /// The figures of the phase that runs, and of those before whose last requests are still on their way.
-    phases: Mutex<Vec<Figures>>,
+    /// Statistics by phase. An earlier phase's entry is updated until its last request completes.
+    phases: Mutex<Vec<PhaseStats>>,
     phase: AtomicUsize,
     stop: AtomicBool,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -58,29 +57,29 @@ impl Load {
         let load = Arc::new(Self {
             keys: Arc::clone(keys),
             nodes: RwLock::new(Vec::new()),
-            map: Mutex::new(ask_map(&mut Client::connect(nodes[0])?)?),
+            leaders: Mutex::new(fetch_leaders(&mut Client::connect(nodes[0])?)?),
             connections,
-            phases: Mutex::new(vec![Figures::new()]),
+            phases: Mutex::new(vec![PhaseStats::new()]),
             phase: AtomicUsize::new(0),
             stop: AtomicBool::new(false),
             threads: Mutex::new(Vec::new()),
         });
         for &node in nodes {
-            load.know(node)?;
+            load.add_node(node)?;
         }
         let sender = Arc::clone(&load);
-        let sender = spawn(move || sender.send_for_ever(writes_per_second));
+        let sender = spawn(move || sender.send_loop(writes_per_second));
         lock(&load.threads).push(sender);
         Ok(load)
     }
 
-    /// Connects to a node, from which on redirects to it are followed.
-    pub fn know(self: &Arc<Self>, address: SocketAddr) -> io::Result<()> {
+    /// Connects to a node, so that requests can be routed to it.
+    pub fn add_node(self: &Arc<Self>, address: SocketAddr) -> io::Result<()> {
         let node = Arc::new(Node::new(address, self.connections));
-        for line in 0..self.connections {
-            let replies = node.lines[line].open(address)?;
+        for connection_index in 0..self.connections {
+            let replies = node.connections[connection_index].open(address)?;
             let (load, node) = (Arc::clone(self), Arc::clone(&node));
-            let reader = spawn(move || load.read_for_ever(&node, line, replies));
+            let reader = spawn(move || load.receive_loop(&node, connection_index, replies));
             lock(&self.threads).push(reader);
         }
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
@@ -88,42 +87,42 @@ impl Load {
         Ok(())
     }
 
-    /// Ends the connections to a node that leads nothing any more.
-    pub fn forget(&self, address: SocketAddr) {
+    /// Closes the connections to a node that no longer leads any range.
+    pub fn remove_node(&self, address: SocketAddr) {
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
-        let (gone, left) = nodes.drain(..).partition(|node| node.address == address);
-        *nodes = left;
-        let gone: Vec<Arc<Node>> = gone;
+        let (removed, remaining) = nodes.drain(..).partition(|node| node.address == address);
+        *nodes = remaining;
+        let removed: Vec<Arc<Node>> = removed;
         drop(nodes);
-        for node in gone {
+        for node in removed {
             await_idle(&node);
-            node.leave();
+            node.close();
         }
     }
 
-    /// Begins a new phase. What the one that ends has seen, when its last requests are answered.
-    pub fn begin(&self) -> Figures {
+    /// Starts a new phase. Waits for the previous phase's pending requests, and returns that phase's statistics.
+    pub fn next_phase(&self) -> PhaseStats {
         let mut phases = lock(&self.phases);
-        phases.push(Figures::new());
-        let ended = self.phase.fetch_add(1, Relaxed);
+        phases.push(PhaseStats::new());
+        let previous = self.phase.fetch_add(1, Relaxed);
         drop(phases);
         let start = Instant::now();
-        while self.oldest_phase() <= ended && start.elapsed() < LAST {
+        while self.oldest_phase() <= previous && start.elapsed() < DRAIN_TIMEOUT {
             sleep(TICK);
         }
-        replace(&mut lock(&self.phases)[ended], Figures::new())
+        replace(&mut lock(&self.phases)[previous], PhaseStats::new())
     }
 
-    /// The p99 of the present phase's writes since this was last asked for, in milliseconds.
+    /// Returns the p99 latency, in milliseconds, of the current phase's writes since the last call.
     pub fn recent_p99(&self) -> f64 {
-        let present = self.phase.load(Relaxed);
-        lock(&self.phases)[present].recent_p99()
+        let current = self.phase.load(Relaxed);
+        lock(&self.phases)[current].recent_p99()
     }
 
-    /// The phase of the oldest request that waits for a reply.
+    /// Returns the phase of the oldest pending request, or `usize::MAX` if there is none.
     fn oldest_phase(&self) -> usize {
-        // What the sender is about to send is due by now.
-        sleep(REST);
+        // Let the sender thread send the requests that it has already created.
+        sleep(RECONNECT_DELAY);
         let oldest = self
             .nodes()
             .iter()
@@ -132,17 +131,17 @@ impl Load {
         oldest.unwrap_or(usize::MAX)
     }
 
-    /// Ends it all when the last requests are answered.
+    /// Waits for pending requests, closes all connections, and joins the threads.
     pub fn stop(&self) {
         self.stop.store(true, Relaxed);
-        sleep(REST);
+        sleep(RECONNECT_DELAY);
         for node in self.nodes() {
             await_idle(&node);
-            node.leave();
+            node.close();
         }
         let threads = std::mem::take(&mut *lock(&self.threads));
         for thread in threads {
-            // A thread that panicked has said so.
+            // A panic has already been printed.
             let _ = thread.join();
         }
     }
@@ -152,7 +151,7 @@ impl Load {
         nodes.clone()
     }
 
-    fn send_for_ever(&self, writes_per_second: u32) {
+    fn send_loop(&self, writes_per_second: u32) {
         let start = Instant::now();
         let mut random = Random::new(2);
         let mut sent: u64 = 0;
@@ -162,17 +161,17 @@ impl Load {
             let mut requests = Vec::new();
             while u128::from(sent) < due {
                 let at = Duration::from_nanos(sent * 1_000_000_000 / u64::from(writes_per_second));
-                requests.push(self.choose(&mut random, start + at));
+                requests.push(self.next_request(&mut random, start + at));
                 sent += 1;
             }
             self.send(requests);
         }
     }
 
-    fn choose(&self, random: &mut Random, due: Instant) -> Request {
+    fn next_request(&self, random: &mut Random, due: Instant) -> Request {
         loop {
             let key = random.below(u64::from(self.keys.count())) as u32;
-            if let Some(write) = self.keys.take(key) {
+            if let Some(write) = self.keys.begin_write(key) {
                 return Request {
                     key,
                     write,
@@ -184,31 +183,37 @@ impl Load {
         }
     }
 
-    /// Sends each to the node that leads it, by the map as it is known.
+    /// Sends each request to its range's leader, according to the cached leader table.
     fn send(&self, requests: Vec<Request>) {
         let nodes = self.nodes();
         let mut batches: HashMap<(usize, usize), Vec<Request>> = HashMap::new();
-        let map = lock(&self.map);
+        let leaders = lock(&self.leaders);
         for request in requests {
-            let range = range_of_key(&name(request.key));
-            let node = nodes.iter().position(|node| node.address == map[range]);
-            let line = range % self.connections;
-            let place = (node.unwrap_or(0), line);
-            batches.entry(place).or_default().push(request);
+            let range = range_of_key(&key_name(request.key));
+            let node = nodes.iter().position(|node| node.address == leaders[range]);
+            let connection_index = range % self.connections;
+            let destination = (node.unwrap_or(0), connection_index);
+            batches.entry(destination).or_default().push(request);
         }
-        drop(map);
-        for ((node, line), batch) in batches {
-            self.send_on(&nodes, node, line, batch);
+        drop(leaders);
+        for ((node, connection_index), batch) in batches {
+            self.send_on(&nodes, node, connection_index, batch);
         }
     }
 
-    /// Any other node will do if there is no connection: it forwards, or knows where to.
-    fn send_on(&self, nodes: &[Arc<Node>], node: usize, line: usize, mut batch: Vec<Request>) {
+    /// Sends a batch to a node or, if it is disconnected, to any other node, which forwards or redirects the requests.
+    fn send_on(
+        &self,
+        nodes: &[Arc<Node>],
+        node: usize,
+        connection_index: usize,
+        mut batch: Vec<Request>,
+    ) {
         for attempt in 0..nodes.len() {
             let node = &nodes[(node + attempt) % nodes.len()];
-            match node.lines[line].send(&self.keys, batch) {
+            match node.connections[connection_index].send(&self.keys, batch) {
                 Ok(()) => return,
-                Err(back) => batch = back,
+                Err(unsent) => batch = unsent,
             }
         }
         for request in batch {
@@ -216,24 +221,24 @@ impl Load {
         }
     }
 
-    fn read_for_ever(&self, node: &Node, line: usize, replies: Replies) {
+    fn receive_loop(&self, node: &Node, connection_index: usize, replies: ReplyReader) {
         let mut replies = Some(replies);
-        let line = &node.lines[line];
+        let connection = &node.connections[connection_index];
         loop {
-            let Some(open) = &mut replies else {
-                if self.stop.load(Relaxed) || node.left.load(Relaxed) {
+            let Some(reader) = &mut replies else {
+                if self.stop.load(Relaxed) || node.is_closed.load(Relaxed) {
                     return;
                 }
-                sleep(REST);
-                replies = line.open(node.address).ok();
+                sleep(RECONNECT_DELAY);
+                replies = connection.open(node.address).ok();
                 continue;
             };
-            match line.receive(open) {
-                Ok(Some((request, reply))) => self.settle(request, &reply),
+            match connection.receive(reader) {
+                Ok(Some((request, reply))) => self.handle_reply(request, &reply),
                 Ok(None) => {}
                 Err(_) => {
                     replies = None;
-                    for request in line.close() {
+                    for request in connection.close() {
                         self.fail(&request, "the connection ended");
                     }
                 }
@@ -241,11 +246,11 @@ impl Load {
         }
     }
 
-    fn settle(&self, mut request: Request, reply: &Reply) {
+    fn handle_reply(&self, mut request: Request, reply: &Reply) {
         if let Some(address) = moved_to(reply) {
-            lock(&self.map)[range_of_key(&name(request.key))] = address;
+            lock(&self.leaders)[range_of_key(&key_name(request.key))] = address;
             request.redirects += 1;
-            match request.redirects > REDIRECTS_MOST {
+            match request.redirects > MAX_REDIRECTS {
                 true => self.fail(&request, "redirected too often"),
                 false => self.send(vec![request]),
             }
@@ -253,24 +258,24 @@ impl Load {
         }
         match reply {
             Reply::Simple(_) => {
-                self.keys.give_back(request.key, Some(request.write));
-                let took = request.due.elapsed();
-                lock(&self.phases)[request.phase].done(took, request.redirects);
+                self.keys.end_write(request.key, Some(request.write));
+                let latency = request.due.elapsed();
+                lock(&self.phases)[request.phase].record_success(latency, request.redirects);
             }
             Reply::Error(error) => self.fail(&request, error),
             other => self.fail(&request, &format!("{other:?}")),
         }
     }
 
-    fn fail(&self, request: &Request, why: &str) {
-        self.keys.give_back(request.key, None);
-        lock(&self.phases)[request.phase].failed(why);
+    fn fail(&self, request: &Request, reason: &str) {
+        self.keys.end_write(request.key, None);
+        lock(&self.phases)[request.phase].record_failure(reason);
     }
 }
 
 fn await_idle(node: &Node) {
     let start = Instant::now();
-    while !node.is_idle() && start.elapsed() < LAST {
+    while !node.is_idle() && start.elapsed() < DRAIN_TIMEOUT {
         sleep(TICK);
     }
 }

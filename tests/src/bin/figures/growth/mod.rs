@@ -1,11 +1,11 @@
-//! What joining and draining nodes moves, how long it takes, and what clients notice of it.
+//! Measures the data moved, the time taken and the client latency while nodes join and are drained.
 //!
-//! Three nodes are filled; a steady open loop of writes runs while two more nodes join, one after the other, and leave
-//! again. Then the keys are counted, and some are read.
+//! Three nodes are filled. Under a steady open-loop write load, two more nodes join one at a time and then leave. Finally
+//! the keys are counted, and a sample of them is verified.
 
 mod keys;
 mod load;
-mod moved;
+mod movement;
 mod node;
 mod phase;
 
@@ -17,15 +17,15 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use trilith_tests::{Cluster, ClusterOptions, ServerOptions};
 
-use crate::figures::{Outcome, milliseconds, thousands};
+use crate::cluster_status::{self, ProgressSample};
+use crate::metrics::{BenchOutput, format_ms, format_thousands};
 use crate::options::{Appendfsync, Quorum};
 use crate::progress::Progress;
-use crate::survey::{self, Look};
 use crate::table::Table;
 use keys::Keys;
 use load::Load;
-use moved::{Expected, Holders};
-use phase::Figures;
+use movement::{ExpectedMoves, VotersByRange};
+use phase::PhaseStats;
 
 /// Two nodes join and leave while clients write.
 #[derive(clap::Args)]
@@ -75,29 +75,29 @@ pub struct Options {
     sample: usize,
 }
 
-/// One phase: what moved, and what clients saw.
-struct Phase {
+/// The results of one phase: data movement and client statistics.
+struct PhaseResult {
     name: String,
     seconds: f64,
-    moved: Option<Moved>,
-    clients: Figures,
+    movement: Option<Movement>,
+    client_stats: PhaseStats,
 }
 
-/// What moved, beside what had to.
-struct Moved {
-    expected: Expected,
-    /// Copies that are where none was before.
-    copies: usize,
-    /// Ranges with another leader than before.
-    masters: usize,
-    bytes: u64,
-    looks: Vec<Look>,
+/// The actual and the expected data movement of a phase.
+struct Movement {
+    expected: ExpectedMoves,
+    /// Replicas on nodes that did not hold the range before.
+    replicas: usize,
+    /// Ranges whose leader changed.
+    leaders: usize,
+    sent_bytes: u64,
+    samples: Vec<ProgressSample>,
 }
 
-pub fn run(options: &Options) -> io::Result<Outcome> {
+pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let progress = Progress::new(4 + 2 * options.join);
     let directory = tempfile::tempdir()?;
-    progress.say(format!("starting {} nodes", options.nodes));
+    progress.set_message(format!("starting {} nodes", options.nodes));
     let Quorum { n, w, r } = options.quorum;
     let server = ServerOptions::default()
         .appendfsync(options.appendfsync.name())
@@ -107,15 +107,15 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
         .quorum(n, w, r)
         .server(server)
         .start(directory.path())?;
-    progress.say(format!("loading {} keys", options.keys));
+    progress.set_message(format!("loading {} keys", options.keys));
     let keys = Arc::new(Keys::new(options.keys, options.value_bytes));
     let nodes = cluster.running();
     let nodes: Vec<_> = nodes.iter().map(|&node| cluster.address(node)).collect();
-    let filling = Instant::now();
+    let fill_start = Instant::now();
     keys::fill(&keys, &nodes)?;
-    let filled = filling.elapsed().as_secs_f64();
-    progress.say(format!("loaded in {filled:.1} s"));
-    progress.step();
+    let fill_seconds = fill_start.elapsed().as_secs_f64();
+    progress.set_message(format!("loaded in {fill_seconds:.1} s"));
+    progress.advance();
 
     let load = Load::start(
         &nodes,
@@ -123,36 +123,36 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
         options.writes_per_second,
         &keys,
     )?;
-    let phases = all_phases(options, &mut cluster, &load, &progress)?;
+    let phases = run_phases(options, &mut cluster, &load, &progress)?;
     load.stop();
-    progress.say("reading the keys");
-    let check = keys::check(&keys, &cluster, options.sample)?;
-    progress.step();
-    Ok(Outcome {
-        text: text(options, &phases, &check, filled),
+    progress.set_message("reading the keys");
+    let verification = keys::verify(&keys, &cluster, options.sample)?;
+    progress.advance();
+    Ok(BenchOutput {
+        text: format_report(options, &phases, &verification, fill_seconds),
         json: json!({
             "keys": options.keys,
             "writes_per_second": options.writes_per_second,
             "appendfsync": options.appendfsync.name(),
-            "fill_seconds": filled,
-            "phases": phases.iter().map(Phase::json).collect::<Vec<_>>(),
-            "check": check.json(),
+            "fill_seconds": fill_seconds,
+            "phases": phases.iter().map(PhaseResult::json).collect::<Vec<_>>(),
+            "check": verification.json(),
         }),
     })
 }
 
-fn all_phases(
+fn run_phases(
     options: &Options,
     cluster: &mut Cluster,
     load: &Arc<Load>,
     progress: &Progress,
-) -> io::Result<Vec<Phase>> {
+) -> io::Result<Vec<PhaseResult>> {
     let mut phases = Vec::new();
-    let calm = Duration::from_secs_f64(options.calm_seconds);
-    // The first requests fill caches and queues of both sides.
-    load.begin();
-    sleep(calm.min(Duration::from_secs(3)));
-    phases.push(at_rest("before", calm, load, progress));
+    let steady_time = Duration::from_secs_f64(options.calm_seconds);
+    // Warm up the caches and queues of both the clients and the servers.
+    load.next_phase();
+    sleep(steady_time.min(Duration::from_secs(3)));
+    phases.push(steady_phase("before", steady_time, load, progress));
     let mut joined = Vec::new();
     for _ in 0..options.join {
         let name = format!("node {} joins", cluster.running().len() + 1);
@@ -160,27 +160,27 @@ fn all_phases(
         joined.push(node);
         phases.push(phase);
     }
-    phases.push(at_rest("between", calm, load, progress));
+    phases.push(steady_phase("between", steady_time, load, progress));
     for node in joined.into_iter().rev() {
         let name = format!("node {} leaves", cluster.running().len());
         phases.push(leave(&name, node, cluster, load, progress, options.quorum)?);
     }
-    phases.push(at_rest("after", calm, load, progress));
+    phases.push(steady_phase("after", steady_time, load, progress));
     Ok(phases)
 }
 
-fn at_rest(name: &str, time: Duration, load: &Load, progress: &Progress) -> Phase {
-    progress.say(format!("{name}: {:.0} s of load", time.as_secs_f64()));
-    let _ = load.begin();
+fn steady_phase(name: &str, time: Duration, load: &Load, progress: &Progress) -> PhaseResult {
+    progress.set_message(format!("{name}: {:.0} s of load", time.as_secs_f64()));
+    let _ = load.next_phase();
     sleep(time);
-    let clients = load.begin();
-    progress.say(format!("{name}: {}", clients.line()));
-    progress.step();
-    Phase {
+    let client_stats = load.next_phase();
+    progress.set_message(format!("{name}: {}", client_stats.summary()));
+    progress.advance();
+    PhaseResult {
         name: name.to_owned(),
         seconds: time.as_secs_f64(),
-        moved: None,
-        clients,
+        movement: None,
+        client_stats,
     }
 }
 
@@ -190,18 +190,19 @@ fn join(
     load: &Arc<Load>,
     progress: &Progress,
     quorum: Quorum,
-) -> io::Result<(Phase, usize)> {
-    let before = Before::of(cluster)?;
-    load.begin();
+) -> io::Result<(PhaseResult, usize)> {
+    let before = PhaseStart::capture(cluster)?;
+    load.next_phase();
     let start = Instant::now();
     let node = cluster.add()?;
-    load.know(cluster.address(node))?;
+    load.add_node(cluster.address(node))?;
     let id = cluster.id(node).to_owned();
-    let is_in = |status: &Value| survey::row(status, &id)["copies"].as_u64() > Some(0);
-    let looks = survey::await_settled(cluster, start, is_in, |look| {
-        show(name, look, load, progress)
+    let has_joined =
+        |status: &Value| cluster_status::member_status(status, &id)["copies"].as_u64() > Some(0);
+    let samples = cluster_status::await_converged(cluster, start, has_joined, |sample| {
+        report_progress(name, sample, load, progress)
     })?;
-    let phase = before.phase(name, start, looks, cluster, load, quorum, progress)?;
+    let phase = before.finish(name, start, samples, cluster, load, quorum, progress)?;
     Ok((phase, node))
 }
 
@@ -212,89 +213,94 @@ fn leave(
     load: &Load,
     progress: &Progress,
     quorum: Quorum,
-) -> io::Result<Phase> {
-    let before = Before::of(cluster)?;
+) -> io::Result<PhaseResult> {
+    let before = PhaseStart::capture(cluster)?;
     let id = cluster.id(node).to_owned();
-    load.begin();
+    load.next_phase();
     let start = Instant::now();
-    survey::run(cluster, &["drain", &id, "--no-wait"])?;
-    let is_out = |status: &Value| survey::row(status, &id)["copies"] == 0;
-    let looks = survey::await_settled(cluster, start, is_out, |look| {
-        show(name, look, load, progress)
+    cluster_status::run_cli(cluster, &["drain", &id, "--no-wait"])?;
+    let is_drained = |status: &Value| cluster_status::member_status(status, &id)["copies"] == 0;
+    let samples = cluster_status::await_converged(cluster, start, is_drained, |sample| {
+        report_progress(name, sample, load, progress)
     })?;
-    let phase = before.phase(name, start, looks, cluster, load, quorum, progress)?;
-    // Only what holds nothing any more is stopped.
-    load.forget(cluster.address(node));
+    let phase = before.finish(name, start, samples, cluster, load, quorum, progress)?;
+    // The node is stopped only once it holds no replicas.
+    load.remove_node(cluster.address(node));
     cluster.stop(node)?;
-    survey::run(cluster, &["remove", &id, "--yes"])?;
+    cluster_status::run_cli(cluster, &["remove", &id, "--yes"])?;
     Ok(phase)
 }
 
-fn show(name: &str, look: &Look, load: &Load, progress: &Progress) {
-    progress.say(format!(
+fn report_progress(name: &str, sample: &ProgressSample, load: &Load, progress: &Progress) {
+    progress.set_message(format!(
         "{name}: {} of 257 ranges in place, {} moving, {} MB sent, p99 {}",
-        look.in_place,
-        look.moving,
-        look.sent_bytes / 1_000_000,
-        milliseconds(load.recent_p99()),
+        sample.in_place,
+        sample.moving,
+        sample.sent_bytes / 1_000_000,
+        format_ms(load.recent_p99()),
     ));
 }
 
-/// The cluster before a phase.
-struct Before {
-    holders: Holders,
+/// The cluster's replica placement and transfer counter at the start of a phase.
+struct PhaseStart {
+    voters: VotersByRange,
     sent_bytes: u64,
 }
 
-impl Before {
-    fn of(cluster: &Cluster) -> io::Result<Self> {
+impl PhaseStart {
+    fn capture(cluster: &Cluster) -> io::Result<Self> {
         Ok(Self {
-            holders: survey::holders(cluster)?,
+            voters: cluster_status::voters_by_range(cluster)?,
             sent_bytes: sent_bytes(cluster)?,
         })
     }
 
     #[allow(clippy::too_many_arguments)]
-    fn phase(
+    fn finish(
         self,
         name: &str,
         start: Instant,
-        looks: Vec<Look>,
+        samples: Vec<ProgressSample>,
         cluster: &Cluster,
         load: &Load,
         quorum: Quorum,
         progress: &Progress,
-    ) -> io::Result<Phase> {
+    ) -> io::Result<PhaseResult> {
         let seconds = start.elapsed().as_secs_f64();
-        let clients = load.begin();
-        let after = survey::holders(cluster)?;
-        let status = survey::status(cluster)?;
-        let expected = moved::expected(&self.holders, &status, usize::from(quorum.n))?;
-        let (copies, masters) = moved::differences(&self.holders, &after);
-        progress.say(format!("{name}: {}", clients.line()));
-        progress.step();
-        let moved = Moved {
+        let client_stats = load.next_phase();
+        let after = cluster_status::voters_by_range(cluster)?;
+        let status = cluster_status::status(cluster)?;
+        let expected = movement::expected_moves(&self.voters, &status, usize::from(quorum.n))?;
+        let (replicas, leaders) = movement::actual_moves(&self.voters, &after);
+        progress.set_message(format!("{name}: {}", client_stats.summary()));
+        progress.advance();
+        let movement = Movement {
             expected,
-            copies,
-            masters,
-            bytes: sent_bytes(cluster)?.saturating_sub(self.sent_bytes),
-            looks,
+            replicas,
+            leaders,
+            sent_bytes: sent_bytes(cluster)?.saturating_sub(self.sent_bytes),
+            samples,
         };
-        Ok(Phase {
+        Ok(PhaseResult {
             name: name.to_owned(),
             seconds,
-            moved: Some(moved),
-            clients,
+            movement: Some(movement),
+            client_stats,
         })
     }
 }
 
 fn sent_bytes(cluster: &Cluster) -> io::Result<u64> {
-    let status = survey::status(cluster)?;
+    let status = cluster_status::status(cluster)?;
     Ok(status["progress"]["sent_bytes"].as_u64().unwrap_or(0))
 }
 
-fn text(options: &Options, phases: &[Phase], check: &keys::Check, filled: f64) -> String {
+fn format_report(
+    options: &Options,
+    phases: &[PhaseResult],
+    verification: &keys::Verification,
+    fill_seconds: f64,
+) -> String {
     let mut table = Table::new(&[
         "phase",
         "time",
@@ -313,66 +319,69 @@ fn text(options: &Options, phases: &[Phase], check: &keys::Check, filled: f64) -
         "p99/before",
         "looks",
     ]);
-    let before = phases.first().map_or(f64::NAN, |phase| phase.clients.p99());
+    let baseline_p99 = phases
+        .first()
+        .map_or(f64::NAN, |phase| phase.client_stats.p99_ms());
     let mut failures = String::new();
     for phase in phases {
-        table.row(phase.cells(before));
-        failures.push_str(&phase.clients.failures(&phase.name));
+        table.add_row(phase.cells(baseline_p99));
+        failures.push_str(&phase.client_stats.failures(&phase.name));
     }
     format!(
-        "{} keys of {} bytes, loaded in {filled:.1} s; {} writes/s, appendfsync {}, N W R {}\n\n{}\n{failures}{}\n",
-        thousands(f64::from(options.keys)),
+        "{} keys of {} bytes, loaded in {fill_seconds:.1} s; {} writes/s, appendfsync {}, N W R {}\n\n{}\n{failures}{}\n",
+        format_thousands(f64::from(options.keys)),
         options.value_bytes,
-        thousands(f64::from(options.writes_per_second)),
+        format_thousands(f64::from(options.writes_per_second)),
         options.appendfsync.name(),
         options.quorum.name(),
         table.text(),
-        check.text(),
+        verification.text(),
     )
 }
 
-impl Phase {
-    fn cells(&self, before: f64) -> Vec<String> {
-        let moved = |figure: fn(&Moved) -> String| self.moved.as_ref().map_or("-".into(), figure);
+impl PhaseResult {
+    fn cells(&self, baseline_p99: f64) -> Vec<String> {
+        let cell =
+            |format: fn(&Movement) -> String| self.movement.as_ref().map_or("-".into(), format);
         let mut cells = vec![
             self.name.clone(),
             format!("{:.1} s", self.seconds),
-            moved(|moved| moved.copies.to_string()),
-            moved(|moved| moved.expected.copies.to_string()),
-            moved(|moved| moved.masters.to_string()),
-            moved(|moved| moved.expected.masters.to_string()),
-            moved(|moved| format!("{:.1} MB", moved.bytes as f64 / 1e6)),
+            cell(|movement| movement.replicas.to_string()),
+            cell(|movement| movement.expected.replicas.to_string()),
+            cell(|movement| movement.leaders.to_string()),
+            cell(|movement| movement.expected.leaders.to_string()),
+            cell(|movement| format!("{:.1} MB", movement.sent_bytes as f64 / 1e6)),
         ];
-        cells.extend(self.clients.cells());
-        cells.push(format!("{:.2}", self.clients.p99() / before));
-        cells.push(moved(|moved| moved.looks.len().to_string()));
+        cells.extend(self.client_stats.cells());
+        cells.push(format!("{:.2}", self.client_stats.p99_ms() / baseline_p99));
+        cells.push(cell(|movement| movement.samples.len().to_string()));
         cells
     }
 
     fn json(&self) -> Value {
-        let moved = self.moved.as_ref().map(|moved| {
-            let looks = moved.looks.iter().map(|look| {
+        let movement = self.movement.as_ref().map(|movement| {
+            let samples = movement.samples.iter().map(|sample| {
                 json!({
-                    "seconds": look.seconds,
-                    "in_place": look.in_place,
-                    "moving": look.moving,
-                    "sent_bytes": look.sent_bytes,
+                    "seconds": sample.seconds,
+                    "in_place": sample.in_place,
+                    "moving": sample.moving,
+                    "sent_bytes": sample.sent_bytes,
                 })
             });
             json!({
-                "copies": moved.copies,
-                "copies_expected": moved.expected.copies,
-                "masters": moved.masters,
-                "masters_expected": moved.expected.masters,
-                "sent_bytes": moved.bytes,
-                "looks": looks.collect::<Vec<_>>(),
+                "copies": movement.replicas,
+                "copies_expected": movement.expected.replicas,
+                "masters": movement.leaders,
+                "masters_expected": movement.expected.leaders,
+                "sent_bytes": movement.sent_bytes,
+                "looks": samples.collect::<Vec<_>>(),
             })
         });
         json!({
             "phase": self.name,
             "seconds": self.seconds,
-            "moved": moved,
-            "clients": self.clients.json(),
+            "moved": movement,
+            "clients": self.client_stats.json(),
         })
     }
 }

@@ -1,5 +1,5 @@
-//! The load's connections to one node. Requests are sent without waiting for replies, which a thread of each
-//! connection reads.
+//! The load generator's connections to one node. Requests are pipelined, and each connection has a thread that reads the
+//! replies.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -8,40 +8,40 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use trilith_tests::client::{Replies, encode};
+use trilith_tests::client::{ReplyReader, encode};
 use trilith_tests::{Client, Reply};
 
-use super::keys::{Keys, name};
-use crate::router::ask_map;
+use super::keys::{Keys, key_name};
+use crate::router::fetch_leaders;
 
-/// A reply that takes longer is a failure, and its connection is given up.
-const LIMIT: Duration = Duration::from_secs(30);
+/// A reply that takes longer fails the connection.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A write on its way.
+/// A write in flight.
 #[derive(Clone, Copy)]
 pub struct Request {
     pub key: u32,
     pub write: u32,
-    /// When it should have been sent.
+    /// The scheduled send time.
     pub due: Instant,
-    /// The phase that this was in.
+    /// The phase in which the request was created.
     pub phase: usize,
     pub redirects: u8,
 }
 
-/// A node.
+/// The connection pool for one node.
 pub struct Node {
     pub address: SocketAddr,
-    pub lines: Vec<Line>,
-    /// Whether nobody has to connect to it any more.
-    pub left: AtomicBool,
+    pub connections: Vec<Connection>,
+    /// Whether the pool was closed, so that its reader threads must not reconnect.
+    pub is_closed: AtomicBool,
 }
 
-/// One connection.
-pub struct Line {
+/// A pipelined connection and its pending requests.
+pub struct Connection {
     writer: Mutex<Option<TcpStream>>,
-    /// In the order in which they were sent.
-    waiting: Mutex<VecDeque<Request>>,
+    /// Requests that await a reply, in send order.
+    pending: Mutex<VecDeque<Request>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -50,49 +50,56 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Node {
     pub fn new(address: SocketAddr, connections: usize) -> Self {
-        let line = |_| Line {
+        let connection = |_| Connection {
             writer: Mutex::new(None),
-            waiting: Mutex::new(VecDeque::new()),
+            pending: Mutex::new(VecDeque::new()),
         };
         Self {
             address,
-            lines: (0..connections).map(line).collect(),
-            left: AtomicBool::new(false),
+            connections: (0..connections).map(connection).collect(),
+            is_closed: AtomicBool::new(false),
         }
     }
 
-    /// Ends all connections for good.
-    pub fn leave(&self) {
-        self.left.store(true, Relaxed);
-        for line in &self.lines {
-            line.hang_up();
+    /// Closes all connections permanently.
+    pub fn close(&self) {
+        self.is_closed.store(true, Relaxed);
+        for connection in &self.connections {
+            connection.shut_down();
         }
     }
 
-    /// The phase of the oldest request that waits for a reply.
+    /// Returns the phase of the oldest pending request.
     pub fn oldest_phase(&self) -> Option<usize> {
-        let oldest = |line: &Line| lock(&line.waiting).iter().map(|waits| waits.phase).min();
-        self.lines.iter().filter_map(oldest).min()
+        let oldest = |connection: &Connection| {
+            lock(&connection.pending)
+                .iter()
+                .map(|request| request.phase)
+                .min()
+        };
+        self.connections.iter().filter_map(oldest).min()
     }
 
-    /// Whether nobody waits for a reply.
+    /// Whether no request is pending.
     pub fn is_idle(&self) -> bool {
-        self.lines.iter().all(|line| lock(&line.waiting).is_empty())
+        self.connections
+            .iter()
+            .all(|connection| lock(&connection.pending).is_empty())
     }
 }
 
-impl Line {
-    /// Connects, as one that knows the topology.
-    pub fn open(&self, address: SocketAddr) -> io::Result<Replies> {
+impl Connection {
+    /// Connects and sends CLUSTER SLOTS, so that the node treats the client as cluster-aware.
+    pub fn open(&self, address: SocketAddr) -> io::Result<ReplyReader> {
         let mut client = Client::connect(address)?;
-        ask_map(&mut client)?;
-        client.set_limit(LIMIT)?;
+        fetch_leaders(&mut client)?;
+        client.set_timeout(REPLY_TIMEOUT)?;
         let (writer, replies) = client.split();
         *lock(&self.writer) = Some(writer);
         Ok(replies)
     }
 
-    /// Sends requests; without a connection they come back.
+    /// Sends requests, or returns them as the error if the connection is down.
     pub fn send(&self, keys: &Keys, requests: Vec<Request>) -> Result<(), Vec<Request>> {
         let mut writer = lock(&self.writer);
         let Some(stream) = &mut *writer else {
@@ -102,48 +109,49 @@ impl Line {
             .iter()
             .flat_map(|request| {
                 let value = keys.value(request.key, request.write);
-                encode(&[b"SET".to_vec(), name(request.key), value])
+                encode(&[b"SET".to_vec(), key_name(request.key), value])
             })
             .collect();
-        // Before the bytes leave, for the replies may be there at once.
-        lock(&self.waiting).extend(requests);
+        // Queue the requests before writing, because the replies may arrive immediately.
+        lock(&self.pending).extend(requests);
         if stream.write_all(&bytes).is_err() {
-            // The thread that reads will notice, and give up what waits.
+            // The reader thread will detect the shutdown, and fail the pending requests.
             let _ = stream.shutdown(Shutdown::Both);
         }
         Ok(())
     }
 
-    /// The next reply and what it answers, or the end of the connection. `None` if nothing was asked.
-    pub fn receive(&self, replies: &mut Replies) -> io::Result<Option<(Request, Reply)>> {
+    /// Returns the next reply with its request, or `None` on a timeout with no request pending. An error ends the
+    /// connection.
+    pub fn receive(&self, replies: &mut ReplyReader) -> io::Result<Option<(Request, Reply)>> {
         match replies.receive() {
             Ok(reply) => {
-                let request = lock(&self.waiting).pop_front();
-                let asked = request.ok_or_else(|| io::Error::other("a reply to nothing"))?;
-                Ok(Some((asked, reply)))
+                let oldest = lock(&self.pending).pop_front();
+                let request = oldest.ok_or_else(|| io::Error::other("a reply to nothing"))?;
+                Ok(Some((request, reply)))
             }
-            Err(error) if is_limit(&error) && lock(&self.waiting).is_empty() => Ok(None),
+            Err(error) if is_timeout(&error) && lock(&self.pending).is_empty() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Ends the connection. What was still waiting for a reply.
+    /// Closes the connection, and returns the pending requests.
     pub fn close(&self) -> Vec<Request> {
         let mut writer = lock(&self.writer);
         if let Some(stream) = writer.take() {
             let _ = stream.shutdown(Shutdown::Both);
         }
-        lock(&self.waiting).drain(..).collect()
+        lock(&self.pending).drain(..).collect()
     }
 
-    fn hang_up(&self) {
+    fn shut_down(&self) {
         if let Some(stream) = &*lock(&self.writer) {
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
 }
 
-fn is_limit(error: &io::Error) -> bool {
+fn is_timeout(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut

@@ -1,22 +1,22 @@
-//! What clients saw in one phase.
+//! Client statistics for one phase.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::figures::{Latencies, milliseconds, thousands};
+use crate::metrics::{Latencies, format_ms, format_thousands};
 
-/// Requests that were due in this phase.
-pub struct Figures {
+/// Latencies, failures and redirects of the requests that were scheduled in one phase.
+pub struct PhaseStats {
     latencies: Latencies,
-    /// Since it was last asked for.
+    /// Latencies since the last call of `recent_p99`.
     recent: Latencies,
     failures: BTreeMap<String, u64>,
     redirects: u64,
 }
 
-impl Figures {
+impl PhaseStats {
     pub fn new() -> Self {
         Self {
             latencies: Latencies::new(),
@@ -26,58 +26,58 @@ impl Figures {
         }
     }
 
-    pub fn done(&mut self, took: Duration, redirects: u8) {
-        self.latencies.record(took);
-        self.recent.record(took);
+    pub fn record_success(&mut self, latency: Duration, redirects: u8) {
+        self.latencies.record(latency);
+        self.recent.record(latency);
         self.redirects += u64::from(redirects);
     }
 
-    pub fn failed(&mut self, why: &str) {
-        *self.failures.entry(why.to_owned()).or_default() += 1;
+    pub fn record_failure(&mut self, reason: &str) {
+        *self.failures.entry(reason.to_owned()).or_default() += 1;
     }
 
     fn failed_count(&self) -> u64 {
         self.failures.values().sum()
     }
 
-    /// In milliseconds.
-    pub fn p99(&self) -> f64 {
-        self.latencies.quantile(0.99)
+    pub fn p99_ms(&self) -> f64 {
+        self.latencies.quantile_ms(0.99)
     }
 
-    /// In milliseconds, of the writes since this was last asked for.
+    /// Returns the p99 latency, in milliseconds, of the writes since the last call.
     pub fn recent_p99(&mut self) -> f64 {
-        std::mem::replace(&mut self.recent, Latencies::new()).quantile(0.99)
+        std::mem::replace(&mut self.recent, Latencies::new()).quantile_ms(0.99)
     }
 
-    /// In a few words.
-    pub fn line(&self) -> String {
+    /// Returns a one-line summary.
+    pub fn summary(&self) -> String {
         format!(
             "{} writes, {} failed, {} redirects, p50 {}, p99 {}, longest {}",
-            thousands(self.latencies.count() as f64),
+            format_thousands(self.latencies.count() as f64),
             self.failed_count(),
             self.redirects,
-            milliseconds(self.latencies.quantile(0.5)),
-            milliseconds(self.p99()),
-            milliseconds(self.latencies.longest()),
+            format_ms(self.latencies.quantile_ms(0.5)),
+            format_ms(self.p99_ms()),
+            format_ms(self.latencies.max_ms()),
         )
     }
 
     pub fn cells(&self) -> Vec<String> {
         vec![
-            thousands(self.latencies.count() as f64),
+            format_thousands(self.latencies.count() as f64),
             self.failed_count().to_string(),
             self.redirects.to_string(),
-            milliseconds(self.latencies.quantile(0.5)),
-            milliseconds(self.p99()),
-            milliseconds(self.latencies.quantile(0.999)),
-            milliseconds(self.latencies.longest()),
+            format_ms(self.latencies.quantile_ms(0.5)),
+            format_ms(self.p99_ms()),
+            format_ms(self.latencies.quantile_ms(0.999)),
+            format_ms(self.latencies.max_ms()),
         ]
     }
 
-    /// Why requests failed, if any did.
+    /// Formats one line for each failure reason.
     pub fn failures(&self, phase: &str) -> String {
-        let line = |(why, count): (&String, &u64)| format!("{phase}: {count} failed: {why}\n");
+        let line =
+            |(reason, count): (&String, &u64)| format!("{phase}: {count} failed: {reason}\n");
         self.failures.iter().map(line).collect()
     }
 

@@ -5,12 +5,12 @@
 //!
 //! | Placeholder | Value |
 //! |---|---|
-//! | `<item>` | The number of the step's item |
+//! | `<item>` | The number of the iteration's item |
 //! | `<group>`, `<index>` | That number divided by 16, and the remainder: a small collection and its element |
 //! | `<other-item>` | The number of another, random item |
 //! | `<random>` | A random number of nine digits |
-//! | `<now>` | A clock that advances by one with each step |
-//! | `<window-start>` | That clock, as many steps ago as there are items |
+//! | `<now>` | A clock that advances by one with each iteration |
+//! | `<window-start>` | That clock, as many iterations ago as there are items |
 //! | `<text:N>` | N random hexadecimal digits |
 //! | `<items>`, `<sha>` | Constants: the number of items, and the digest of the workload's script |
 
@@ -30,40 +30,40 @@ const CLOCK_START: u64 = 500_000_000_000;
 /// The size of the text that values are cut from. It exceeds LZ4's window, so few values compress against each other.
 const TEXT_BYTES: usize = 256 << 10;
 
-/// How steps choose their items.
+/// The order in which iterations choose their items.
 #[derive(Clone, Copy)]
-pub enum Order {
+pub enum ItemOrder {
     Sequential,
     Random,
 }
 
-/// The source of the fields' values. Every server gets the same sequence.
+/// Generates the values of the placeholders. Every server gets the same sequence.
 pub struct Values {
     items: u64,
-    steps: u64,
+    iterations: u64,
     random: Random,
     text: Vec<u8>,
 }
 
 impl Values {
-    /// For a data set of at least one item.
+    /// Creates the generator for a data set of `items` items, which must be at least 1.
     pub fn new(items: u64) -> Self {
         let mut random = Random::new(1);
         let text = (0..TEXT_BYTES).map(|_| b"0123456789abcdef"[random.index(16)]);
         let text = text.collect();
         Self {
             items,
-            steps: 0,
+            iterations: 0,
             random,
             text,
         }
     }
 
-    fn next_item(&mut self, order: Order) -> u64 {
-        self.steps += 1;
+    fn next_item(&mut self, order: ItemOrder) -> u64 {
+        self.iterations += 1;
         match order {
-            Order::Sequential => (self.steps - 1) % self.items,
-            Order::Random => self.random.below(self.items),
+            ItemOrder::Sequential => (self.iterations - 1) % self.items,
+            ItemOrder::Random => self.random.below(self.items),
         }
     }
 
@@ -74,8 +74,8 @@ impl Values {
             Field::Index => item % GROUP_ITEMS,
             Field::OtherItem => self.random.below(self.items),
             Field::Random => 100_000_000 + self.random.below(900_000_000),
-            Field::Now => CLOCK_START + self.steps,
-            Field::WindowStart => CLOCK_START + self.steps - self.items,
+            Field::Now => CLOCK_START + self.iterations,
+            Field::WindowStart => CLOCK_START + self.iterations - self.items,
             Field::Text => {
                 let start = self.random.index(TEXT_BYTES - out.len());
                 out.copy_from_slice(&self.text[start..start + out.len()]);
@@ -102,7 +102,7 @@ enum Field {
 }
 
 impl Field {
-    /// The field for a placeholder without its `<`, and its width.
+    /// Parses a placeholder without its `<`, and returns its field and width.
     fn parse(placeholder: &str) -> Option<(Self, usize)> {
         Some(match placeholder.strip_suffix('>')? {
             "item" => (Self::Item, 9),
@@ -117,41 +117,41 @@ impl Field {
     }
 }
 
-/// The requests of one round trip: the same step several times.
-pub struct Batch {
+/// The encoded requests of one round trip: several iterations of the same commands.
+pub struct RequestBatch {
     bytes: Vec<u8>,
-    step_bytes: usize,
-    /// Positions are relative to the start of a step.
+    iteration_bytes: usize,
+    /// Each field and its byte range, relative to the start of an iteration.
     fields: Vec<(Field, Range<usize>)>,
     commands: u64,
 }
 
-impl Batch {
-    /// Encodes `steps` repetitions of `commands`. Words are separated by spaces, and may end with one placeholder.
-    pub fn new(commands: &[&str], steps: usize, items: u64, sha: &str) -> io::Result<Self> {
-        let (mut step, mut fields) = (Vec::new(), Vec::new());
+impl RequestBatch {
+    /// Encodes `iterations` repetitions of `commands`. Arguments are separated by spaces, and may end with one placeholder.
+    pub fn new(commands: &[&str], iterations: usize, items: u64, sha: &str) -> io::Result<Self> {
+        let (mut iteration, mut fields) = (Vec::new(), Vec::new());
         for command in commands {
             let command = command.replace("<items>", &items.to_string());
             let command = command.replace("<sha>", sha);
-            step.extend(format!("*{}\r\n", command.split(' ').count()).bytes());
-            for word in command.split(' ') {
-                let Some((prefix, placeholder)) = word.split_once('<') else {
-                    step.extend(format!("${}\r\n{word}\r\n", word.len()).bytes());
+            iteration.extend(format!("*{}\r\n", command.split(' ').count()).bytes());
+            for arg in command.split(' ') {
+                let Some((prefix, placeholder)) = arg.split_once('<') else {
+                    iteration.extend(format!("${}\r\n{arg}\r\n", arg.len()).bytes());
                     continue;
                 };
                 let (field, width) = Field::parse(placeholder)
-                    .ok_or_else(|| io::Error::other(format!("unknown placeholder in {word:?}")))?;
-                step.extend(format!("${}\r\n{prefix}", prefix.len() + width).bytes());
-                fields.push((field, step.len()..step.len() + width));
-                step.resize(step.len() + width, b'0');
-                step.extend(b"\r\n");
+                    .ok_or_else(|| io::Error::other(format!("unknown placeholder in {arg:?}")))?;
+                iteration.extend(format!("${}\r\n{prefix}", prefix.len() + width).bytes());
+                fields.push((field, iteration.len()..iteration.len() + width));
+                iteration.resize(iteration.len() + width, b'0');
+                iteration.extend(b"\r\n");
             }
         }
         Ok(Self {
-            bytes: step.repeat(steps),
-            step_bytes: step.len(),
+            bytes: iteration.repeat(iterations),
+            iteration_bytes: iteration.len(),
             fields,
-            commands: (commands.len() * steps) as u64,
+            commands: (commands.len() * iterations) as u64,
         })
     }
 
@@ -160,11 +160,11 @@ impl Batch {
     }
 
     /// Gives every field a new value, and returns the requests.
-    pub fn update(&mut self, values: &mut Values, order: Order) -> &[u8] {
-        for step in self.bytes.chunks_exact_mut(self.step_bytes) {
+    pub fn update(&mut self, values: &mut Values, order: ItemOrder) -> &[u8] {
+        for iteration in self.bytes.chunks_exact_mut(self.iteration_bytes) {
             let item = values.next_item(order);
             for (field, range) in &self.fields {
-                values.write(*field, item, &mut step[range.clone()]);
+                values.write(*field, item, &mut iteration[range.clone()]);
             }
         }
         &self.bytes
@@ -178,12 +178,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_commands_of_a_step_share_its_item() {
+    fn commands_of_one_iteration_share_an_item() {
         let commands = ["HGET h:<group> <index>", "SET k:<item> <items>"];
-        let mut batch = Batch::new(&commands, 2, 18, "").unwrap();
+        let mut batch = RequestBatch::new(&commands, 2, 18, "").unwrap();
         let mut values = Values::new(18);
         for _ in 0..8 {
-            batch.update(&mut values, Order::Sequential);
+            batch.update(&mut values, ItemOrder::Sequential);
         }
         let expected = [
             encode(&["HGET", "h:00000001", "00"]),
@@ -191,7 +191,7 @@ mod tests {
             encode(&["HGET", "h:00000001", "01"]),
             encode(&["SET", "k:000000017", "18"]),
         ];
-        let requests = batch.update(&mut values, Order::Sequential);
+        let requests = batch.update(&mut values, ItemOrder::Sequential);
         assert_eq!(requests, expected.concat());
         assert_eq!(batch.commands(), 4);
     }
@@ -199,10 +199,10 @@ mod tests {
     #[test]
     fn a_write_to_the_same_item_has_a_new_value() {
         for command in ["SET k <text:20>", "SET k <random>", "SET k <now>"] {
-            let mut batch = Batch::new(&[command], 1, 1, "").unwrap();
+            let mut batch = RequestBatch::new(&[command], 1, 1, "").unwrap();
             let mut values = Values::new(1);
-            let first = batch.update(&mut values, Order::Random).to_vec();
-            assert_ne!(batch.update(&mut values, Order::Random), first);
+            let first = batch.update(&mut values, ItemOrder::Random).to_vec();
+            assert_ne!(batch.update(&mut values, ItemOrder::Random), first);
         }
     }
 }

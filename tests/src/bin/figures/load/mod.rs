@@ -15,30 +15,30 @@ use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use trilith_tests::{Client, Reply};
 
-use crate::figures::Latencies;
+use crate::metrics::Latencies;
 pub use batch::MAX_ITEMS;
-use batch::{Batch, Order, Values};
+use batch::{ItemOrder, RequestBatch, Values};
 use catalog::Workload;
-use replies::Replies;
+use replies::ReplyCounter;
 
 pub const CONNECTIONS: usize = 50;
 
-const FILL_STEPS_PER_BATCH: usize = 32;
+const FILL_ITERATIONS_PER_BATCH: usize = 32;
 const READ_BYTES: usize = 64 << 10;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the clients observed in one run.
-pub struct Measured {
+/// The results of one run, as the clients measured them.
+pub struct Measurement {
     pub commands: u64,
     pub elapsed: Duration,
-    /// Of whole batches.
+    /// Round-trip times of whole batches.
     pub latencies: Latencies,
 }
 
 /// The clients of one workload on one server.
 pub struct Load {
     clients: Clients,
-    batch: Batch,
+    batch: RequestBatch,
     values: Values,
 }
 
@@ -54,27 +54,36 @@ impl Load {
         let items = keys.div_ceil(workload.keys_per_item);
         let mut clients = Clients::connect(addresses)?;
         let mut values = Values::new(items);
-        let mut fill = Batch::new(workload.fill, FILL_STEPS_PER_BATCH, items, &sha)?;
-        let batches = items.div_ceil(FILL_STEPS_PER_BATCH as u64);
-        clients.run(&mut fill, &mut values, Order::Sequential, |sent, _| {
+        let mut fill = RequestBatch::new(workload.fill, FILL_ITERATIONS_PER_BATCH, items, &sha)?;
+        let batches = items.div_ceil(FILL_ITERATIONS_PER_BATCH as u64);
+        clients.run(&mut fill, &mut values, ItemOrder::Sequential, |sent, _| {
             sent < batches
         })?;
         Ok(Self {
             clients,
-            batch: Batch::new(workload.step, workload.steps_per_batch, items, &sha)?,
+            batch: RequestBatch::new(
+                workload.iteration,
+                workload.iterations_per_batch,
+                items,
+                &sha,
+            )?,
             values,
         })
     }
 
     /// Sends batches for `duration`, at least one, and waits for the last replies.
-    pub fn run(&mut self, duration: Duration) -> io::Result<Measured> {
+    pub fn run(&mut self, duration: Duration) -> io::Result<Measurement> {
         let has_more = |sent, elapsed| sent == 0 || elapsed < duration;
-        self.clients
-            .run(&mut self.batch, &mut self.values, Order::Random, has_more)
+        self.clients.run(
+            &mut self.batch,
+            &mut self.values,
+            ItemOrder::Random,
+            has_more,
+        )
     }
 }
 
-/// Returns the script's digest.
+/// Loads a script, and returns its SHA-1 digest.
 fn load_script(address: SocketAddr, script: &str) -> io::Result<String> {
     match Client::connect(address)?.call(&["SCRIPT", "LOAD", script])? {
         Reply::Bulk(sha) => Ok(String::from_utf8_lossy(&sha).into_owned()),
@@ -86,7 +95,7 @@ fn load_script(address: SocketAddr, script: &str) -> io::Result<String> {
 
 struct Clients {
     poll: Poll,
-    /// Indexed by token.
+    /// The connections, indexed by poll token.
     connections: Vec<Connection>,
 }
 
@@ -105,7 +114,7 @@ impl Clients {
             connections.push(Connection {
                 stream,
                 unsent: Vec::new(),
-                replies: Replies::default(),
+                replies: ReplyCounter::default(),
                 sent_at: None,
             });
         }
@@ -115,18 +124,18 @@ impl Clients {
     /// Keeps every connection busy while `has_more` holds for the number of batches sent and the time elapsed.
     fn run(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut RequestBatch,
         values: &mut Values,
-        order: Order,
+        order: ItemOrder,
         has_more: impl Fn(u64, Duration) -> bool,
-    ) -> io::Result<Measured> {
+    ) -> io::Result<Measurement> {
         let mut events = Events::with_capacity(CONNECTIONS);
         let mut buffer = vec![0; READ_BYTES];
         let mut latencies = Latencies::new();
         let commands = batch.commands();
         let mut sent = 0;
         let start = Instant::now();
-        // Returns the number of batches that it sent: one or none.
+        // Returns the number of batches sent: 0 or 1.
         let mut send_next = |connection: &mut Connection, now: Instant| -> io::Result<usize> {
             if !has_more(sent, now - start) {
                 return Ok(0);
@@ -157,7 +166,7 @@ impl Clients {
                 }
             }
         }
-        Ok(Measured {
+        Ok(Measurement {
             commands: sent * commands,
             elapsed: start.elapsed(),
             latencies,
@@ -169,7 +178,7 @@ struct Connection {
     stream: TcpStream,
     /// The part of the batch that did not fit into the socket's buffer.
     unsent: Vec<u8>,
-    replies: Replies,
+    replies: ReplyCounter,
     /// Set while a batch is in flight.
     sent_at: Option<Instant>,
 }
@@ -183,7 +192,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Handles an event. If it completes the batch, returns when that was sent.
+    /// Handles a readiness event. If the event completes the batch, returns the batch's send time.
     fn advance(&mut self, event: &Event, buffer: &mut [u8]) -> io::Result<Option<Instant>> {
         let written = write_until_full(&mut self.stream, &self.unsent)?;
         self.unsent.drain(..written);
@@ -211,7 +220,7 @@ impl Connection {
     }
 }
 
-/// Returns the number of bytes written.
+/// Writes until the socket would block, and returns the number of bytes written.
 fn write_until_full(stream: &mut TcpStream, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
     while written < bytes.len() {

@@ -4,18 +4,18 @@
 
 use std::io;
 
-/// The replies that one connection is waiting for.
+/// Tracks the replies that one connection is waiting for.
 #[derive(Default)]
-pub struct Replies {
+pub struct ReplyCounter {
     /// Replies and array elements whose first line has not arrived.
     missing: u64,
-    /// The rest of the current bulk string, with its line end.
+    /// The remaining bytes of the current bulk string, including its CRLF.
     skip_bytes: usize,
     /// The start of a line that the last read split.
     partial: Vec<u8>,
 }
 
-impl Replies {
+impl ReplyCounter {
     pub fn add_expected(&mut self, replies: u64) {
         self.missing += replies;
     }
@@ -36,17 +36,17 @@ impl Replies {
             };
             let (line, rest) = bytes.split_at(end + 1);
             if self.partial.is_empty() {
-                self.count(line)?;
+                self.count_line(line)?;
             } else {
                 let mut whole = std::mem::take(&mut self.partial);
                 whole.extend_from_slice(line);
-                self.count(&whole)?;
+                self.count_line(&whole)?;
             }
             bytes = rest;
         }
     }
 
-    fn count(&mut self, line: &[u8]) -> io::Result<()> {
+    fn count_line(&mut self, line: &[u8]) -> io::Result<()> {
         let unexpected = || {
             let text = String::from_utf8_lossy(line.trim_ascii_end());
             io::Error::other(format!("unexpected reply {text:?}"))
@@ -55,10 +55,10 @@ impl Replies {
         match line {
             [b'+' | b':', ..] => {}
             [b'$', digits @ .., b'\r', b'\n'] => {
-                self.skip_bytes = length(digits).ok_or_else(unexpected)? as usize + 2;
+                self.skip_bytes = parse_length(digits).ok_or_else(unexpected)? as usize + 2;
             }
             [b'*', digits @ .., b'\r', b'\n'] => {
-                self.missing += u64::from(length(digits).ok_or_else(unexpected)?);
+                self.missing += u64::from(parse_length(digits).ok_or_else(unexpected)?);
             }
             _ => return Err(unexpected()),
         }
@@ -66,8 +66,8 @@ impl Replies {
     }
 }
 
-/// `None` for the -1 of a nil.
-fn length(digits: &[u8]) -> Option<u32> {
+/// Parses a RESP length. Returns `None` for the -1 of a nil.
+fn parse_length(digits: &[u8]) -> Option<u32> {
     digits.iter().try_fold(0_u32, |length, &digit| {
         let digit = char::from(digit).to_digit(10)?;
         length.checked_mul(10)?.checked_add(digit)
@@ -82,7 +82,7 @@ mod tests {
     fn replies_are_complete_at_their_last_byte_however_they_are_split() {
         let bytes = b"+OK\r\n*3\r\n:-1\r\n*0\r\n$0\r\n\r\n$11\r\n-not\r\n$1\r\nx\r\n";
         for size in 1..=bytes.len() {
-            let mut replies = Replies::default();
+            let mut replies = ReplyCounter::default();
             replies.add_expected(3);
             for chunk in bytes.chunks(size) {
                 assert!(!replies.is_complete());
@@ -101,7 +101,7 @@ mod tests {
             "*-1\r\n",
             "+OK\r\n+OK\r\n",
         ] {
-            let mut replies = Replies::default();
+            let mut replies = ReplyCounter::default();
             replies.add_expected(1);
             assert!(replies.feed(text.as_bytes()).is_err(), "{text:?}");
         }

@@ -9,37 +9,39 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::process::{is_busy, processor_time};
 use trilith_tests::{Client, Cluster, ClusterOptions, Reply, ServerOptions};
 
-use crate::survey;
+use crate::cluster_status;
 pub use process::Process;
-pub use program::{Kind, Program, Role, Selection, Setup, Topology};
+pub use program::{Program, ProgramKind, Role, Selection, Setup, Topology};
 
-/// A process is idle if it uses less than `MAX_IDLE_WORK` in this time. Redis checks for AOF rewrites every 100 ms.
+/// A process is idle if it uses less than `MAX_IDLE_CPU_TIME` in this time. Redis checks for AOF rewrites every 100 ms.
 const IDLE_WINDOW: Duration = Duration::from_millis(200);
-const MAX_IDLE_WORK: Duration = Duration::from_millis(20);
+const MAX_IDLE_CPU_TIME: Duration = Duration::from_millis(20);
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A running server.
-pub enum Server {
+/// A running server under test: one or more plain processes, or a Trilith cluster.
+pub enum Deployment {
     /// One process, or a primary and its replicas.
     Processes(Vec<Process>),
     Cluster {
         cluster: Box<Cluster>,
-        /// Where clients connect.
+        /// The addresses that clients connect to.
         addresses: Vec<SocketAddr>,
-        /// Dropped after the cluster.
+        /// Declared last, so that it is dropped after the cluster.
         _directory: TempDir,
     },
 }
 
-impl Server {
+impl Deployment {
     pub fn start(program: &Program, setup: Setup) -> io::Result<Self> {
-        if setup.is_replicated() && matches!(program.kind, Kind::Trilith | Kind::Baseline) {
+        if setup.is_replicated()
+            && matches!(program.kind, ProgramKind::Trilith | ProgramKind::Baseline)
+        {
             return Self::start_cluster(program, setup);
         }
         let mut processes = vec![Process::start(program, setup, None)?];
@@ -47,7 +49,7 @@ impl Server {
             let primary = processes[0].address;
             for _ in 0..2 {
                 let replica = Process::start(program, setup, Some(primary))?;
-                await_link(replica.address)?;
+                await_replica_sync(replica.address)?;
                 processes.push(replica);
             }
         }
@@ -65,13 +67,14 @@ impl Server {
         let cluster = ClusterOptions::default()
             .nodes(3)
             .quorum(3, 2, 2)
-            .moves_at_once(64)
+            .concurrent_moves(64)
             .server(server)
             .start(directory.path())?;
-        survey::run(&cluster, &["status", "--watch"])?;
+        cluster_status::run_cli(&cluster, &["status", "--watch"])?;
         let addresses = match setup.topology {
             Topology::Standalone(role) => vec![find_node(&cluster, role)?],
-            // With one node, the result for a single key would depend on whether that node happens to lead it.
+            // With one address, the result for a single key would depend on whether that node happens to lead the key's
+            // range.
             _ => cluster.addresses(),
         };
         Ok(Self::Cluster {
@@ -81,7 +84,7 @@ impl Server {
         })
     }
 
-    /// Where clients connect.
+    /// Returns the addresses that clients connect to.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         match self {
             Self::Processes(processes) => vec![processes[0].address],
@@ -89,7 +92,7 @@ impl Server {
         }
     }
 
-    /// Stops its processes cleanly. Dropping it kills them.
+    /// Shuts all processes down cleanly. Dropping the deployment kills them instead.
     pub fn shut_down(self) -> io::Result<()> {
         match self {
             Self::Processes(processes) => processes.into_iter().try_for_each(Process::shut_down),
@@ -108,11 +111,11 @@ impl Server {
     }
 }
 
-/// A node with this role in a standalone cluster.
+/// Returns the address of a node with this role in a standalone cluster.
 fn find_node(cluster: &Cluster, role: Role) -> io::Result<SocketAddr> {
     for node in cluster.running() {
-        let leads = cluster.ranges(node)?[0]["role"] == "master";
-        if leads == (role == Role::Leader) {
+        let is_leader = cluster.ranges(node)?[0]["role"] == "master";
+        if is_leader == (role == Role::Leader) {
             return Ok(cluster.address(node));
         }
     }
@@ -120,8 +123,8 @@ fn find_node(cluster: &Cluster, role: Role) -> io::Result<SocketAddr> {
 }
 
 /// Waits until a Redis replica has synchronized with its primary.
-fn await_link(replica: SocketAddr) -> io::Result<()> {
-    await_some("a synchronized replica", REPLICA_TIMEOUT, || {
+fn await_replica_sync(replica: SocketAddr) -> io::Result<()> {
+    poll_for("a synchronized replica", REPLICA_TIMEOUT, || {
         let reply = Client::connect(replica)
             .ok()?
             .call(&["INFO", "replication"]);
@@ -144,8 +147,8 @@ pub fn await_idle(pids: &[u32]) -> io::Result<()> {
     while start.elapsed() < IDLE_TIMEOUT {
         let before = total_processor_time(pids)?;
         sleep(IDLE_WINDOW);
-        let worked = total_processor_time(pids)?.saturating_sub(before);
-        let mut is_idle = worked < MAX_IDLE_WORK * pids.len() as u32;
+        let cpu_time = total_processor_time(pids)?.saturating_sub(before);
+        let mut is_idle = cpu_time < MAX_IDLE_CPU_TIME * pids.len() as u32;
         for &pid in pids {
             is_idle &= !is_busy(pid)?;
         }
@@ -164,17 +167,17 @@ pub fn turn_order(servers: usize, round: u16) -> impl Iterator<Item = usize> {
     (0..servers).map(move |turn| (usize::from(round) + turn) % servers)
 }
 
-/// Servers that Trilith is compared with, the best of which counts.
+/// A group of servers, the best of which Trilith is compared with.
 pub struct Comparison {
     pub name: String,
-    /// Indexes of the programs.
+    /// The servers, as indexes into the list of programs.
     pub others: Vec<usize>,
 }
 
 impl Comparison {
-    /// One comparison with all peers, and one with the baseline, if there are any.
+    /// Returns one comparison for all peers and one for the baseline, omitting an empty group.
     pub fn all(programs: &[Program]) -> Vec<Self> {
-        let is_peer = |index: &usize| matches!(programs[*index].kind, Kind::Peer(_));
+        let is_peer = |index: &usize| matches!(programs[*index].kind, ProgramKind::Peer(_));
         let (peers, baseline): (Vec<_>, Vec<_>) = (1..programs.len()).partition(is_peer);
         let groups = [peers, baseline].into_iter();
         let comparison = |others: Vec<usize>| {

@@ -11,7 +11,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
-use trilith_tests::cluster::await_some;
+use trilith_tests::cluster::poll_for;
 use trilith_tests::ports::cluster_port;
 use trilith_tests::process::is_busy;
 use trilith_tests::{Client, Reply};
@@ -24,7 +24,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The resolution of restart times.
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 
-const LOG: &str = "server.log";
+const LOG_FILE: &str = "server.log";
 
 /// The number of log lines that an error includes.
 const LOG_TAIL_LINES: usize = 10;
@@ -37,11 +37,11 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts it without data, as a Redis replica if there is a `primary`, and waits until it serves reads.
+    /// Starts an empty server, as a Redis replica if there is a `primary`, and waits until it serves reads.
     pub fn start(program: &Program, setup: Setup, primary: Option<SocketAddr>) -> io::Result<Self> {
         let directory = tempfile::tempdir()?;
         let port = cluster_port()?;
-        let log = File::create(directory.path().join(LOG))?;
+        let log = File::create(directory.path().join(LOG_FILE))?;
         let mut command = Command::new(std::path::absolute(&program.path)?);
         command
             // Set for rustc in .cargo/config.toml. Redis has the same allocator.
@@ -76,7 +76,7 @@ impl Process {
         self.child.id()
     }
 
-    /// Kills it and starts it again. Returns the time from the start to the value that `probe` reads.
+    /// Kills and restarts the process. Returns the time from the restart until `probe` reads a value.
     pub fn restart(&mut self, probe: &[&str]) -> io::Result<Duration> {
         self.kill()?;
         let start = Instant::now();
@@ -89,20 +89,21 @@ impl Process {
         }
     }
 
-    /// Sends SHUTDOWN, and waits until it has exited successfully.
+    /// Sends SHUTDOWN, and waits until the process has exited successfully.
     pub fn shut_down(mut self) -> io::Result<()> {
         // There is a reply only if the command is rejected.
         if let Ok(reply) = Client::connect(self.address)?.call(&["SHUTDOWN"]) {
             return Err(io::Error::other(format!("SHUTDOWN replied {reply:?}")));
         }
-        let has_exited = || self.child.try_wait().transpose();
-        match await_some("the server's exit", STOP_TIMEOUT, has_exited)?? {
+        let exit_status = || self.child.try_wait().transpose();
+        match poll_for("the server's exit", STOP_TIMEOUT, exit_status)?? {
             status if status.success() => Ok(()),
             status => Err(io::Error::other(format!("the server exited with {status}"))),
         }
     }
 
-    /// Sends SIGKILL. A child that is rewriting the AOF survives that, and is waited for so that it slows nothing down.
+    /// Sends SIGKILL. An AOF rewrite child survives the signal, so this also waits for it, to keep it from slowing down the
+    /// next measurement.
     fn kill(&mut self) -> io::Result<()> {
         let children = format!("/proc/{0}/task/{0}/children", self.pid());
         let children = fs::read_to_string(children).unwrap_or_default();
@@ -117,7 +118,7 @@ impl Process {
         Ok(())
     }
 
-    /// The first reply to `command` that is not an error, such as `LOADING`.
+    /// Retries `command` until the reply is not an error such as `LOADING`, and returns that reply.
     fn await_reply(&mut self, command: &[&str]) -> io::Result<Reply> {
         let start = Instant::now();
         let failure = loop {
@@ -132,7 +133,7 @@ impl Process {
                 Ok(reply) => return Ok(reply),
             }
         };
-        let log = fs::read_to_string(self.directory.path().join(LOG)).unwrap_or_default();
+        let log = fs::read_to_string(self.directory.path().join(LOG_FILE)).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n");
         Err(io::Error::other(format!("{failure}\n{tail}")))
@@ -141,7 +142,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have exited already.
+        // The process may have exited already.
         let _ = self.kill();
     }
 }

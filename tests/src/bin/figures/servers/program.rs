@@ -40,15 +40,15 @@ pub enum Peer {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Kind {
+pub enum ProgramKind {
     Trilith,
     Baseline,
     Peer(Peer),
 }
 
 pub struct Program {
-    pub kind: Kind,
-    /// A peer's name includes its version.
+    pub kind: ProgramKind,
+    /// The display name, which for a peer includes its version.
     pub name: String,
     pub path: PathBuf,
 }
@@ -57,17 +57,17 @@ pub struct Program {
 #[derive(Clone, Copy)]
 pub struct Setup {
     pub appendfsync: Appendfsync,
-    /// The budget of Trilith and Kvrocks, instead of their defaults.
+    /// The memory budget of Trilith and Kvrocks, or `None` for their defaults.
     pub memory_mib: Option<u64>,
     pub topology: Topology,
 }
 
-/// How Trilith runs. Beside three nodes, Redis and Valkey have two asynchronous replicas.
+/// Trilith's deployment topology. Against three nodes, Redis and Valkey run with two asynchronous replicas.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Topology {
     Single,
     Cluster,
-    /// Three nodes in standalone mode, and the one that clients connect to.
+    /// Three nodes in standalone mode, with the role of the node that clients connect to.
     Standalone(Role),
 }
 
@@ -99,7 +99,7 @@ impl Setup {
 }
 
 impl Selection {
-    /// Trilith, and then at least one other program. A peer that is not installed is skipped with a warning.
+    /// Returns Trilith, followed by at least one other program. A peer that is not installed is skipped with a warning.
     pub fn find_programs(&self, setup: Setup) -> io::Result<Vec<Program>> {
         let peers = match &self.against[..] {
             [] => setup.default_peers(),
@@ -113,7 +113,7 @@ impl Selection {
         let mut programs = vec![Program::trilith()?];
         if let Some(path) = &self.baseline {
             programs.push(Program {
-                kind: Kind::Baseline,
+                kind: ProgramKind::Baseline,
                 name: "Baseline".into(),
                 path: path.clone(),
             });
@@ -139,14 +139,15 @@ impl Selection {
             return Ok(std::env::split_paths(&path).collect());
         }
         let mut directories = Vec::new();
-        for given in &self.servers {
-            let unreadable = |error| io::Error::other(format!("cannot read {given:?}: {error}"));
+        for directory in &self.servers {
+            let unreadable =
+                |error| io::Error::other(format!("cannot read {directory:?}: {error}"));
             let mut nested = Vec::new();
-            for entry in fs::read_dir(given).map_err(unreadable)? {
+            for entry in fs::read_dir(directory).map_err(unreadable)? {
                 nested.push(entry?.path().join("bin"));
             }
             nested.sort();
-            directories.extend([given.clone(), given.join("bin")]);
+            directories.extend([directory.clone(), directory.join("bin")]);
             directories.extend(nested);
         }
         Ok(directories)
@@ -154,7 +155,8 @@ impl Selection {
 }
 
 impl Peer {
-    /// Checks the name that the program reports, because Valkey also installs a `redis-server`.
+    /// Looks for the peer's program in `directory`. Checks the name that the program reports, because Valkey also installs
+    /// a `redis-server`.
     fn find_in(self, directory: &Path) -> Option<Program> {
         let (name, file) = match self {
             Self::Redis => ("Redis", "redis-server"),
@@ -168,7 +170,7 @@ impl Peer {
         let mut words = rest.split([' ', '=', '\n']);
         let version = words.find(|word| word.contains('.'))?;
         Some(Program {
-            kind: Kind::Peer(self),
+            kind: ProgramKind::Peer(self),
             name: format!("{name} {version}"),
             path,
         })
@@ -179,14 +181,14 @@ impl Program {
     /// The build under test.
     pub fn trilith() -> io::Result<Self> {
         Ok(Self {
-            kind: Kind::Trilith,
+            kind: ProgramKind::Trilith,
             name: "Trilith".into(),
             path: binary()?.into(),
         })
     }
 
     /// Prefixes an error with the program's name.
-    pub fn blame(&self, error: &io::Error) -> io::Error {
+    pub fn annotate_error(&self, error: &io::Error) -> io::Error {
         io::Error::new(error.kind(), format!("{}: {error}", self.name))
     }
 
@@ -194,18 +196,18 @@ impl Program {
     pub(super) fn arguments(&self, setup: Setup) -> io::Result<Vec<String>> {
         let appendfsync = setup.appendfsync.name();
         let line = match self.kind {
-            Kind::Trilith | Kind::Baseline => {
+            ProgramKind::Trilith | ProgramKind::Baseline => {
                 let memory = setup.memory_mib.map(|mib| format!(" --memory {mib}mb"));
                 let memory = memory.unwrap_or_default();
                 format!("serve --data store --http-port 0 --appendfsync {appendfsync}{memory}")
             }
-            Kind::Peer(Peer::Redis | Peer::Valkey) => {
+            ProgramKind::Peer(Peer::Redis | Peer::Valkey) => {
                 format!("--appendonly yes --appendfsync {appendfsync} --repl-diskless-sync-delay 0")
             }
-            Kind::Peer(Peer::Kvrocks) => kvrocks_arguments(setup)?,
+            ProgramKind::Peer(Peer::Kvrocks) => kvrocks_arguments(setup)?,
         };
         let mut arguments: Vec<String> = line.split(' ').map(String::from).collect();
-        if matches!(self.kind, Kind::Peer(Peer::Redis | Peer::Valkey)) {
+        if matches!(self.kind, ProgramKind::Peer(Peer::Redis | Peer::Valkey)) {
             arguments.extend(["--save".into(), String::new()]);
         }
         Ok(arguments)

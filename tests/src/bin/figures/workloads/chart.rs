@@ -1,6 +1,7 @@
 //! A horizontal bar chart of ratios, as a self-contained SVG image.
 //!
-//! An image sees the system's colour scheme but not the page's, so the chart never relies on the page's background.
+//! An embedded image can query the system's colour scheme but not the page's, so the chart never relies on the page's
+//! background.
 
 const WIDTH: usize = 680;
 const MARGIN: usize = 16;

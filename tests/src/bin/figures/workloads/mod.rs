@@ -16,12 +16,12 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::value_parser;
 use trilith_tests::process::processor_time;
 
-use crate::figures::{Outcome, thousands};
 use crate::load::catalog::{STRING_BYTES, WORKLOADS, Workload};
 use crate::load::{CONNECTIONS, Load, MAX_ITEMS};
+use crate::metrics::{BenchOutput, format_thousands};
 use crate::progress::Progress;
 use crate::servers::{
-    Comparison, Program, Role, Selection, Server, Setup, Topology, await_idle,
+    Comparison, Deployment, Program, Role, Selection, Setup, Topology, await_idle,
     total_processor_time, turn_order,
 };
 use page_cache::PageCache;
@@ -29,8 +29,8 @@ use report::{Report, Row, Turn};
 
 const DEFAULT_KEYS: u64 = 300_000;
 
-/// With `--memory-mib`, the strings are this many times the budget.
-const DATA_PER_MEMORY: u64 = 10;
+/// With `--memory-mib`, the ratio of the string data's size to the memory budget.
+const DATA_TO_MEMORY_RATIO: u64 = 10;
 
 /// Application workloads on Trilith and on other servers.
 #[derive(clap::Args)]
@@ -101,8 +101,8 @@ impl Options {
     }
 
     fn keys(&self) -> u64 {
-        let exceeding = |mib: u64| DATA_PER_MEMORY * (mib << 20) / STRING_BYTES;
-        let keys = self.keys.or(self.memory_mib.map(exceeding));
+        let keys_for_budget = |mib: u64| DATA_TO_MEMORY_RATIO * (mib << 20) / STRING_BYTES;
+        let keys = self.keys.or(self.memory_mib.map(keys_for_budget));
         keys.unwrap_or(DEFAULT_KEYS)
     }
 
@@ -125,8 +125,8 @@ impl Options {
     }
 
     fn describe(&self) -> String {
-        let three = |how: &str| {
-            format!("Three nodes (N W R 3 2 2) {how}, or a primary with two asynchronous replicas")
+        let three_nodes = |mode: &str| {
+            format!("Three nodes (N W R 3 2 2) {mode}, or a primary with two asynchronous replicas")
         };
         let nodes = match (self.setup().topology, self.memory_mib) {
             (Topology::Single, Some(mib)) => {
@@ -134,13 +134,17 @@ impl Options {
                 format!("One node with a memory budget of {mib} MiB and a {cache} page cache")
             }
             (Topology::Single, None) => "One node".into(),
-            (Topology::Cluster, _) => three("in cluster mode"),
-            (Topology::Standalone(Role::Leader), _) => three("in standalone mode, at the leader"),
-            (Topology::Standalone(Role::Follower), _) => three("in standalone mode, at a follower"),
+            (Topology::Cluster, _) => three_nodes("in cluster mode"),
+            (Topology::Standalone(Role::Leader), _) => {
+                three_nodes("in standalone mode, at the leader")
+            }
+            (Topology::Standalone(Role::Follower), _) => {
+                three_nodes("in standalone mode, at a follower")
+            }
         };
         format!(
             "{nodes}; {} keys or elements, {CONNECTIONS} connections, `appendfsync {}`; {} rounds of {} ms.",
-            thousands(self.keys() as f64),
+            format_thousands(self.keys() as f64),
             self.selection.appendfsync.name(),
             self.rounds,
             self.turn_ms,
@@ -148,7 +152,7 @@ impl Options {
     }
 }
 
-pub fn run(options: &Options) -> io::Result<Outcome> {
+pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let workloads = options.workloads()?;
     let programs = options.selection.find_programs(options.setup())?;
     let mut report = Report {
@@ -163,15 +167,15 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
     let progress = Progress::new(workloads.len());
     let mut failures = Vec::new();
     for workload in workloads {
-        progress.say(workload.name);
+        progress.set_message(workload.name);
         match measure(workload, &programs, options) {
             Ok(turns) => report.rows.push(Row { workload, turns }),
             Err(error) => {
-                progress.say(format!("{} failed", workload.name));
+                progress.set_message(format!("{} failed", workload.name));
                 failures.push(format!("workload {} failed on {error}", workload.name));
             }
         }
-        progress.step();
+        progress.advance();
     }
     if let Some(path) = &options.chart
         && failures.is_empty()
@@ -180,7 +184,7 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
         failures.push(format!("cannot write {path:?}: {error}"));
     }
     if failures.is_empty() {
-        return Ok(Outcome {
+        return Ok(BenchOutput {
             text: report.markdown(),
             json: report.json(),
         });
@@ -191,7 +195,7 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
     Err(io::Error::other(failures.join("\n")))
 }
 
-/// The turns of one workload, by server and round. An error starts with the server's name.
+/// Runs one workload, and returns its turns by server and round. An error starts with the server's name.
 fn measure(
     workload: &Workload,
     programs: &[Program],
@@ -199,7 +203,9 @@ fn measure(
 ) -> io::Result<Vec<Vec<Turn>>> {
     let mut servers = Vec::new();
     for program in programs {
-        servers.push(prepare(workload, program, options).map_err(|error| program.blame(&error))?);
+        servers.push(
+            prepare(workload, program, options).map_err(|error| program.annotate_error(&error))?,
+        );
     }
 
     let mut turns = vec![Vec::new(); servers.len()];
@@ -207,7 +213,7 @@ fn measure(
         for index in turn_order(servers.len(), round) {
             let (load, server) = &mut servers[index];
             let turn = run_turn(load, server, options);
-            turns[index].push(turn.map_err(|error| programs[index].blame(&error))?);
+            turns[index].push(turn.map_err(|error| programs[index].annotate_error(&error))?);
         }
     }
     Ok(turns)
@@ -217,27 +223,27 @@ fn prepare(
     workload: &Workload,
     program: &Program,
     options: &Options,
-) -> io::Result<(Load, Server)> {
-    let server = Server::start(program, options.setup())?;
+) -> io::Result<(Load, Deployment)> {
+    let server = Deployment::start(program, options.setup())?;
     let load = Load::prepare(&server.addresses(), workload, options.keys())?;
     await_idle(&server.pids())?;
     Ok((load, server))
 }
 
-fn run_turn(load: &mut Load, server: &Server, options: &Options) -> io::Result<Turn> {
-    if let (Some(_), Server::Processes(processes)) = (options.memory_mib, server) {
+fn run_turn(load: &mut Load, server: &Deployment, options: &Options) -> io::Result<Turn> {
+    if let (Some(_), Deployment::Processes(processes)) = (options.memory_mib, server) {
         options.page_cache.prepare(processes[0].directory())?;
     }
     let (pids, own_pid) = (server.pids(), std::process::id());
     let (server_before, own_before) = (total_processor_time(&pids)?, processor_time(own_pid)?);
-    let measured = load.run(Duration::from_millis(options.turn_ms))?;
+    let measurement = load.run(Duration::from_millis(options.turn_ms))?;
     let generator_time = processor_time(own_pid)?.saturating_sub(own_before);
     await_idle(&pids)?;
     let server_time = total_processor_time(&pids)?.saturating_sub(server_before);
     Ok(Turn {
-        commands: measured.commands,
-        seconds: measured.elapsed.as_secs_f64(),
-        p99_ms: measured.latencies.quantile(0.99),
+        commands: measurement.commands,
+        seconds: measurement.elapsed.as_secs_f64(),
+        p99_ms: measurement.latencies.quantile_ms(0.99),
         server_seconds: server_time.as_secs_f64(),
         generator_seconds: generator_time.as_secs_f64(),
     })

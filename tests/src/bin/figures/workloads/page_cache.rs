@@ -16,13 +16,13 @@ pub enum PageCache {
 }
 
 impl PageCache {
-    /// Applies to a file, or to all files below a directory.
+    /// Warms or evicts a file, or all files below a directory.
     pub fn prepare(self, path: &Path) -> io::Result<()> {
         if path.is_dir() {
             return fs::read_dir(path)?.try_for_each(|entry| self.prepare(&entry?.path()));
         }
         match (File::open(path), self) {
-            // The server has removed it meanwhile.
+            // The server has deleted the file in the meantime.
             (Err(error), _) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             (file, Self::Warm) => io::copy(&mut file?, &mut io::sink()).map(drop),
             (file, Self::Cold) => evict(&file?),
@@ -32,7 +32,7 @@ impl PageCache {
 
 #[cfg(target_os = "linux")]
 fn evict(file: &File) -> io::Result<()> {
-    // Dirty pages would stay.
+    // Dirty pages cannot be evicted.
     file.sync_data()?;
     Ok(rustix::fs::fadvise(
         file,

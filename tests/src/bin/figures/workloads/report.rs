@@ -5,19 +5,19 @@
 use serde_json::{Value, json};
 
 use super::chart;
-use crate::figures::{median, thousands};
 use crate::load::catalog::Workload;
+use crate::metrics::{format_thousands, median};
 use crate::servers::Comparison;
 use crate::table::Table;
 
-const MEAN: &str = "geometric mean";
+const MEAN_LABEL: &str = "geometric mean";
 
-/// One turn of one server.
+/// The measurements from one server's timed run in one round.
 #[derive(Clone)]
 pub struct Turn {
     pub commands: u64,
     pub seconds: f64,
-    /// Of a batch's round trip.
+    /// The p99 round-trip time of a batch.
     pub p99_ms: f64,
     /// The server's processor time, until it was idle again.
     pub server_seconds: f64,
@@ -43,7 +43,7 @@ impl Turn {
 
 pub struct Row {
     pub workload: &'static Workload,
-    /// By server and round. The first server is Trilith.
+    /// The turns, indexed by server and round. The first server is Trilith.
     pub turns: Vec<Vec<Turn>>,
 }
 
@@ -52,7 +52,7 @@ impl Row {
     fn throughput_ratio(&self, comparison: &Comparison) -> f64 {
         let ratio = |&other: &usize| {
             let rounds = self.turns[0].iter().zip(&self.turns[other]);
-            median(rounds.map(|(ours, theirs)| ours.per_second() / theirs.per_second()))
+            median(rounds.map(|(trilith, peer)| trilith.per_second() / peer.per_second()))
         };
         comparison.others.iter().map(ratio).fold(f64::NAN, f64::min)
     }
@@ -65,7 +65,7 @@ impl Row {
     }
 }
 
-/// Per command, over all rounds: a median would omit background work that only some turns trigger.
+/// Returns the CPU time per command over all rounds. A median would omit background work that only some turns trigger.
 fn processor_us(turns: &[Turn]) -> f64 {
     let seconds: f64 = turns.iter().map(|turn| turn.server_seconds).sum();
     let commands: u64 = turns.iter().map(|turn| turn.commands).sum();
@@ -75,7 +75,7 @@ fn processor_us(turns: &[Turn]) -> f64 {
 fn server_cell(turns: &[Turn]) -> String {
     format!(
         "{}k; {:.1} ms; {:.1} µs",
-        thousands(median(turns.iter().map(Turn::per_second)) / 1e3),
+        format_thousands(median(turns.iter().map(Turn::per_second)) / 1e3),
         median(turns.iter().map(|turn| turn.p99_ms)),
         processor_us(turns),
     )
@@ -84,7 +84,7 @@ fn server_cell(turns: &[Turn]) -> String {
 pub struct Report {
     pub title: String,
     pub servers: Vec<String>,
-    /// At least one.
+    /// The groups that Trilith is compared with. Never empty.
     pub comparisons: Vec<Comparison>,
     pub rows: Vec<Row>,
 }
@@ -95,15 +95,15 @@ impl Report {
         (logarithms / self.rows.len() as f64).exp()
     }
 
-    /// The throughput and the processor time of each comparison.
+    /// Returns the throughput ratio and the CPU time ratio for each comparison.
     fn ratios(&self, row: &Row) -> Vec<f64> {
-        let both = |comparison| {
+        let ratio_pair = |comparison| {
             [
                 row.throughput_ratio(comparison),
                 row.processor_ratio(comparison),
             ]
         };
-        self.comparisons.iter().flat_map(both).collect()
+        self.comparisons.iter().flat_map(ratio_pair).collect()
     }
 
     fn mean_ratios(&self) -> Vec<f64> {
@@ -128,16 +128,16 @@ impl Report {
             ];
             cells.extend(self.ratios(row).iter().map(|ratio| format!("{ratio:.2}x")));
             cells.extend(row.turns.iter().map(|turns| server_cell(turns)));
-            table.row(cells);
+            table.add_row(cells);
         }
-        let mut cells = vec![format!("**{MEAN}**"), String::new(), String::new()];
+        let mut cells = vec![format!("**{MEAN_LABEL}**"), String::new(), String::new()];
         cells.extend(
             self.mean_ratios()
                 .iter()
                 .map(|ratio| format!("**{ratio:.2}x**")),
         );
         cells.resize(columns.len(), String::new());
-        table.row(cells);
+        table.add_row(cells);
 
         let turns = self.rows.iter().flat_map(|row| row.turns.iter().flatten());
         let generator_shares = turns.map(|turn| turn.generator_seconds / turn.seconds);
@@ -181,7 +181,7 @@ impl Report {
         let ratio = |row: &Row| row.throughput_ratio(comparison);
         let rows = self.rows.iter();
         let mut bars: Vec<_> = rows.map(|row| (row.workload.name, ratio(row))).collect();
-        bars.push((MEAN, self.geometric_mean(ratio)));
+        bars.push((MEAN_LABEL, self.geometric_mean(ratio)));
         let title = format!("Trilith's throughput vs. {}", comparison.name);
         chart::svg(&title, &bars)
     }
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
     use crate::load::catalog::LEADERBOARD;
 
-    /// From the commands and the processor time in ms of turns that take a second.
+    /// Builds a row from the command count and CPU milliseconds of one-second turns.
     fn row(servers: [[(u64, u32); 3]; 3]) -> Row {
         let turn = |(commands, processor_ms): (u64, u32)| Turn {
             commands,
@@ -208,8 +208,8 @@ mod tests {
     }
 
     #[test]
-    fn ratios_are_to_the_best_other_server_and_within_rounds() {
-        let ours = [(20_000, 0), (2_000, 0), (9_000, 93)];
+    fn ratios_compare_with_the_best_other_server_per_round() {
+        let trilith = [(20_000, 0), (2_000, 0), (9_000, 93)];
         let fast = [(10_000, 40), (1_000, 4), (9_000, 36)];
         let frugal = [(1_000, 1), (1_000, 1), (1_000, 1)];
         let report = Report {
@@ -219,7 +219,7 @@ mod tests {
                 name: "both".into(),
                 others: vec![1, 2],
             }],
-            rows: vec![row([ours, fast, frugal]), row([ours; 3])],
+            rows: vec![row([trilith, fast, frugal]), row([trilith; 3])],
         };
         let text = report.markdown();
         let row = "| 2.00x | 3.00x | 9k; 1.0 ms; 3.0 µs | 9k; 1.0 ms; 4.0 µs |";

@@ -12,8 +12,9 @@ fn failover_waits_for_a_real_replica_and_a_stuck_one_is_reported() -> io::Result
         }
         let root = tempfile::tempdir()?;
         let server = options().start(&root.path().join("node"))?;
-        let moving = Move::from_oracle(oracle, server.address())?;
-        let (mut follower, mut source) = (moving.follow("following")?, moving.redis.connect()?);
+        let migration = Migration::from_oracle(oracle, server.address())?;
+        let (mut follower, mut source) =
+            (migration.follow("following")?, migration.redis.connect()?);
         send(&mut source, "SET a 1")?;
         assert_eq!(source.call(&["WAIT", "1", "0"])?, Reply::Integer(1));
         send(&mut source, "FAILOVER")?;
@@ -24,10 +25,10 @@ fn failover_waits_for_a_real_replica_and_a_stuck_one_is_reported() -> io::Result
             info(&mut source, "master_failover_state")?,
             "waiting-for-sync"
         );
-        moving.assert_refused(&[], "FAILOVER ABORT");
+        migration.assert_rejected(&[], "FAILOVER ABORT");
         send(&mut source, "FAILOVER ABORT")?;
-        let replica = oracle.start(root.path(), PLAIN)?;
-        replicate(&replica, moving.redis.address())?;
+        let replica = oracle.start(root.path(), NO_ARGS)?;
+        replicate(&replica, migration.redis.address())?;
         send(&mut source, "SET a 2; WAIT 2 0; FAILOVER")?;
         await_info(&mut replica.connect()?, "role", "master")?;
     }

@@ -1,51 +1,52 @@
-//! The replication stream as a client reads it, and the ways in which it ends.
+//! The replication stream at the protocol level, and the conditions that close it.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use super::*;
 
-/// A client of SYNC without any capabilities.
-struct Listener(BufReader<TcpStream>);
+/// A minimal replica that uses SYNC and announces no capabilities.
+struct SyncClient(BufReader<TcpStream>);
 
-impl Listener {
-    /// Sends `before`, which has a reply of one line, and SYNC. Returns the length of the snapshot too.
-    fn request(address: SocketAddr, before: &str) -> io::Result<(Self, u64)> {
+impl SyncClient {
+    /// Sends `handshake`, which must have a one-line reply, and then SYNC. Also returns the snapshot's length.
+    fn request(address: SocketAddr, handshake: &str) -> io::Result<(Self, u64)> {
         let mut socket = TcpStream::connect(address)?;
-        socket.set_read_timeout(Some(LIMIT))?;
-        socket.write_all(format!("{before}\r\nSYNC\r\n").as_bytes())?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        socket.write_all(format!("{handshake}\r\nSYNC\r\n").as_bytes())?;
         let mut this = Self(BufReader::new(socket));
-        this.line()?;
-        let bytes = this.length()?;
+        this.read_line()?;
+        let bytes = this.read_length()?;
         Ok((this, bytes))
     }
 
-    /// The same, and skips the snapshot.
-    fn attach(address: SocketAddr, before: &str) -> io::Result<Self> {
-        let (mut this, bytes) = Self::request(address, before)?;
+    /// Like `request`, but also reads and discards the snapshot.
+    fn attach(address: SocketAddr, handshake: &str) -> io::Result<Self> {
+        let (mut this, bytes) = Self::request(address, handshake)?;
         io::copy(&mut this.0.by_ref().take(bytes), &mut io::sink())?;
         Ok(this)
     }
 
-    fn line(&mut self) -> io::Result<String> {
+    fn read_line(&mut self) -> io::Result<String> {
         let mut lines = self.0.by_ref().lines();
         let line = lines.find(|line| !line.as_ref().is_ok_and(String::is_empty));
         line.ok_or(io::ErrorKind::UnexpectedEof)?
     }
 
-    fn length(&mut self) -> io::Result<u64> {
-        let line = self.line()?;
+    fn read_length(&mut self) -> io::Result<u64> {
+        let line = self.read_line()?;
         line[1..].parse().map_err(|_| io::Error::other(line))
     }
 
-    fn command(&mut self) -> io::Result<String> {
-        let words = (0..self.length()?).map(|_| self.length().and_then(|_| self.line()));
-        Ok(words.collect::<io::Result<Vec<_>>>()?.join(" "))
+    fn read_command(&mut self) -> io::Result<String> {
+        let args =
+            (0..self.read_length()?).map(|_| self.read_length().and_then(|_| self.read_line()));
+        Ok(args.collect::<io::Result<Vec<_>>>()?.join(" "))
     }
 
-    /// The next commands other than PING.
-    fn writes(&mut self, count: usize) -> io::Result<String> {
-        let all = std::iter::repeat_with(|| self.command()).take(count + 10);
+    /// Reads the next `count` commands other than PING.
+    fn read_writes(&mut self, count: usize) -> io::Result<String> {
+        let all = std::iter::repeat_with(|| self.read_command()).take(count + 10);
         let writes = all.filter(|command| !matches!(command.as_deref(), Ok("PING")));
         Ok(writes
             .take(count)
@@ -54,9 +55,9 @@ impl Listener {
     }
 
     #[track_caller]
-    fn assert_ends(mut self) {
+    fn assert_closed(mut self) {
         assert_eq!(
-            self.writes(1).unwrap_err().kind(),
+            self.read_writes(1).unwrap_err().kind(),
             io::ErrorKind::UnexpectedEof
         );
     }
@@ -66,12 +67,12 @@ impl Listener {
 fn atomic_writes_arrive_as_transactions_and_expiry_as_deletes() -> io::Result<()> {
     for (mode, flush) in [("cluster", "DEL c"), ("standalone", "FLUSHDB")] {
         let root = tempfile::tempdir()?;
-        let server = in_mode(mode)
+        let server = mode_options(mode)
             .arguments(["--appendonly", "no"])
             .start(root.path())?;
-        let (mut client, mut listener) = (
+        let (mut client, mut replica) = (
             server.connect()?,
-            Listener::attach(server.address(), "PING")?,
+            SyncClient::attach(server.address(), "PING")?,
         );
         // The slot of b is below that of a, so both modes have the same order.
         for (lines, expected) in [
@@ -95,10 +96,10 @@ fn atomic_writes_arrive_as_transactions_and_expiry_as_deletes() -> io::Result<()
             ),
         ] {
             send(&mut client, lines)?;
-            assert_eq!(listener.writes(expected.split("; ").count())?, expected);
+            assert_eq!(replica.read_writes(expected.split("; ").count())?, expected);
         }
         send(&mut client, "SET brief 1 PX 20")?;
-        assert!(listener.writes(2)?.ends_with("; DEL brief"));
+        assert!(replica.read_writes(2)?.ends_with("; DEL brief"));
     }
     Ok(())
 }
@@ -106,25 +107,25 @@ fn atomic_writes_arrive_as_transactions_and_expiry_as_deletes() -> io::Result<()
 #[test]
 fn an_idle_replica_is_listed_and_pinged() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let server = in_mode("cluster").start(root.path())?;
-    let mut listener = Listener::attach(server.address(), "REPLCONF listening-port 7")?;
-    listener
+    let server = mode_options("cluster").start(root.path())?;
+    let mut replica = SyncClient::attach(server.address(), "REPLCONF listening-port 7")?;
+    replica
         .0
         .get_mut()
         .write_all(b"GET ignored\r\nREPLCONF ACK 5\r\n")?;
-    assert_eq!(listener.command()?, "PING");
+    assert_eq!(replica.read_command()?, "PING");
     let mut client = server.connect()?;
     let listed = Reply::Array(vec![Reply::Array(
         ["127.0.0.1", "7", "5"].map(Reply::bulk).into(),
     )]);
-    await_some("the replica in ROLE", LIMIT, || {
+    poll_for("the replica in ROLE", TIMEOUT, || {
         matches!(client.call(&["ROLE"]), Ok(Reply::Array(role)) if role[2] == listed).then_some(())
     })?;
     assert_eq!(
         client.call(&["CLIENT", "KILL", "TYPE", "replica"])?,
         Reply::Integer(1)
     );
-    listener.assert_ends();
+    replica.assert_closed();
     assert_eq!(client.call(&["MODULE", "LIST"])?, Reply::Array(Vec::new()));
     assert_eq!(
         client.call(&["CLUSTER", "MYSHARDID"])?,
@@ -134,7 +135,7 @@ fn an_idle_replica_is_listed_and_pinged() -> io::Result<()> {
 }
 
 #[test]
-fn replication_needs_valid_options_and_lasting_permission() -> io::Result<()> {
+fn replication_needs_valid_options_and_ends_when_permission_is_revoked() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let server = options().start(root.path())?;
     let mut client = server.connect()?;
@@ -150,12 +151,12 @@ fn replication_needs_valid_options_and_lasting_permission() -> io::Result<()> {
         assert_rejected(&mut client, line, "ERR")?;
     }
     send(&mut client, "ACL SETUSER copy on >secret +sync")?;
-    let listener = Listener::attach(server.address(), "AUTH copy secret")?;
+    let replica = SyncClient::attach(server.address(), "AUTH copy secret")?;
     send(
         &mut client,
         "ACL SETUSER copy ~* +@all -@admin; SET private 1; AUTH copy secret",
     )?;
-    listener.assert_ends();
+    replica.assert_closed();
     assert_rejected(&mut client, "SYNC", "NOPERM")?;
     assert_rejected(&mut client, "PSYNC ? -1", "NOPERM")
 }
@@ -164,18 +165,18 @@ fn replication_needs_valid_options_and_lasting_permission() -> io::Result<()> {
 fn a_node_that_no_longer_has_all_writes_disconnects_its_replicas() -> io::Result<()> {
     for (mode, error) in [("cluster", "several nodes"), ("standalone", "NOMASTERLINK")] {
         let root = tempfile::tempdir()?;
-        let shape = ClusterOptions::default().nodes(1).quorum(1, 1, 1);
-        let mut cluster = shape.server(in_mode(mode)).start(root.path())?;
-        let listener = Listener::attach(cluster.address(0), "PING")?;
+        let topology = ClusterOptions::default().nodes(1).quorum(1, 1, 1);
+        let mut cluster = topology.server(mode_options(mode)).start(root.path())?;
+        let replica = SyncClient::attach(cluster.address(0), "PING")?;
         cluster.add()?;
         if mode == "standalone" {
-            cluster.await_settled(LIMIT)?;
+            cluster.await_converged(TIMEOUT)?;
             send(
                 &mut cluster.connect(0)?,
                 &format!("RING DRAIN {}", cluster.id(0)),
             )?;
         }
-        listener.assert_ends();
+        replica.assert_closed();
         assert_rejected(&mut cluster.connect(0)?, "PSYNC ? -1", error)?;
     }
     Ok(())
@@ -194,9 +195,9 @@ fn a_replica_that_stalls_in_its_snapshot_is_dropped_while_writes_continue() -> i
         "client-output-buffer-limit",
         "replica 8mb 0 0",
     ])?;
-    // More than the sockets hold.
+    // More than the socket buffers can hold.
     write_mib(&mut client, "RPUSH", "list", 16)?;
-    let (mut listener, bytes) = Listener::request(server.address(), "PING")?;
+    let (mut replica, bytes) = SyncClient::request(server.address(), "PING")?;
     write_mib(&mut client, "SET", "string", 9)?;
     await_info(
         &mut client,
@@ -204,7 +205,7 @@ fn a_replica_that_stalls_in_its_snapshot_is_dropped_while_writes_continue() -> i
         "1",
     )?;
     assert_eq!(info(&mut client, "connected_slaves")?, "0");
-    assert!(io::copy(&mut listener.0, &mut io::sink())? < bytes);
+    assert!(io::copy(&mut replica.0, &mut io::sink())? < bytes);
     Ok(())
 }
 
@@ -212,8 +213,8 @@ fn a_replica_that_stalls_in_its_snapshot_is_dropped_while_writes_continue() -> i
 fn a_field_ttl_for_a_replica_of_unknown_version_is_logged_once() -> io::Result<()> {
     for (handshake, warnings) in [("PING", 1), ("REPLCONF capa rdb-channel-repl", 0)] {
         let root = tempfile::tempdir()?;
-        let server = in_mode("standalone").start(root.path())?;
-        let mut listener = Listener::attach(server.address(), handshake)?;
+        let server = mode_options("standalone").start(root.path())?;
+        let mut replica = SyncClient::attach(server.address(), handshake)?;
         let mut client = server.connect()?;
         let count = || {
             server
@@ -222,13 +223,15 @@ fn a_field_ttl_for_a_replica_of_unknown_version_is_logged_once() -> io::Result<(
                 .count()
         };
         send(&mut client, "HSET h f v; PEXPIRE h 99000")?;
-        listener.writes(2)?;
+        replica.read_writes(2)?;
         assert_eq!(count(), 0);
         for _ in 0..3 {
             send(&mut client, "HSETEX h EX 99 FIELDS 1 f v")?;
-            assert!(listener.writes(4)?.contains("HPEXPIREAT"));
+            assert!(replica.read_writes(4)?.contains("HPEXPIREAT"));
         }
-        await_some("the warning", LIMIT, || (count() >= warnings).then_some(()))?;
+        poll_for("the warning", TIMEOUT, || {
+            (count() >= warnings).then_some(())
+        })?;
         assert_eq!(count(), warnings);
     }
     Ok(())
@@ -243,15 +246,15 @@ fn a_field_ttl_in_the_snapshot_for_a_replica_of_unknown_version_is_logged() -> i
         ("PING", "REPLCONF capa rdb-channel-repl", 0),
     ] {
         let root = tempfile::tempdir()?;
-        let server = in_mode("standalone").start(root.path())?;
+        let server = mode_options("standalone").start(root.path())?;
         let mut client = server.connect()?;
         send(&mut client, "HSETEX h EX 99 FIELDS 1 f v")?;
         send(&mut client, write)?;
-        let _listener = Listener::attach(server.address(), handshake)?;
+        let _replica = SyncClient::attach(server.address(), handshake)?;
         // The log is in order, so this line follows any warning.
         send(&mut client, "DEBUG LOG attached")?;
         let output = || Some(server.output()).filter(|output| output.contains("attached"));
-        let output = await_some("the log", LIMIT, output)?;
+        let output = poll_for("the log", TIMEOUT, output)?;
         let count = output.matches("replica of unknown version").count();
         assert_eq!(count, warnings, "{write}; {handshake}");
     }

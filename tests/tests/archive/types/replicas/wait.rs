@@ -4,17 +4,17 @@ use trilith_tests::process::signal;
 
 use super::*;
 
-/// A Redis that replicates from `primary`, if one is installed.
-fn replica_of(root: &Path, primary: SocketAddr) -> io::Result<Option<RedisServer>> {
+/// Starts a Redis replica of `primary`. Returns `None` if Redis is not installed.
+fn start_replica(root: &Path, primary: SocketAddr) -> io::Result<Option<RedisServer>> {
     if version().is_none() {
         return Ok(None);
     }
-    let replica = RedisServer::start(&folder(root, "replica")?, PLAIN)?;
+    let replica = RedisServer::start(&create_dir(root, "replica")?, NO_ARGS)?;
     replicate(&replica, primary)?;
     Ok(Some(replica))
 }
 
-/// After each kind of write, WAIT returns `count` only once the replica has it.
+/// Asserts that after each kind of write, WAIT returns `count` only once the replica has applied the write.
 fn assert_waits(client: &mut Client, replica: &RedisServer, count: i64) -> io::Result<()> {
     let mut reader = replica.connect()?;
     let writes = [
@@ -39,13 +39,13 @@ fn assert_waits(client: &mut Client, replica: &RedisServer, count: i64) -> io::R
 #[test]
 fn wait_counts_a_redis_replica_once_it_has_the_write() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let server = in_mode("cluster").start(&root.path().join("node"))?;
-    let Some(replica) = replica_of(root.path(), server.address())? else {
+    let server = mode_options("cluster").start(&root.path().join("node"))?;
+    let Some(replica) = start_replica(root.path(), server.address())? else {
         return Ok(());
     };
     let (mut client, mut other) = (server.connect()?, server.connect()?);
     assert_waits(&mut client, &replica, 1)?;
-    // It does not wait for replicas that do not exist.
+    // WAIT does not wait for replicas that do not exist.
     assert_eq!(client.call(&["WAIT", "5", "0"])?, Reply::Integer(1));
 
     signal(replica.pid(), "STOP")?;
@@ -64,8 +64,8 @@ fn wait_counts_a_redis_replica_once_it_has_the_write() -> io::Result<()> {
 #[test]
 fn wait_at_a_follower_adds_its_redis_replica_to_the_quorum() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let (cluster, follower) = standalone_cluster(&folder(root.path(), "cluster")?)?;
-    match replica_of(root.path(), cluster.address(follower))? {
+    let (cluster, follower) = standalone_cluster(&create_dir(root.path(), "cluster")?)?;
+    match start_replica(root.path(), cluster.address(follower))? {
         Some(replica) => assert_waits(&mut cluster.connect(follower)?, &replica, 2),
         None => Ok(()),
     }

@@ -1,0 +1,50 @@
+//! Files of Redis 8.8 and Valkey 9.1, with data that Redis 7.0 does not support.
+
+use trilith_tests::redis::Oracle;
+
+use super::workload::{write_large_newer, write_newer};
+use super::*;
+
+#[test]
+fn files_of_current_servers_are_imported_and_exported_to_them_again() -> io::Result<()> {
+    for (oracle, version) in [(Oracle::Redis, "12"), (Oracle::Valkey, "80")] {
+        if !oracle.is_installed() {
+            continue;
+        }
+        let root = tempfile::tempdir()?;
+        let server = oracle.start(root.path(), WITH_AOF)?;
+        let (mut client, mut random) = (server.connect()?, Random::new(5));
+        write_large(&mut client)?;
+        write_large_newer(&mut client)?;
+        rewrite(&mut client)?;
+        for _ in 0..40 {
+            write(&mut client, &mut random, 40)?;
+            write_newer(&mut client, &mut random, 20)?;
+        }
+        client.call(&["SAVE"])?;
+        let expected = as_replicated(contents(&mut client)?);
+        stop(&server)?;
+        let (data, export_dir) = (root.path().join("node"), create_dir(root.path(), "home")?);
+        let from_aof = load_and_read(&["import"], &root.path().join("appendonlydir"))?;
+        assert_same(&as_replicated(from_aof), &expected, "the AOF");
+        run_ok(&[
+            "import",
+            to_str(&root.path().join("dump.rdb")),
+            "--into",
+            to_str(&data),
+        ]);
+        let exported = export_dir.join("dump.rdb");
+        run_ok(&[
+            "export",
+            "--from",
+            to_str(&data),
+            "--to",
+            to_str(&exported),
+            "--rdb-version",
+            version,
+        ]);
+        let reloaded = contents(&mut oracle.start(&export_dir, NO_ARGS)?.connect()?)?;
+        assert_same(&as_replicated(reloaded), &expected, "the export");
+    }
+    Ok(())
+}
