@@ -40,4 +40,4 @@ jobs:
           name: logs-${{ strategy.job-index }}
           path: |
             target/test-logs
-            tests/fuzz/artifacts
+            tests/suites/fuzz/artifacts

@@ -39,15 +39,15 @@ pub use trilith_sim as sim;
 #[doc(hidden)]
 pub use trilith_store::sim;
 #[doc(hidden)]
-pub use trilith_store::{abort, log, lsm, memory, random, ranges, record, sorted, striped};
+pub use trilith_store::{abort as halt, log, lsm, memory, random, ranges, record, sorted, striped};
 
 /// The store's `db` module, plus the items that released versions exported from it.
 #[doc(hidden)]
 pub mod db {
     pub use trilith_redis::archiver::RdbPart;
-    pub use trilith_store::archive::{JobConflict, JobStart};
+    pub use trilith_store::archive::{JobConflict as Busy, JobStart as Began};
     pub use trilith_store::db::*;
     pub use trilith_store::ranges::{
-        ApplyInput, Changes, Counts, Machine, Records, Span as RangeSpan,
+        ApplyInput as Applicable, Changes, Counts, Machine, Records, Span as RangeSpan,
     };
 }

@@ -41,60 +41,31 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 #[cfg(feature = "server")]
-pub mod allocator;
-#[cfg(feature = "server")]
-mod alone;
-#[cfg(feature = "operate")]
-pub mod archive;
-#[cfg(feature = "bench")]
-pub mod bench;
-pub mod blocking;
-#[cfg(feature = "server")]
-pub mod bus;
-#[cfg(feature = "server")]
 pub mod cli;
-#[cfg(feature = "server")]
-mod credentials;
-#[cfg(feature = "server")]
-mod failure;
-pub mod files;
-#[cfg(feature = "operate")]
-pub mod follow;
-#[cfg(feature = "server")]
-mod last_map;
-#[cfg(feature = "server")]
-mod log_limit;
-#[cfg(feature = "operate")]
-pub mod maintain;
-#[cfg(feature = "server")]
-mod node_files;
-#[cfg(feature = "operate")]
-pub mod operate;
+mod embedded;
 #[cfg(any(feature = "server", feature = "bench", feature = "sim"))]
 mod output;
 #[cfg(feature = "server")]
-mod permissions;
-pub mod runtime;
-#[cfg(feature = "server")]
 pub mod server;
-#[cfg(feature = "server")]
-pub mod signals;
-#[cfg(feature = "sim")]
-pub mod sim;
-mod store;
-#[cfg(feature = "server")]
-mod stream;
-mod sys;
-#[cfg(feature = "server")]
-mod task;
-mod threads;
-#[cfg(feature = "server")]
-pub mod timestamp;
-mod workers;
+pub mod tools;
 
-pub use blocking::block_on;
-pub use files::FileStorage;
-pub use runtime::NativeRuntime;
-pub use store::{FileDb, Scan, Snapshot, Store, open, open_with};
+pub use embedded::blocking::{self, block_on};
+pub use embedded::files::{self, FileStorage};
+pub use embedded::runtime::{self, NativeRuntime};
+pub use embedded::store::{FileDb, Scan, Snapshot, Store, open, open_with};
 #[cfg(feature = "server")]
-pub use {trilith::resp, trilith_lua as script};
+pub use {trilith_lua as script, trilith_redis::resp};
+
+// The paths of released versions.
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub use server::{bus, process::allocator};
+#[cfg(feature = "bench")]
+#[doc(hidden)]
+pub use tools::bench;
+#[cfg(feature = "sim")]
+#[doc(hidden)]
+pub use tools::sim;
+#[cfg(feature = "operate")]
+#[doc(hidden)]
+pub use tools::{self as archive, self as maintain, cluster as operate, follow};

@@ -4,14 +4,12 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use trilith_server::allocator::Allocator;
-use trilith_server::archive;
-use trilith_server::bench::{command::run as bench, open_trilith};
 use trilith_server::cli::{Action, Cli, ServiceLinks, completions, man, print_warnings};
-use trilith_server::maintain;
-use trilith_server::operate::CliError;
+use trilith_server::server::process::allocator::Allocator;
+use trilith_server::server::process::signals::{self, Role};
 use trilith_server::server::{Failure, LogFormat, serve, template};
-use trilith_server::signals::{self, Role};
+use trilith_server::tools::bench::{command::run as bench, open_trilith};
+use trilith_server::tools::{self, CliError};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -38,16 +36,16 @@ fn main() -> ExitCode {
         Some(Action::Bench(args)) => {
             return run_exit_code(bench(&args, &open_trilith).map(|()| true));
         }
-        Some(Action::Sim(args)) => return run_exit_code(trilith_server::sim::run(&args)),
-        Some(Action::Cluster(args)) => return tool_exit_code(trilith_server::operate::run(&args)),
-        Some(Action::Backup(args)) => return tool_exit_code(archive::backup(&args)),
-        Some(Action::CheckArchive(args)) => return tool_exit_code(archive::check(&args)),
-        Some(Action::Restore(args)) => return tool_exit_code(archive::restore(&args)),
-        Some(Action::Import(args)) => return tool_exit_code(archive::import(&args)),
-        Some(Action::Follow(args)) => return tool_exit_code(trilith_server::follow::follow(&args)),
-        Some(Action::Export(args)) => return tool_exit_code(archive::export(&args)),
-        Some(Action::Verify(args)) => return tool_exit_code(maintain::verify(&args)),
-        Some(Action::Checkpoint(args)) => return tool_exit_code(maintain::checkpoint(&args)),
+        Some(Action::Sim(args)) => return run_exit_code(tools::sim::run(&args)),
+        Some(Action::Cluster(args)) => return tool_exit_code(tools::cluster::run(&args)),
+        Some(Action::Backup(args)) => return tool_exit_code(tools::backup(&args)),
+        Some(Action::CheckArchive(args)) => return tool_exit_code(tools::check(&args)),
+        Some(Action::Restore(args)) => return tool_exit_code(tools::restore(&args)),
+        Some(Action::Import(args)) => return tool_exit_code(tools::import(&args)),
+        Some(Action::Follow(args)) => return tool_exit_code(tools::follow::follow(&args)),
+        Some(Action::Export(args)) => return tool_exit_code(tools::export(&args)),
+        Some(Action::Verify(args)) => return tool_exit_code(tools::verify(&args)),
+        Some(Action::Checkpoint(args)) => return tool_exit_code(tools::checkpoint(&args)),
         Some(Action::Config) => return print(Ok(template().into_bytes())),
         Some(Action::Completions(args)) => return print(Ok(completions(&args))),
         Some(Action::Man) => return print(man()),

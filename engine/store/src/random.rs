@@ -6,7 +6,7 @@
 ///
 /// ```
 /// # use trilith_store as trilith;
-/// use trilith::random::Random;
+/// use trilith_store::random::Random;
 /// let (mut one, mut other) = (Random::new(7), Random::new(7));
 /// assert_eq!(one.next(), other.next());
 /// assert!(one.below(10) < 10);

@@ -9,10 +9,10 @@ use crate::support::workload::{
     Action, CaseLabel, Progress, State, contents, expected_states, generate_actions, is_long_run,
     open, run_workload,
 };
-use trilith::random::Random;
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::CrashMode;
 use trilith::{Error, ErrorKind, FaultyStorage, Object, Range, Sync};
+use trilith_store::random::Random;
+use trilith_store::sim::TestRuntime;
 
 /// The part of the storage in which a bit is flipped.
 #[derive(Clone, Debug, PartialEq)]

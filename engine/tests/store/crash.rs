@@ -13,10 +13,10 @@ use crate::support::workload::{
     Action, CaseLabel, Change, Progress, State, contents, expected_states, generate_actions,
     is_full_run, is_long_run, key, open, run_workload,
 };
-use trilith::random::Random;
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, CrashPoint, Fault, Moment, OpKind, Plan, When};
 use trilith::{FaultyStorage, Result, Storage, Sync};
+use trilith_store::random::Random;
+use trilith_store::sim::TestRuntime;
 
 /// A workload, and its expected state after each number of writes.
 struct Workload {

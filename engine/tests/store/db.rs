@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use trilith::db::Step;
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{Op, OpKind};
 use trilith::{Batch, Db, FaultyStorage, MemoryStorage, Object, Options, Range, Result, Sync};
+use trilith_store::db::Step;
+use trilith_store::sim::TestRuntime;
 
 type Store = Db<MemoryStorage, TestRuntime>;
 

@@ -8,9 +8,9 @@ use crate::support::store::{Kind, Store, test_both_kinds};
 use crate::support::workload::{
     Action, CaseLabel, Change, State, contents, generate_actions, is_full_run, is_long_run, open,
 };
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
 use trilith::{Error, ErrorKind, FaultyStorage, Runtime, Sync};
+use trilith_store::sim::TestRuntime;
 
 /// The values that each key may have. `None` means that the key is absent.
 #[derive(Clone, Default)]

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use trilith::db::Access;
-use trilith::random::Random;
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Fault, Op, OpKind, Plan, When};
 use trilith::{
     Db, ErrorKind, FaultyStorage, MemoryStorage, Object, Options, Range, Result, Runtime, Sync,
 };
+use trilith_store::db::Access;
+use trilith_store::random::Random;
+use trilith_store::sim::TestRuntime;
 
 type Store = Db<FaultyStorage, TestRuntime>;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use trilith::command::{Command, Reply};
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::CrashMode;
 use trilith::{FaultyStorage, Options, Sync};
+use trilith_redis::command::{Command, Reply};
+use trilith_store::sim::TestRuntime;
 
 use super::support::node::{Node, command};
 

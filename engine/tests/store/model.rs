@@ -8,10 +8,10 @@ use crate::support::ranged::{BOUNDARIES, PlainMachine, RangedStore, put};
 use crate::support::store::{Kind, test_both_kinds};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use trilith::ranges::{Ranges, WriteOp};
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Plan};
 use trilith::{Db, FaultyStorage, Options, Sync};
+use trilith_store::ranges::{Ranges, WriteOp};
+use trilith_store::sim::TestRuntime;
 
 /// Runs `cases` test cases in worlds created by `world`, and returns their combined coverage.
 fn check(kind: Kind, cases: u32, sync: Sync, world: impl Fn(u64) -> SimulatedWorld) -> Coverage {

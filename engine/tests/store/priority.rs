@@ -3,8 +3,8 @@
 use std::pin::pin;
 use std::task::{Context, Waker};
 
-use trilith::sim::TestRuntime;
 use trilith::{Db, MemoryStorage, Options, Result, Work};
+use trilith_store::sim::TestRuntime;
 
 async fn open(runtime: &TestRuntime) -> Result<Db<MemoryStorage, TestRuntime>> {
     let options = Options {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use trilith::command::Reply;
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
 use trilith::{Batch, Db, ErrorKind, FaultyStorage, Object, Options, Result, Runtime, Sync, Work};
+use trilith_redis::command::Reply;
+use trilith_store::sim::TestRuntime;
 
 use super::support::node::{Node, command};
 

@@ -28,37 +28,37 @@ pub enum Action {
     Serve(Config),
     /// Benchmark the storage engine with db_bench and YCSB workloads.
     #[cfg(feature = "bench")]
-    Bench(crate::bench::BenchArgs),
+    Bench(crate::tools::bench::BenchArgs),
     /// Simulate a cluster under faults and check consistency.
     #[cfg(feature = "sim")]
-    Sim(crate::sim::SimArgs),
+    Sim(crate::tools::sim::SimArgs),
     /// Start a local cluster, or inspect and manage a running one.
     #[cfg(feature = "operate")]
-    Cluster(crate::operate::ClusterArgs),
+    Cluster(crate::tools::cluster::ClusterArgs),
     /// Back up a running cluster to RDB files.
     #[cfg(feature = "operate")]
-    Backup(crate::archive::BackupArgs),
+    Backup(crate::tools::BackupArgs),
     /// Check AOF and RDB files and summarize their contents.
     #[cfg(feature = "operate")]
-    CheckArchive(crate::archive::CheckArchiveArgs),
+    CheckArchive(crate::tools::CheckArchiveArgs),
     /// Restore a backup, or an archive to a point in time.
     #[cfg(feature = "operate")]
-    Restore(crate::archive::RestoreArgs),
+    Restore(crate::tools::RestoreArgs),
     /// Load RDB or AOF files into a new data directory or a server.
     #[cfg(feature = "operate")]
-    Import(crate::archive::ImportArgs),
+    Import(crate::tools::ImportArgs),
     /// Replicate a running Redis, Valkey or Trilith server, and take over.
     #[cfg(feature = "operate")]
-    Follow(crate::follow::FollowArgs),
+    Follow(crate::tools::follow::FollowArgs),
     /// Export a stopped node's data to files that Redis can load.
     #[cfg(feature = "operate")]
-    Export(crate::archive::ExportArgs),
+    Export(crate::tools::ExportArgs),
     /// Check a stopped node's data for corruption.
     #[cfg(feature = "operate")]
-    Verify(crate::maintain::VerifyArgs),
+    Verify(crate::tools::VerifyArgs),
     /// Copy a stopped node's data directory, using hard links.
     #[cfg(feature = "operate")]
-    Checkpoint(crate::maintain::CheckpointArgs),
+    Checkpoint(crate::tools::CheckpointArgs),
     /// Print a configuration file template with all settings.
     Config,
     /// Print a shell completion script.

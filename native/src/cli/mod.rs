@@ -10,12 +10,12 @@ use std::ffi::OsString;
 
 use clap::{Command, CommandFactory, FromArgMatches};
 
-use crate::failure::Failure;
 use crate::server::Config;
-use crate::server::config_file::{
+use crate::server::config::file::{
     check_env_vars, check_password_is_kept, override_path, with_file_defaults,
 };
-use crate::signals::Role;
+use crate::server::failure::Failure;
+use crate::server::process::signals::Role;
 use manual::with_compact_help;
 
 pub use args::{Action, Cli, CompletionsArgs};

@@ -10,7 +10,7 @@ use tracing_subscriber::layer::Context;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{Layer, registry};
 
-use crate::sys;
+use crate::embedded::sys;
 
 /// Prints warnings about the system to standard error. Other events concern a running node, and are discarded.
 ///

@@ -3,21 +3,19 @@
 use std::sync::LazyLock;
 
 use clap::Arg;
-use trilith::ring::driver::fuzz::round_trip;
+use trilith_cluster::ring::driver::fuzz::round_trip;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::units;
 
-use super::{Config, access, config_file, sentinel};
+use super::config::file;
+use super::{Config, access, sentinel};
 
 /// Whether `text` is a configuration file, in TOML or `redis.conf` format, with a valid value for each setting.
 pub fn config_file(text: &str) -> bool {
-    static SETTINGS: LazyLock<Vec<Arg>> = LazyLock::new(|| {
-        config_file::settings_of(&Config::command())
-            .cloned()
-            .collect()
-    });
-    config_file::parse(text).is_ok_and(|parsed| {
-        (parsed.entries.iter()).all(|entry| config_file::validate_entry(entry, &SETTINGS).is_ok())
+    static SETTINGS: LazyLock<Vec<Arg>> =
+        LazyLock::new(|| file::settings_of(&Config::command()).cloned().collect());
+    file::parse(text).is_ok_and(|parsed| {
+        (parsed.entries.iter()).all(|entry| file::validate_entry(entry, &SETTINGS).is_ok())
     })
 }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use trilith::ring::driver::{Diagnosis, HostHealth, View};
-use trilith::ring::health::Condition;
+use trilith_cluster::ring::driver::{Diagnosis, HostHealth, View};
+use trilith_cluster::ring::health::Condition;
 
 use super::Member;
-use super::clock_skew::SkewWarning;
-use super::diagnosis::describe;
+use super::member::clock_skew::SkewWarning;
+use super::member::diagnosis::describe;
 use super::shared::Shared;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -38,7 +38,7 @@ pub async fn monitor(member: Member, shared: Arc<Shared>) {
         log.record(&diagnose(&member, &shared));
         let is_single_node = has_one_member(&member.view());
         if std::mem::replace(&mut was_single_node, is_single_node) && !is_single_node {
-            super::mode::warn_on_join(member.mode());
+            super::member::mode::warn_on_join(member.mode());
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

@@ -20,11 +20,11 @@ use trilith_frontend::live_settings::Setting;
 use trilith_session::clients::{ClientEntry, Origin};
 
 use super::Member;
-use super::descriptors;
+use super::net::tls::ClientTls;
+use super::process::descriptors;
 use super::shared::Shared;
-use super::tls::ClientTls;
-use crate::stream::{Stream, WebSocket};
-use crate::task::boxed;
+use crate::server::net::stream::{Stream, WebSocket};
+use crate::server::process::task::boxed;
 
 /// The delay before retrying a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);

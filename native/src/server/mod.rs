@@ -4,46 +4,29 @@
 //! connections, and [`Member`] is the cluster node that executes their commands.
 
 mod access;
-mod backups;
-mod bootstrap;
-mod clock_skew;
+pub mod bus;
 mod cluster;
-mod config;
-mod config_check;
-pub(crate) mod config_file;
-mod config_rewrite;
-mod connect_hint;
-mod cross_protocol;
-mod descriptors;
-mod diagnosis;
-mod disk_space;
+pub(crate) mod config;
+pub(crate) mod data_dir;
+pub(crate) mod failure;
 #[doc(hidden)]
 pub mod fuzz;
 mod health;
 mod host;
-mod host_metrics;
 mod http;
 mod listen;
-mod live_config;
-mod member;
-mod metrics;
-pub(crate) mod mode;
-mod notify;
-mod peers;
-mod process;
-mod pubsub;
-mod recovery;
+pub(crate) mod member;
+pub(crate) mod net;
+mod permissions;
+pub mod process;
 mod sentinel;
 mod sentinel_state;
 mod serve;
 mod shared;
-mod standby;
-mod store;
 #[cfg(test)]
 mod tests;
-mod tls;
 
-use std::net::{self, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,24 +35,24 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-pub use crate::failure::Failure;
-pub use crate::signals::signalled;
+pub use crate::server::failure::Failure;
+pub use crate::server::process::signals::signalled;
 #[cfg(feature = "operate")]
 pub(crate) use access::request_password_reset;
 pub(crate) use access::{read_users, write_users};
-#[cfg(feature = "operate")]
-pub(crate) use clock_skew::{MAX_CLOCK_SKEW_MS as CLOCKS_APART_MS, skew_message};
 pub(crate) use config::describe;
+pub use config::file::template;
+pub(crate) use config::live::defaults;
 pub use config::{
     AccessSettings, AppendFsync, ArchiveSettings, Config, LogFormat, LogLevel, Membership,
     RecoverWhen,
 };
 #[cfg(feature = "operate")]
 pub(crate) use config::{cpu_count, mode_parser};
-pub use config_file::template;
-pub use connect_hint::Hint;
-pub(crate) use live_config::defaults;
 pub use member::Member;
+#[cfg(feature = "operate")]
+pub(crate) use member::clock_skew::{MAX_CLOCK_SKEW_MS, skew_message};
+pub use serve::connect_hint::Hint;
 pub use serve::serve;
 pub use trilith_frontend::archive::ArchiveCommand;
 pub use trilith_frontend::info::format_size;
@@ -78,12 +61,12 @@ pub use trilith_frontend::stats::{Metric, Stats};
 pub(crate) use trilith_frontend::units::{parse_rdb_version, parse_size};
 pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 
-use crate::task::boxed;
+use crate::server::process::task::boxed;
 use access::StartupUsers;
 use listen::ClientListener;
-use notify::{ServiceState, notify};
+use net::tls::ClientTls;
+use process::notify::{ServiceState, notify};
 use shared::Shared;
-use tls::ClientTls;
 
 /// A startup that takes at least this long counts as an outage (ring rule 17).
 const SLOW_START_THRESHOLD: Duration = Duration::from_secs(1);
@@ -98,7 +81,7 @@ pub struct Server {
     listeners: Vec<ClientListener>,
     sentinel: Option<ClientListener>,
     /// The cluster bus listener, bound in advance if the operating system chose the client port.
-    bus: Option<net::TcpListener>,
+    bus: Option<std::net::TcpListener>,
     http: Option<Arc<TcpListener>>,
     shared: Arc<Shared>,
     users: StartupUsers,
@@ -173,7 +156,7 @@ impl Server {
     pub async fn open(&mut self) -> Result<Member, Failure> {
         // Budget the file descriptors before the store opens its SSTables.
         let max_clients = self.shared.settings.get(Setting::MaxClients);
-        descriptors::reserve_for_clients(max_clients.unsigned_abs());
+        process::descriptors::reserve_for_clients(max_clients.unsigned_abs());
         let config = &self.shared.extension.config;
         // A new node must fail before it bootstraps or joins a cluster.
         let has_store = config.data.join("META").exists();
@@ -310,7 +293,7 @@ fn reject_backup(data: &Path) -> Result<(), Failure> {
 /// Binds the client port. If the operating system chooses the port, also binds the matching cluster bus port.
 async fn listen_for_clients(
     config: &Config,
-) -> Result<(TcpListener, Option<net::TcpListener>), Failure> {
+) -> Result<(TcpListener, Option<std::net::TcpListener>), Failure> {
     let address = SocketAddr::new(config.bind, config.port);
     let mut listener = listen(address, "--port", "--bind").await?;
     if config.port != 0 {
@@ -321,7 +304,7 @@ async fn listen_for_clients(
     for _ in 0..MAX_PORT_ATTEMPTS {
         let port = listener.local_addr().map_or(0, |address| address.port());
         let bus = member::bus_address(config, port).and_then(|address| {
-            net::TcpListener::bind(address)
+            std::net::TcpListener::bind(address)
                 .map_err(|error| Failure::from_bind(&error, address, "--port", "--bind"))
         });
         if let Ok(bus) = bus {

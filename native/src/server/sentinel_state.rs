@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use tokio::sync::watch;
-use trilith::ring::NodeId;
-use trilith::sorted::SortedMap;
+use trilith_cluster::ring::NodeId;
+use trilith_store::sorted::SortedMap;
 
 /// A Sentinel's view of the leader and of the other Sentinels.
 #[derive(Debug, Default)]

@@ -4,14 +4,13 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
-use trilith::sorted::SortedSet;
 use trilith_session::clients::Origin;
+use trilith_store::sorted::SortedSet;
 
 use super::Member;
 use super::cluster::HostRewriter;
-use super::config::{Config, Password};
-use super::cross_protocol::ForeignConnections;
-use super::live_config;
+use super::config::{Config, Password, live};
+use super::net::cross_protocol::ForeignConnections;
 use super::process::SystemHost;
 use super::sentinel_state::SentinelState;
 
@@ -59,10 +58,7 @@ pub struct RewriteState {
 
 /// Creates the shared state of a starting server.
 pub fn new_shared(config: Config, port: u16) -> Shared {
-    let (live, default_rules) = (
-        live_config::initial(&config),
-        config.access.default_user_rules(),
-    );
+    let (live, default_rules) = (live::initial(&config), config.access.default_user_rules());
     let extension = Extension {
         config,
         port,

@@ -6,7 +6,7 @@ use clap::Parser;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use trilith::command::{Command, Reply};
+use trilith_redis::command::{Command, Reply};
 use trilith_session::access::UsersStatus;
 
 use super::*;

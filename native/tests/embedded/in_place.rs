@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
 use bytes::Bytes;
-use trilith::command::{Command, Encoder, Protocol, Reply};
-use trilith::ring::Quorum;
-use trilith::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, StartMode};
-use trilith::slot::{range_of_slot, slot_of};
 use trilith::{Options, Range};
+use trilith_cluster::ring::Quorum;
+use trilith_cluster::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, StartMode};
+use trilith_redis::command::{Command, Encoder, Protocol, Reply};
+use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_server::{FileStorage, NativeRuntime, block_on};
 
 type Node = Driver<FileStorage, NativeRuntime>;

@@ -6,11 +6,11 @@ use std::ops::Deref;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use trilith::command::{Reply, Session, Task};
-use trilith::ring::driver::Driver;
 use trilith::{Runtime as _, Sync};
+use trilith_cluster::ring::driver::Driver;
 use trilith_frontend::info::{InfoFields, Process};
 use trilith_frontend::{Host, Platform, Shared};
+use trilith_redis::command::{Reply, Session, Task};
 use trilith_session::clients::Origin;
 
 use super::allocator::memory_bytes;

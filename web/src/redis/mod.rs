@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use js_sys::Promise;
-use trilith::command::Reply;
 use trilith_frontend::{Connection, Shared, access, lifecycle};
+use trilith_redis::command::Reply;
 use trilith_session::access::UserEdit;
 use trilith_session::clients::Origin;
 use wasm_bindgen::prelude::*;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use trilith::ring::driver::{Driver, DriverOptions, NoPeers, OpenedStore, StartMode};
-use trilith::ring::{Mode, Quorum};
 use trilith::{Error, ErrorKind, Result, Runtime as _};
+use trilith_cluster::ring::driver::{Driver, DriverOptions, NoPeers, OpenedStore, StartMode};
+use trilith_cluster::ring::{Mode, Quorum};
 use trilith_frontend::access::adopt_users;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live_settings::{LiveSettings, OutputLimits, Setting};

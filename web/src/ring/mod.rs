@@ -1,4 +1,4 @@
-//! JavaScript bindings for [`trilith::sim::live::Ring`], a simulated cluster that runs in one page or process.
+//! JavaScript bindings for [`trilith_sim::live::Ring`], a simulated cluster that runs in one page or process.
 //!
 //! The caller drives the simulation: it calls [`advance`](Ring::advance) to move virtual time forward, then reads
 //! [`frame`](Ring::frame), [`events`](Ring::events) and [`answers`](Ring::answers). All calls are synchronous. An
@@ -106,8 +106,8 @@
 //! `packet(id)` returns `{id, from, to, sentMs, count, messages: [{kind, range, term, fields: [name, text][]}]}` for
 //! one of the last 2,000 non-heartbeat packets, otherwise `undefined`.
 //!
-//! `inspect(node)`: see [`NodeView`](trilith::sim::live::NodeView), its fields in camelCase; `setting()`: see
-//! [`Setting`](trilith::sim::live::Setting); `check()`: see [`Verdict`](trilith::sim::live::Verdict). An `Option`
+//! `inspect(node)`: see [`NodeView`](trilith_sim::live::NodeView), its fields in camelCase; `setting()`: see
+//! [`Setting`](trilith_sim::live::Setting); `check()`: see [`Verdict`](trilith_sim::live::Verdict). An `Option`
 //! without a value is `null`.
 //!
 //! `script()` returns a script that reproduces the run so far, short enough for a URL. `traceHash()` is the same for
@@ -118,12 +118,12 @@ mod replies;
 use bytes::Bytes;
 use js_sys::{Array, Float64Array, Reflect, Uint8Array};
 use serde::{Deserialize, Serialize};
-use trilith::ring::Quorum;
-use trilith::sim::live::{
+use trilith::{Error, ErrorKind};
+use trilith_cluster::ring::Quorum;
+use trilith_sim::live::{
     Action, COLUMNS, Load, Pattern, Ring as Inner, RingOptions, kinds, message_kinds,
 };
-use trilith::sim::parse_sync_policy;
-use trilith::{Error, ErrorKind};
+use trilith_sim::parse_sync_policy;
 use wasm_bindgen::prelude::*;
 
 /// A simulated cluster. See the [module](self).
@@ -319,7 +319,7 @@ impl Ring {
     pub fn ask(&mut self, node: u32, words: &Array, how: JsValue) -> Result<f64, JsValue> {
         let args = parse_args(words)?;
         let ConsistencyOptions { w, r, weak } = from_js(how)?;
-        let consistency = trilith::ring::driver::Consistency {
+        let consistency = trilith_cluster::ring::driver::Consistency {
             w,
             r,
             weak,

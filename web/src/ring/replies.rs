@@ -1,8 +1,8 @@
 //! Replies as JavaScript values.
 
 use js_sys::{Array, Object, Reflect, Uint8Array};
-use trilith::command::Reply;
-use trilith::sim::live::ClientReply;
+use trilith_redis::command::Reply;
+use trilith_sim::live::ClientReply;
 use wasm_bindgen::JsValue;
 
 /// JavaScript's `Number.MAX_SAFE_INTEGER`.
@@ -43,7 +43,9 @@ fn reply_to_js(reply: &Reply) -> JsValue {
         Reply::Array(replies) | Reply::Set(replies) => {
             replies.iter().map(reply_to_js).collect::<Array>().into()
         }
-        Reply::Double(text) => trilith::double::parse(text).unwrap_or(f64::NAN).into(),
+        Reply::Double(text) => trilith_redis::double::parse(text)
+            .unwrap_or(f64::NAN)
+            .into(),
         // Simulated requests never enable paged replies.
         Reply::Long(_) | Reply::Paged(_) | Reply::Encoded(..) => JsValue::UNDEFINED,
         Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Keyed(pairs) => {

@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 
-use trilith::db::BatchesOnly;
 use trilith::{Db, Range, Result, Runtime as _};
+use trilith_store::db::BatchesOnly;
 use wasm_bindgen::prelude::*;
 
 use super::call::{CallResult, bytes, value_or_promise};

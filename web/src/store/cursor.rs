@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use trilith::db::BatchesOnly;
 use trilith::{Error, ErrorKind, Result, Scan};
+use trilith_store::db::BatchesOnly;
 use wasm_bindgen::prelude::*;
 
 use super::call::{CallResult, bytes, value_or_promise};

@@ -1,8 +1,10 @@
 //! Runs a command against the state when its log entry is applied.
 
+use super::keys::{self, dump, expiry, moving};
 use super::keyspace::internal_key;
 use super::state::Stop;
-use super::{Command, Reply, State, compare, dump, expiry, keys, moving, strings, transaction};
+use super::strings::{self, compare};
+use super::{Command, Reply, State, transaction};
 use trilith_store::abort::Abort;
 
 /// Runs `command` and returns its reply. A command error is returned as a reply, which is the same on every replica. A

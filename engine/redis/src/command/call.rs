@@ -8,10 +8,10 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::args::Args;
-use super::key_positions::MovableKeys;
-use super::lookup::find;
-use super::spec::{Flag, Handler, Spec};
+use super::metadata::key_positions::MovableKeys;
+use super::metadata::spec::{Flag, Handler, Spec};
+use super::parse::args::Args;
+use super::parse::lookup::find;
 use super::state::Stop;
 use super::{Reply, State};
 use trilith_store::Result;
@@ -40,7 +40,7 @@ type Run = fn(&mut Args<'_>, &mut State<'_>) -> Result<Reply, Stop>;
 /// [`State`].
 macro_rules! call {
     ($read:path, $run:path) => {
-        $crate::command::spec::Handler::Call($crate::command::call::Functions {
+        $crate::command::metadata::spec::Handler::Call($crate::command::call::Functions {
             check: |arguments| $read(arguments).map(drop),
             run: |arguments, state| $run($read(arguments)?, state),
         })
@@ -196,11 +196,12 @@ impl fmt::Debug for Call {
 
 #[cfg(test)]
 mod tests {
-    use super::super::key_positions::TWO_KEYS;
-    use super::super::spec::{Group, ROW};
     use super::super::testing::{Store, format_reply, split_args};
-    use super::super::{Command, Parsed, events};
+    use super::super::{Command, Parsed};
     use super::*;
+    use crate::command::keyspace::events;
+    use crate::command::metadata::key_positions::TWO_KEYS;
+    use crate::command::metadata::spec::{Group, ROW};
 
     /// A test-only command, defined entirely here.
     static EXCHANGE: Spec = Spec {

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
+use super::keyspace::events;
 use super::{
-    Command, CommandMachine, MemoryKeyspace, Placeholder, Quota, Reply, events, split_deadline,
+    Command, CommandMachine, MemoryKeyspace, Placeholder, Quota, Reply, split_deadline,
     split_garbage,
 };
 use trilith_store::db::{Content, Entry};

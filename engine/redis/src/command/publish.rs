@@ -1,6 +1,6 @@
 //! Pub/Sub messages. In a standalone cluster they are logged, so that every node delivers them in the same order.
 //!
-//! A message modifies no record. It is one of its entry's [events](super::events), and is rolled back with them.
+//! A message modifies no record. It is one of its entry's [events](super::keyspace::events), and is rolled back with them.
 
 use bytes::Bytes;
 
@@ -40,10 +40,10 @@ impl PubSubMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::super::events::{self, Message, RecordedEvent};
     use super::super::testing::{Store, format_reply, parse};
     use super::super::{Command, Transaction};
     use super::*;
+    use crate::command::keyspace::events::{self, Message, RecordedEvent};
 
     fn publish(is_shard: bool) -> Command {
         let published = PubSubMessage {

@@ -1,7 +1,7 @@
 //! Conditional writes in another server's AOF or replication stream.
 
-use super::args::Args;
-use super::msetex::parse_msetex;
+use super::parse::args::Args;
+use super::strings::msetex::parse_msetex;
 use super::{Command, SetIf};
 
 impl Command {

@@ -1,6 +1,6 @@
 //! Scripts: programs that the host interprets, and that run commands atomically.
 //!
-//! The engine has no interpreter. A script runs once on an overlay, and only its [effects](super::effects) are logged, so
+//! The engine has no interpreter. A script runs once on an overlay, and only its [effects](super::entry::effects) are logged, so
 //! replicas and replay never run it, and a terminated script has written nothing. If scripts ran at apply, a time limit
 //! could stop a script on one replica only.
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::deferred::{defer, should_defer};
+use super::reply::deferred::{defer, should_defer};
 use super::state::Stop;
 use super::{Command, Paging, Reply, State, Type, Value};
 use crate::collection::parse_detached;

@@ -23,7 +23,7 @@ pub const AOF_MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
 ///
 /// ```
 /// # use trilith_store as trilith;
-/// assert_eq!(trilith::archive::draft_of("dump.rdb").to_string(), "archive dump.rdb.draft");
+/// assert_eq!(trilith_store::archive::draft_of("dump.rdb").to_string(), "archive dump.rdb.draft");
 /// ```
 pub fn draft_of(name: &str) -> Object {
     Object::Archive(format!("{name}{DRAFT_SUFFIX}").into())

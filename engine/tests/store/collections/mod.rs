@@ -5,12 +5,12 @@ mod model;
 use std::time::Duration;
 
 use futures_lite::future;
-use trilith::collection::Limits;
-use trilith::command::Reply;
-use trilith::random::Random;
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::CrashMode;
 use trilith::{FaultyStorage, Options, Runtime, Sync};
+use trilith_redis::collection::Limits;
+use trilith_redis::command::Reply;
+use trilith_store::random::Random;
+use trilith_store::sim::TestRuntime;
 
 use super::support::node::{Node, command};
 use model::{DATABASES, Key, Model, Operation};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use trilith::command::Type;
-use trilith::random::Random;
+use trilith_redis::command::Type;
+use trilith_store::random::Random;
 
 pub const DATABASES: [u8; 3] = [0, 1, 15];
 

@@ -8,9 +8,9 @@ pub mod workload;
 
 use std::time::Duration;
 
-use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Plan};
 use trilith::{FaultyStorage, Runtime};
+use trilith_store::sim::TestRuntime;
 
 use model::World;
 

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use std::sync::Arc;
-use trilith::command::{Command, Parsed, Reply, parse};
-use trilith::ring::Quorum;
-use trilith::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, StartMode};
-use trilith::sim::TestRuntime;
 use trilith::{FaultyStorage, Options, Result};
+use trilith_cluster::ring::Quorum;
+use trilith_cluster::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, StartMode};
+use trilith_redis::command::{Command, Parsed, Reply, parse};
+use trilith_store::sim::TestRuntime;
 
 pub struct Node(Driver<FaultyStorage, TestRuntime>);
 

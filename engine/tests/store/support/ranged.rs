@@ -8,14 +8,14 @@ use std::rc::Rc;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_lite::future;
-use trilith::abort::Abort;
-use trilith::db::{Content, Entry, Meta};
-use trilith::ranges::{
+use trilith::{Db, Error, ErrorKind, FaultyStorage, Options, Result, Runtime};
+use trilith_store::abort::Abort;
+use trilith_store::db::{Content, Entry, Meta};
+use trilith_store::ranges::{
     ApplyInput, Changes, Counts, LocalEntry, Machine, OpeningRanges, RangeDb, Ranges, Records,
     Replacement, Submission, WriteOp,
 };
-use trilith::sim::TestRuntime;
-use trilith::{Db, Error, ErrorKind, FaultyStorage, Options, Result, Runtime};
+use trilith_store::sim::TestRuntime;
 
 /// The start key of each range, followed by an upper bound. The test suites use keys on both sides of a boundary.
 pub const BOUNDARIES: [&[u8]; 4] = [b"", b"k/10", b"key/08", &[0xff; 64]];

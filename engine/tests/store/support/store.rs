@@ -1,10 +1,10 @@
 //! A wrapper around either kind of store, for the suites that run against both.
 
 use bytes::Bytes;
-use trilith::db::{Layer, Verified};
-use trilith::ranges::WriteOp;
-use trilith::sim::TestRuntime;
 use trilith::{Batch, Db, FaultyStorage, Options, Range, Result, Stats};
+use trilith_store::db::{Layer, Verified};
+use trilith_store::ranges::WriteOp;
+use trilith_store::sim::TestRuntime;
 
 use super::ranged::{RangedStore, put};
 use super::workload::Change;

@@ -5,10 +5,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use trilith::lsm::compaction::CompactionOptions;
-use trilith::random::Random;
-use trilith::sim::TestRuntime;
 use trilith::{FaultyStorage, Options, Range, Result, Runtime, Stats, Sync};
+use trilith_store::lsm::compaction::CompactionOptions;
+use trilith_store::random::Random;
+use trilith_store::sim::TestRuntime;
 
 use super::store::{Kind, Store};
 

@@ -4,11 +4,11 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use trilith::sorted::{SortedMap, sort_cold};
 use trilith_session::access::{DEFAULT_USER, User, is_invisible};
+use trilith_store::sorted::{SortedMap, sort_cold};
 
-use crate::files::durable::rename_durably;
-use crate::server::config_file::{TextFile, normalise_line_endings};
+use crate::embedded::files::durable::rename_durably;
+use crate::server::config::file::{TextFile, normalise_line_endings};
 
 /// Reads an ACL file, and returns each user's rules by name.
 ///
@@ -92,7 +92,7 @@ fn split_first_word(text: &str) -> (&str, &str) {
 pub fn write(path: &Path, users: &SortedMap<String, String>) -> std::io::Result<()> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let temp_path = path.with_extension("new");
-    let mut file = crate::sys::create_private(&temp_path)?;
+    let mut file = crate::embedded::sys::create_private(&temp_path)?;
     let others = users.iter().filter(|(name, _)| *name != DEFAULT_USER);
     for (name, rules) in users.get_key_value(DEFAULT_USER).into_iter().chain(others) {
         writeln!(file, "user {name} {rules}")?;

@@ -9,17 +9,17 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use trilith::ring::meta::{Proposal, UserChange};
+use trilith_cluster::ring::meta::{Proposal, UserChange};
 use trilith_frontend::access::adopt_users;
 use trilith_session::access::{DEFAULT_USER, UsersStatus, default_user_rules, random_password};
 
 use super::file;
 #[cfg(feature = "operate")]
-use crate::files::durable::rename_durably;
+use crate::embedded::files::durable::rename_durably;
+use crate::embedded::sys;
 use crate::server::Member;
 use crate::server::process::SystemHost;
 use crate::server::shared::Shared;
-use crate::sys;
 
 /// The name does not collide with any object of a store.
 const RESET_FILE: &str = "password.reset";

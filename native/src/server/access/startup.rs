@@ -11,9 +11,9 @@ use trilith_session::access::{
 };
 
 use super::file;
-use crate::failure::Failure;
-use crate::permissions::advice_if_unreadable;
 use crate::server::config::AccessSettings;
+use crate::server::failure::Failure;
+use crate::server::permissions::advice_if_unreadable;
 
 /// The users that `--aclfile` and `--requirepass` define.
 #[derive(Clone, Debug)]

@@ -7,8 +7,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use trilith::ring::META;
-use trilith::ring::meta::{Proposal, UserChange};
+use trilith_cluster::ring::META;
+use trilith_cluster::ring::meta::{Proposal, UserChange};
 use trilith_frontend::access::{adopt_users, confirm_map, find_unsupported_rule};
 use trilith_session::access::UsersStatus;
 

@@ -7,7 +7,7 @@ mod spans;
 
 use bytes::Bytes;
 use trilith::Error;
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 use super::ClusterSession;
 use super::ring_command::{parse_range, rejection};

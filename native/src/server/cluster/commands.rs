@@ -3,15 +3,15 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use trilith::command::{Command, Reply, ScanArgs, Session, parse_integer, subcommand};
-use trilith::ring::NodeId;
-use trilith::ring::driver::Consistency;
-use trilith::slot::{SLOTS, slot_of};
+use trilith_cluster::ring::NodeId;
+use trilith_cluster::ring::driver::Consistency;
+use trilith_redis::command::{Command, Reply, ScanArgs, Session, parse_integer, subcommand};
+use trilith_redis::slot::{SLOTS, slot_of};
 
 use super::topology::SlotRun;
 use super::{ClusterSession, Topology, long_id, parse_id, ring_command};
-use crate::bus::{Link, LinkState};
 use crate::server::Member;
+use crate::server::bus::{Link, LinkState};
 use crate::server::process::unix_time_us;
 
 /// The offset of a node's cluster bus port from its client port.

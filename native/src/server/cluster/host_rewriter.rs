@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use crate::bus::has_specific_host;
+use crate::server::bus::has_specific_host;
 
 /// Replaces node hosts that a client could not reach. Every node applies the same rules, so that CLUSTER SLOTS and any
 /// node's MOVED give the same addresses.

@@ -16,9 +16,9 @@ pub mod testing;
 mod tests;
 mod topology;
 
-use trilith::ring::NodeId;
+use trilith_cluster::ring::NodeId;
 
-use super::backups::{OpenBackup, PinnedRanges};
+use super::member::backups::{OpenBackup, PinnedRanges};
 
 pub use commands::handle;
 pub use host_rewriter::HostRewriter;

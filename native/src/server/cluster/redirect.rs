@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use trilith::command::{Command, Reply};
-use trilith::ring::driver::View;
-use trilith::ring::{Mode, RangeId};
-use trilith::slot::{range_of_slot, slot_of};
+use trilith_cluster::ring::driver::View;
+use trilith_cluster::ring::{Mode, RangeId};
+use trilith_redis::command::{Command, Reply};
+use trilith_redis::slot::{range_of_slot, slot_of};
 
 use super::{ClusterSession, Topology};
 use crate::server::Member;

@@ -1,13 +1,13 @@
 //! The RING command, which administers membership, rebalancing and quorums. Every rejection includes a remedy.
 
 use bytes::Bytes;
-use trilith::command::{Reply, parse_integer, subcommand};
-use trilith::ring::driver::{RangeStatus, View};
-use trilith::ring::meta::{ClusterMap, MoveSettings, Proposal};
-use trilith::ring::placement::State;
-use trilith::ring::{META, NodeId, Quorum, RangeId};
-use trilith::slot::RANGE_COUNT;
 use trilith::{Error, ErrorKind};
+use trilith_cluster::ring::driver::{RangeStatus, View};
+use trilith_cluster::ring::meta::{ClusterMap, MoveSettings, Proposal};
+use trilith_cluster::ring::placement::State;
+use trilith_cluster::ring::{META, NodeId, Quorum, RangeId};
+use trilith_redis::command::{Reply, parse_integer, subcommand};
+use trilith_redis::slot::RANGE_COUNT;
 
 use super::status::NodeHealth;
 use super::{ClusterSession, Topology, backup, parse_id, short_id, status};

@@ -2,15 +2,16 @@
 //! 64-bit integers.
 
 use serde::Serialize;
-use trilith::ring::driver::{RangeStatus, View};
-use trilith::ring::health::Condition;
-use trilith::ring::meta::{ClusterMap, MemberInfo, MoveSettings};
-use trilith::ring::placement::State;
-use trilith::ring::{Mode, NodeId, Quorum, RangeId};
+use trilith_cluster::ring::driver::{RangeStatus, View};
+use trilith_cluster::ring::health::Condition;
+use trilith_cluster::ring::meta::{ClusterMap, MemberInfo, MoveSettings};
+use trilith_cluster::ring::placement::State;
+use trilith_cluster::ring::{Mode, NodeId, Quorum, RangeId};
 
 use super::{StorageFailure, Topology, short_id};
+use crate::server::Member;
+use crate::server::member::diagnosis::explain;
 use crate::server::process::unix_time_us;
-use crate::server::{Member, diagnosis::explain};
 
 #[derive(Serialize)]
 struct Status {

@@ -1,12 +1,12 @@
 //! Test fixtures: views of a three-node cluster, and the replies that depend only on a view.
 
-use trilith::command::testing::split_args as split;
-use trilith::command::{Encoder, Protocol, Reply};
-use trilith::ring::driver::{RangeStatus, View};
-use trilith::ring::meta::{ClusterMap, Proposal};
-use trilith::ring::mux::MoveProgress;
-use trilith::ring::{NodeId, Quorum, RangeId};
-use trilith::slot::RANGE_COUNT;
+use trilith_cluster::ring::driver::{RangeStatus, View};
+use trilith_cluster::ring::meta::{ClusterMap, Proposal};
+use trilith_cluster::ring::mux::MoveProgress;
+use trilith_cluster::ring::{NodeId, Quorum, RangeId};
+use trilith_redis::command::testing::split_args as split;
+use trilith_redis::command::{Encoder, Protocol, Reply};
+use trilith_redis::slot::RANGE_COUNT;
 
 use super::commands::describe;
 use super::{HostRewriter, Topology};

@@ -3,22 +3,23 @@
 mod addresses;
 mod ring;
 
-use trilith::command::Reply;
-use trilith::command::testing::{parse, split_args as split};
-use trilith::ring::driver::{Consistency, View};
-use trilith::ring::{META, NodeId, RangeId};
-use trilith::slot::{SLOTS, range_of_slot, slot_of};
+use trilith_cluster::ring::driver::{Consistency, View};
+use trilith_cluster::ring::{META, NodeId, RangeId};
 use trilith_frontend::consistency::{self, Quorums};
+use trilith_redis::command::Reply;
+use trilith_redis::command::testing::{parse, split_args as split};
+use trilith_redis::slot::{SLOTS, range_of_slot, slot_of};
 
 use super::redirect::moved;
 use super::testing::{
     A, ADDRESS, B, C, cluster, contiguous, error, interleaved, replica, replicas, resp2, text,
 };
 use super::{HostRewriter, Topology};
-use crate::bus::{Link, LinkState};
+use crate::server::Stats;
+use crate::server::bus::{Link, LinkState};
+use crate::server::http::metrics;
 use crate::server::member::ClusterStats;
 use crate::server::tests::{config, expect, query, send, start};
-use crate::server::{Stats, metrics};
 
 const A_ID: &str = "00000000000000000000000000000000000000a1";
 const B_ID: &str = "00000000000000000000000000000000000000b2";

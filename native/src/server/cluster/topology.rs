@@ -1,11 +1,11 @@
 //! The assignment of slots to leaders, as advertised to clients.
 
-use trilith::ring::driver::View;
-use trilith::ring::{Mode, NodeId};
-use trilith::slot::{RANGE_COUNT, SLOTS, range_of_slot};
+use trilith_cluster::ring::driver::View;
+use trilith_cluster::ring::{Mode, NodeId};
+use trilith_redis::slot::{RANGE_COUNT, SLOTS, range_of_slot};
 
 use super::HostRewriter;
-use crate::bus::has_specific_host;
+use crate::server::bus::has_specific_host;
 
 /// Presents a `View` as a slot map in which every slot has a leader.
 pub struct Topology<'a> {

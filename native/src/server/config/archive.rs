@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use trilith::archive::{ArchiveOptions, Fsync};
+use trilith_redis::archive::{ArchiveOptions, Fsync};
 
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::units::{parse_size, parse_time_with_unit};

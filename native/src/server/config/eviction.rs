@@ -1,7 +1,7 @@
 //! The options of `serve` for use as a cache.
 
 use clap::Args;
-use trilith::ring::driver::EvictionPolicy;
+use trilith_cluster::ring::driver::EvictionPolicy;
 use trilith_frontend::eviction::parse_policy;
 use trilith_frontend::units::parse_size;
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use trilith::ring::Mode;
+use trilith_cluster::ring::Mode;
 
 use super::archive::Switch;
 

@@ -2,10 +2,13 @@
 
 mod access;
 mod archive;
+pub(crate) mod check;
 pub mod describe;
 mod eviction;
+pub(crate) mod file;
 mod ignored;
 mod limits;
+pub(crate) mod live;
 mod membership;
 mod sentinel;
 
@@ -14,11 +17,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Command, ValueEnum};
-use trilith::ring::Mode;
-use trilith::sorted::sort_cold;
+use trilith_cluster::ring::Mode;
 use trilith_frontend::units::{parse_nonzero_size, parse_seconds, parse_size};
+use trilith_store::sorted::sort_cold;
 
-use super::tls::TlsSettings;
+use super::net::tls::TlsSettings;
 use eviction::EvictionSettings;
 use ignored::IgnoredSettings;
 use limits::{LimitSettings, MonitoringSettings};

@@ -1,9 +1,9 @@
 //! The settings of the Sentinel port.
 
 use clap::Args;
-use trilith::ring::Mode;
+use trilith_cluster::ring::Mode;
 
-use crate::failure::Failure;
+use crate::server::failure::Failure;
 
 /// Settings for clients that use Redis Sentinel.
 #[derive(Args, Clone, Debug)]

@@ -23,16 +23,16 @@ use hyper::{Request, Response, StatusCode};
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
-use trilith::ring::NodeId;
+use trilith_cluster::ring::NodeId;
 use trilith_frontend::Connection;
 use trilith_session::clients::{ClientEntry, Origin};
 
 use super::text_response;
 use crate::server::Member;
 use crate::server::listen::{self, AcceptedSocket};
+use crate::server::net::stream::Stream;
+use crate::server::process::task::boxed;
 use crate::server::shared::Shared;
-use crate::stream::Stream;
-use crate::task::boxed;
 
 /// The endpoint's path, optionally followed by `/` and the ID of another node.
 pub const PATH: &str = "/resp";

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use trilith::command::table::find;
 use trilith_frontend::command_stats::PipelineStats;
+use trilith_redis::command::table::find;
 use trilith_session::CommandId;
 
 use crate::server::tests::{config, start};

@@ -1,10 +1,10 @@
 //! Cluster statistics for INFO and the metrics.
 
-use trilith::ring::driver::{RangeStatus, View};
-use trilith::ring::{META, Quorum};
+use trilith_cluster::ring::driver::{RangeStatus, View};
+use trilith_cluster::ring::{META, Quorum};
 use trilith_frontend::stats::{Metric, metrics};
 
-use crate::bus::{Link, LinkState};
+use crate::server::bus::{Link, LinkState};
 
 /// A snapshot of cluster statistics, as seen from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

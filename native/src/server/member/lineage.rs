@@ -8,16 +8,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use trilith::Durability;
-use trilith::ring::NodeId;
-use trilith::ring::driver::OpenedStore;
-use trilith::ring::lineage::{Claim, LastSeenRun, Lineage, Verdict};
-use trilith::sorted::SortedMap;
+use trilith_cluster::ring::NodeId;
+use trilith_cluster::ring::driver::OpenedStore;
+use trilith_cluster::ring::lineage::{Claim, LastSeenRun, Lineage, Verdict};
+use trilith_store::sorted::SortedMap;
 
-use crate::alone::Node;
-use crate::bus::Gatekeeper;
-use crate::failure::Failure;
-use crate::files::{DataDir, failure};
-use crate::{FileStorage, NativeRuntime, node_files};
+use crate::embedded::files::{DataDir, failure};
+use crate::embedded::single_node::Node;
+use crate::server::bus::Gatekeeper;
+use crate::server::data_dir::node_files;
+use crate::server::failure::Failure;
+use crate::{FileStorage, NativeRuntime};
 
 const LINEAGE_FILE: &str = "lineage";
 const SIGHTINGS_FILE: &str = "sightings";

@@ -1,8 +1,13 @@
 //! A server's cluster node: the ring's driver, running on file storage and the cluster bus.
 
+pub(crate) mod backups;
+mod bootstrap;
+pub(crate) mod clock_skew;
 mod cluster_stats;
+pub(crate) mod diagnosis;
 mod disk_usage;
 mod lineage;
+pub(crate) mod mode;
 mod stats;
 
 use std::fmt;
@@ -13,25 +18,24 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use trilith::Result;
-use trilith::ring::Quorum;
-use trilith::ring::driver::{
+use trilith_cluster::ring::Quorum;
+use trilith_cluster::ring::driver::{
     Driver, DriverOptions, HealthOptions, OpenedStore, StartMode, Transport,
 };
 use trilith_frontend::eviction;
 
-use super::backups::Backups;
 use super::config::{Config, Switch};
-use super::disk_space::FreeSpaceMonitor;
-use super::recovery::{self, NodeStore};
-use super::store::store_options;
-use super::{bootstrap, mode};
-use crate::alone::Node;
-use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, strip_wildcard_host};
-use crate::failure::Failure;
-use crate::files::DataDir;
-use crate::last_map::LastMap;
-use crate::task::boxed;
+use super::data_dir::disk_space::FreeSpaceMonitor;
+use super::data_dir::recovery::{self, NodeStore};
+use super::data_dir::store::store_options;
+use crate::embedded::files::DataDir;
+use crate::embedded::single_node::Node;
+use crate::server::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, strip_wildcard_host};
+use crate::server::data_dir::saved_map::LastMap;
+use crate::server::failure::Failure;
+use crate::server::process::task::boxed;
 use crate::{FileStorage, NativeRuntime};
+use backups::Backups;
 
 pub use cluster_stats::ClusterStats;
 use lineage::{DriverGatekeeper, LineageFiles};

@@ -1,11 +1,11 @@
 //! Collects the statistics of a node.
 
-use trilith::ring::driver::DriverStats;
-use trilith::ring::health::Condition;
+use trilith_cluster::ring::driver::DriverStats;
+use trilith_cluster::ring::health::Condition;
 use trilith_frontend::stats::{Metric, Stats, StorageFailure, describe_corruption, metrics};
 
 use super::{ClusterStats, Member, disk_usage};
-use crate::server::disk_space;
+use crate::server::data_dir::disk_space;
 
 impl Member {
     /// Collects the statistics reported by `INFO` and `/metrics`.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use trilith::command::{Reply, Session, subcommand};
-use trilith::ring::NodeId;
-use trilith::ring::driver::View;
-use trilith::ring::health::Condition;
+use trilith_cluster::ring::NodeId;
+use trilith_cluster::ring::driver::View;
+use trilith_cluster::ring::health::Condition;
 use trilith_frontend::info;
 use trilith_frontend::leaderless::leader;
+use trilith_redis::command::{Reply, Session, subcommand};
 
 use super::failover;
 use crate::server::Member;

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
-use trilith::ring::NodeId;
-use trilith::ring::driver::View;
-use trilith::sorted::SortedSet;
+use trilith_cluster::ring::NodeId;
+use trilith_cluster::ring::driver::View;
 use trilith_frontend::leaderless::leader;
+use trilith_store::sorted::SortedSet;
 
 use crate::server::Member;
 use crate::server::cluster::{Endpoint, Topology};

@@ -4,12 +4,12 @@
 use std::time::{Duration, Instant};
 
 use trilith::ErrorKind;
-use trilith::command::Reply;
-use trilith::ring::NodeId;
-use trilith::ring::meta::Proposal;
-use trilith::ring::replica::Replica;
+use trilith_cluster::ring::NodeId;
+use trilith_cluster::ring::meta::Proposal;
+use trilith_cluster::ring::replica::Replica;
 use trilith_frontend::leaderless::leader;
 use trilith_frontend::stats::may_miss_changes;
+use trilith_redis::command::Reply;
 
 use super::Request;
 use crate::server::Member;

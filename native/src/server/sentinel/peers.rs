@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use trilith::Durability;
-use trilith::command::Reply;
-use trilith::ring::NodeId;
-use trilith::sorted::SortedMap;
+use trilith_cluster::ring::NodeId;
 use trilith_frontend::broadcast::Broadcast;
+use trilith_redis::command::Reply;
+use trilith_store::sorted::SortedMap;
 
 use super::failover;
-use crate::node_files;
 use crate::server::Member;
+use crate::server::data_dir::node_files;
 use crate::server::shared::Shared;
 
 /// The interval between queries for the other nodes' Sentinel ports, which may change when they restart.

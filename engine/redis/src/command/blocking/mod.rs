@@ -7,7 +7,7 @@ mod source;
 mod wait;
 
 use super::Reply;
-use super::long_double::LongDouble;
+use super::number::long_double::LongDouble;
 
 pub use source::Source;
 pub use wait::BlockingCommand;

@@ -10,7 +10,7 @@ mod tests;
 
 use bytes::Bytes;
 
-use super::args::{Args, is_keyword};
+use super::parse::args::{Args, is_keyword};
 use super::sorted_sets::add::{AddArgs, AddOptions};
 use super::sorted_sets::members::map_scores;
 use super::sorted_sets::parse_score;

@@ -9,7 +9,7 @@ use super::area::{Area, Shape};
 use super::sphere::Point;
 use super::{grid, parse_point, parse_unit_m};
 use crate::collection::{Chunks, Collection, SortedSet};
-use crate::command::args::Args;
+use crate::command::parse::args::Args;
 use crate::command::{Reply, Stop};
 use crate::double;
 

@@ -9,10 +9,10 @@ use super::query::{Order, Query};
 use super::{distance_reply, grid, position_reply};
 use crate::archive::rdb::Piece;
 use crate::collection::{Chunks, Collection, End, Page, SortedSet, Type};
-use crate::command::args::Args;
+use crate::command::parse::args::Args;
+use crate::command::parse::elements;
 use crate::command::state::Computed;
-use crate::command::{Reply, State, Stop};
-use crate::command::{elements, sorted_sets};
+use crate::command::{Reply, State, Stop, sorted_sets};
 use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_long;
 

@@ -1,6 +1,6 @@
 //! Tests of the GEO commands. The expected replies and events are from Redis 7.0.
 
-use crate::command::elements::assert_replies;
+use crate::command::parse::elements::assert_replies;
 
 #[test]
 fn positions_are_stored_as_scores() {

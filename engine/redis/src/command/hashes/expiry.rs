@@ -5,9 +5,9 @@ use trilith_store::abort::Abort;
 
 use super::field_args::{DeferredParse, FieldArgs};
 use crate::collection::{Collection, Hash};
-use crate::command::args::Args;
-use crate::command::elements::count;
-use crate::command::events::DELETED;
+use crate::command::keyspace::events::DELETED;
+use crate::command::parse::args::Args;
+use crate::command::parse::elements::count;
 use crate::command::{Condition, EventKind, Expiry, Reply, State, Stop};
 
 const NO_FIELD: Reply = Reply::Int(-2);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::archive::rdb::MAX_FIELD_DEADLINE_MS;
-use crate::command::args::{Args, is_keyword};
+use crate::command::parse::args::{Args, is_keyword};
 use crate::command::{Call, Condition, Deadline, ExpireCondition, Expiry, Reply, parse_integer};
 
 /// The arguments of HSETEX, HGETEX, or a command of the HEXPIRE family.

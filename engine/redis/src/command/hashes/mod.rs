@@ -13,11 +13,11 @@ use std::slice::from_ref;
 
 use bytes::Bytes;
 
-use super::args::Args;
-use super::elements::{SampleArgs, Scan, count};
-use super::floats::NOT_A_FLOAT;
-use super::long_double::LongDouble;
-use super::long_reply::{self, Shape};
+use super::number::long_double::LongDouble;
+use super::parse::args::Args;
+use super::parse::elements::{SampleArgs, Scan, count};
+use super::reply::long::{self, Shape};
+use super::strings::floats::NOT_A_FLOAT;
 use super::{Reply, State, Stop, parse_integer};
 use crate::collection::{Chunks, Collection, Hash, Pager, Sampling};
 
@@ -181,7 +181,7 @@ fn reply_with_all(
 ) -> Result<Reply, Stop> {
     let fields = state.open_live(key)?;
     let hash = fields.hash();
-    let encoded = long_reply::encoded(state, shape, hash.len(), |put| {
+    let encoded = long::encoded(state, shape, hash.len(), |put| {
         hash.visit_packed(|field, value| {
             [field, value][parts.clone()]
                 .iter()
@@ -207,9 +207,9 @@ fn reply_with_all(
             .collect())
     };
     // When expired fields are skipped, each live field costs a lookup, which a transaction should not do while writes wait.
-    match skips_expired && long_reply::may_page(state, len) {
-        true => long_reply::paged(state, shape, len, read_page),
-        false => long_reply::reply(state, shape, len, read_page),
+    match skips_expired && long::may_page(state, len) {
+        true => long::paged(state, shape, len, read_page),
+        false => long::reply(state, shape, len, read_page),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests of the hash commands. The expected replies and events are from Redis 8.8.
 
-use crate::command::elements::assert_replies;
+use crate::command::parse::elements::assert_replies;
 
 #[test]
 fn fields_are_set_read_and_removed() {

@@ -1,7 +1,7 @@
 //! Tests of the HyperLogLog commands. The expected replies and events are from Redis 7.0.
 
 use super::{REGISTERS, Reply, Sketch, estimate};
-use crate::command::elements::assert_replies;
+use crate::command::parse::elements::assert_replies;
 use crate::command::testing::{Store, parse};
 use trilith_store::crc32;
 use trilith_store::random::Random;

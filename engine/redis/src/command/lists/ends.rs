@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use crate::collection::{Collection, End, List, split_off};
-use crate::command::args::Args;
 use crate::command::blocking::parse_timeout;
-use crate::command::elements::{MultiPop, NOT_POSITIVE, bulks, count, parse_end};
-use crate::command::long_reply::{self, Shape};
+use crate::command::parse::args::Args;
+use crate::command::parse::elements::{MultiPop, NOT_POSITIVE, bulks, count, parse_end};
+use crate::command::reply::long::{self, Shape};
 use crate::command::state::OpenCollection;
 use crate::command::{Reply, State, Stop};
 
@@ -82,7 +82,7 @@ fn pop_many(
     let reply = if count > 1 && state.should_build(list.bytes()) {
         let (original, (mut taken, kept)) = (list.clone(), split_off(0..list.len(), end, count));
         list.trim(state, kept)?;
-        long_reply::reply(
+        long::reply(
             state,
             Shape::Array,
             taken.end - taken.start,

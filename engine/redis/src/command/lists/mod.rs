@@ -6,9 +6,9 @@ mod tests;
 
 use bytes::Bytes;
 
-use super::args::{Args, is_keyword};
-use super::elements::{bulks, count, index_range, parse_end, position};
-use super::long_reply::{self, Shape};
+use super::parse::args::{Args, is_keyword};
+use super::parse::elements::{bulks, count, index_range, parse_end, position};
+use super::reply::long::{self, Shape};
 use super::{METERED_SINCE, Reply, State, Stop, parse_integer};
 use crate::archive::rdb::Piece;
 use crate::collection::{Chunks, Collection, End, List, Page, ReadPages};
@@ -61,10 +61,10 @@ pub(super) fn lrange(
     let mut remaining = index_range(start, stop, list.len());
     let len = remaining.end - remaining.start;
     let visit = |put: &mut dyn FnMut(&[u8])| list.visit_inline(state, remaining.clone(), put);
-    if let Some(reply) = long_reply::encoded(state, Shape::Array, len, visit)? {
+    if let Some(reply) = long::encoded(state, Shape::Array, len, visit)? {
         return Ok(reply);
     }
-    long_reply::reply(state, Shape::Array, len, move |chunks: &dyn Chunks| {
+    long::reply(state, Shape::Array, len, move |chunks: &dyn Chunks| {
         list.page(chunks, &mut remaining, End::Front).map(bulks)
     })
 }

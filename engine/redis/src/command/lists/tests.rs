@@ -1,6 +1,6 @@
 //! Tests of the list commands. The expected replies and events are from Redis 7.0.
 
-use crate::command::elements::assert_replies;
+use crate::command::parse::elements::assert_replies;
 
 #[test]
 fn elements_are_pushed_and_popped_at_both_ends() {

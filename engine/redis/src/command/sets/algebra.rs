@@ -6,8 +6,10 @@ use bytes::Bytes;
 
 use crate::archive::rdb::Piece;
 use crate::collection::{Chunks, Collection, Page, ReadPages, Set, Type};
-use crate::command::args::{Args, is_keyword};
-use crate::command::elements::{HANDLE_BYTES, NO_KEYS, Operator, bulks, bytes_to_combine, count};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements::{
+    HANDLE_BYTES, NO_KEYS, Operator, bulks, bytes_to_combine, count,
+};
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop, parse_integer};
 use trilith_store::abort::Abort;

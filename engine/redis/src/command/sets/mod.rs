@@ -7,9 +7,9 @@ mod tests;
 
 use bytes::Bytes;
 
-use super::args::Args;
-use super::elements::{SampleArgs, Scan, bulks, count};
-use super::long_reply::{self, Shape};
+use super::parse::args::Args;
+use super::parse::elements::{SampleArgs, Scan, bulks, count};
+use super::reply::long::{self, Shape};
 use super::{Reply, State, Stop};
 use crate::collection::{Chunks, Collection, Pager, Sampling, Set};
 
@@ -83,13 +83,11 @@ pub(super) fn smismember(
 
 pub(super) fn smembers(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<Set>(key)?.into_inner();
-    if let Some(reply) =
-        long_reply::encoded(state, Shape::Set, set.len(), |put| set.visit_packed(put))?
-    {
+    if let Some(reply) = long::encoded(state, Shape::Set, set.len(), |put| set.visit_packed(put))? {
         return Ok(reply);
     }
     let mut pager = Pager::default();
-    long_reply::reply(state, Shape::Set, set.len(), move |chunks: &dyn Chunks| {
+    long::reply(state, Shape::Set, set.len(), move |chunks: &dyn Chunks| {
         set.page(chunks, &mut pager).map(bulks)
     })
 }

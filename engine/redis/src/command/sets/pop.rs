@@ -6,9 +6,9 @@ use trilith_store::random::Random;
 
 use crate::archive::rdb::Piece;
 use crate::collection::{Chunks, Collection, Page, Pager, Sampling, Set};
-use crate::command::args::Args;
-use crate::command::elements::{NOT_POSITIVE, bulks};
-use crate::command::long_reply::{self, Paging, Shape};
+use crate::command::parse::args::Args;
+use crate::command::parse::elements::{NOT_POSITIVE, bulks};
+use crate::command::reply::long::{self, Paging, Shape};
 use crate::command::{Reply, State, Stop};
 
 pub fn parse_spop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u64>), Reply> {
@@ -66,7 +66,7 @@ fn pop_incrementally(
         unread: len,
     };
     let mut rest_sampler = reply_sampler.clone();
-    let reply = long_reply::paged(
+    let reply = long::paged(
         state,
         Shape::Set,
         sample_size,

@@ -1,6 +1,6 @@
 //! Set command tests. The expected replies and events are those of Redis 7.0.
 
-use crate::command::elements::assert_replies;
+use crate::command::parse::elements::assert_replies;
 use crate::command::testing::Store;
 
 #[test]

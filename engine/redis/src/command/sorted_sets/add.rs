@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{parse_score, score_reply};
 use crate::collection::SortedSet;
-use crate::command::args::{Args, is_keyword};
+use crate::command::parse::args::{Args, is_keyword};
 use crate::command::{Reply, State, Stop};
 
 /// The arguments of ZADD, ZINCRBY and GEOADD.

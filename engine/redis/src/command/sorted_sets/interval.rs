@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::collection::{Chunks, Collection, End, SortedSet};
-use crate::command::elements::index_range;
+use crate::command::parse::elements::index_range;
 use crate::command::{Reply, parse_integer};
 use crate::double;
 use trilith_store::abort::Abort;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::{elements_reply, flatten, score_reply};
 use crate::collection::{Collection, Sampling, SortedSet};
-use crate::command::args::{Args, is_keyword};
-use crate::command::elements::{SampleArgs, Scan, count};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements::{SampleArgs, Scan, count};
 use crate::command::{Reply, State, Stop};
 use crate::double;
 

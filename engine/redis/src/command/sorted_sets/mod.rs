@@ -12,8 +12,8 @@ mod tests;
 
 use bytes::Bytes;
 
-use super::elements::count;
-use super::floats::NOT_A_FLOAT;
+use super::parse::elements::count;
+use super::strings::floats::NOT_A_FLOAT;
 use super::{Reply, State, Stop};
 use crate::collection::{Collection, SortedSet};
 use crate::double;

@@ -5,10 +5,10 @@ use bytes::Bytes;
 
 use super::{Element, flatten, pair};
 use crate::collection::{Collection, End, SortedSet, split_off};
-use crate::command::args::Args;
 use crate::command::blocking::parse_timeout;
-use crate::command::elements::{MultiPop, NOT_POSITIVE};
-use crate::command::long_reply::{self, Shape};
+use crate::command::parse::args::Args;
+use crate::command::parse::elements::{MultiPop, NOT_POSITIVE};
+use crate::command::reply::long::{self, Shape};
 use crate::command::state::OpenCollection;
 use crate::command::{Reply, State, Stop};
 
@@ -128,7 +128,7 @@ fn pop(
     let reply = if count > 1 && state.should_build(set.bytes()) {
         let (before, (mut taken, _)) = (set.clone(), split_off(0..set.len(), end, count));
         let len = set.remove_range(state, taken.clone())?;
-        long_reply::reply(state, shape, len, move |chunks| {
+        long::reply(state, shape, len, move |chunks| {
             before.page(chunks, &mut taken, end).map(to_replies)
         })?
     } else {

@@ -8,9 +8,9 @@ use super::interval::{BoundKind, Interval};
 use super::{flatten, store};
 use crate::archive::rdb::Piece;
 use crate::collection::{Chunks, End, Page, SortedSet, Type};
-use crate::command::args::{Args, is_keyword};
-use crate::command::elements::count;
-use crate::command::long_reply::{self, Shape};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements::count;
+use crate::command::reply::long::{self, Shape};
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
 use trilith_store::abort::Abort;
@@ -111,7 +111,7 @@ pub fn zrange(selection: Selection<'_>, state: &mut State<'_>) -> Result<Reply, 
     } else {
         Shape::Array
     };
-    long_reply::reply(
+    long::reply(
         state,
         shape,
         remaining.end - remaining.start,

@@ -1,7 +1,7 @@
 //! Sorted set command tests. The expected replies and events are those of Redis 7.0.
 
 use crate::command::Quota;
-use crate::command::elements::assert_replies;
+use crate::command::parse::elements::assert_replies;
 use crate::command::testing::Store;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Plans and links values that are [built incrementally](crate::command::build), and applies the increments.
+//! Plans and links values that are [built incrementally](crate::command::incremental::build), and applies the increments.
 
 use std::hash::Hash;
 
@@ -10,13 +10,13 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::collections::{Origin, Target};
 use super::{State, Stop, Value, is_alive};
 use crate::collection::{self, Chunks, Draft, Merge, Namespace, ReadPages, SavedChanges, Type};
-use crate::command::ListOrder;
-use crate::command::build::{BuildIncrement, BuildInput, BuildPlan, BuildStamp, STAMP_CHUNK};
-use crate::command::elements::NOT_A_SCORE;
-use crate::command::events::EventKind;
-use crate::command::events::SET;
+use crate::command::incremental::build::{
+    BuildIncrement, BuildInput, BuildPlan, BuildStamp, STAMP_CHUNK,
+};
+use crate::command::keyspace::events::{EventKind, SET};
 use crate::command::keyspace::{census_key, garbage_key, internal_key};
-use crate::command::{Census, Placeholder, Reply};
+use crate::command::parse::elements::NOT_A_SCORE;
+use crate::command::{Census, ListOrder, Placeholder, Reply};
 
 /// The keys that a large result is computed from, with their records.
 pub(in crate::command) struct Sources(pub(super) Vec<(Namespace, Bytes, Option<Value>)>);

@@ -11,8 +11,8 @@ use crate::archive::aof::encode;
 use crate::collection::{
     self, ChunkKey, Collection, Context, ElementExpiry, Namespace, SavedChanges, StoredValue, Type,
 };
-use crate::command::build::BuildInput;
-use crate::command::events::{DELETED, EventKind, UNNAMED};
+use crate::command::incremental::build::BuildInput;
+use crate::command::keyspace::events::{DELETED, EventKind, UNNAMED};
 use crate::command::keyspace::internal_key;
 use crate::command::{METERED_SINCE, Quota, Reply, SEMANTICS_0_3};
 use trilith_store::ranges::WriteOp;

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::State;
 use crate::collection::Namespace;
 use crate::command::keyspace::{
-    census_key, chunk_bounds, deadline_index_bounds, field_deadline_index_bounds,
+    census_key, chunk_bounds, deadline_index_bounds, events, field_deadline_index_bounds,
     key_record_bounds, split_key,
 };
-use crate::command::{Census, Command, Reply, SEMANTICS_0_3, events, pattern};
+use crate::command::{Census, Command, Reply, SEMANTICS_0_3, pattern};
 use trilith_store::abort::Abort;
 use trilith_store::ranges::{Counts, WriteOp};
 use trilith_store::sorted::SortedSet;

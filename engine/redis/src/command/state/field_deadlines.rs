@@ -11,7 +11,7 @@ use trilith_store::ranges::WriteOp;
 use super::{OpenCollection, State, Stop, Value, is_alive};
 use crate::collection::{Chunks, Collection, Context, ElementExpiry, Hash, Namespace, Type};
 use crate::command::SEMANTICS_0_3;
-use crate::command::events::{DELETED, EventKind};
+use crate::command::keyspace::events::{DELETED, EventKind};
 use crate::command::keyspace::{field_deadline_key, internal_key};
 
 /// The cost of removing a field, in addition to its name. A removal rewrites two buckets and part of a leaf.

@@ -6,8 +6,8 @@ use super::write::OldRecord;
 use super::{State, Value};
 use crate::collection;
 use crate::collection::Namespace;
+use crate::command::entry::payload::Sweep;
 use crate::command::keyspace::{garbage_key, internal_key, pruning_key};
-use crate::command::payload::Sweep;
 use trilith_store::abort::Abort;
 use trilith_store::ranges::WriteOp;
 

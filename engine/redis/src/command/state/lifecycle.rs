@@ -1,7 +1,7 @@
 //! Begins, ends and rolls back commands, and their enclosing transactions and scripts.
 
 use super::State;
-use crate::command::payload::{Bounds, Quota};
+use crate::command::entry::payload::{Bounds, Quota};
 use crate::command::{Command, Reply, SEMANTICS_0_3, Spec};
 use trilith_store::abort::Abort;
 use trilith_store::ranges::Savepoint;

@@ -36,10 +36,10 @@ pub use value::{Meta, Stop, Value};
 pub use written::WrittenChunks;
 
 use self::meter::Meter;
-use super::events::{self, EventKind};
+use super::entry::payload::{Bounds, Quota};
+use super::keyspace::events::{self, EventKind};
 use super::keyspace::{InternalKey, internal_key};
-use super::long_reply::{Pager, Paging};
-use super::payload::{Bounds, Quota};
+use super::reply::long::{Pager, Paging};
 use super::{BuildState, EntryTally, PubSubMessage, Search, Searches, Spec};
 use crate::Mode;
 use crate::collection::{ChunkKey, Chunks, Collection, Namespace, Type};

@@ -1,5 +1,5 @@
 //! Removes elements that are scattered over a collection: in place if that fits the quota, and otherwise by
-//! [rebuilding](crate::command::build) the collection without them.
+//! [rebuilding](crate::command::incremental::build) the collection without them.
 
 use bytes::Bytes;
 use trilith_store::abort::Abort;
@@ -13,7 +13,7 @@ use crate::collection::{
     self, Chunks, Collection, Draft, Limits, Page, ReadPages, SavedChanges, Stream, Type,
 };
 use crate::command::BuildInput;
-use crate::command::events::EventKind;
+use crate::command::keyspace::events::EventKind;
 
 type SizeOfStream<'a> = dyn Fn(&Stream, &dyn Chunks) -> Result<u64, Abort> + 'a;
 

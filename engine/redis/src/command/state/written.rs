@@ -9,7 +9,7 @@ use trilith_store::ranges::WriteOp;
 
 use super::State;
 use crate::collection::{ChunkKey, ChunkWrites, Chunks};
-use crate::command::build::STAMP_CHUNK;
+use crate::command::incremental::build::STAMP_CHUNK;
 
 /// The chunks written on an overlay. `None` marks a deleted chunk.
 #[derive(Default)]

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is_keyword};
 use super::super::state::Stop;
 use super::super::{Reply, State};
 use super::ids::{self, NewId};
@@ -10,6 +9,7 @@ use super::trim::Trim;
 use super::{id_reply, open_existing};
 use crate::collection::stream::{Counters, Id};
 use crate::collection::{Collection, End, Stream};
+use crate::command::parse::args::{Args, is_keyword};
 
 pub(in crate::command) struct AddArgs<'a> {
     key: &'a Bytes,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is_keyword};
 use super::super::number::parse_integer;
 use super::super::state::{OpenCollection, Stop};
 use super::super::{Reply, State};
@@ -12,6 +11,7 @@ use super::pending::idle_ms;
 use super::{CONSUMER_CREATED, c_string, entry_reply, first_ranks, id_reply, ids, open_group};
 use crate::collection::Stream;
 use crate::collection::stream::{Activity, Delivery, Entry, Group, Id, PendingEntry, Position};
+use crate::command::parse::args::{Args, is_keyword};
 
 /// XAUTOCLAIM examines up to this many pending entries for each one that it may claim.
 const ATTEMPTS_PER_CLAIM: u64 = 10;

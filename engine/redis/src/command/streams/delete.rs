@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use trilith_store::sorted::SortedSet;
 
-use super::super::args::{Args, is_keyword};
 use super::super::state::{OpenCollection, Stop};
-use super::super::{Reply, State, elements};
+use super::super::{Reply, State};
 use super::{ids, removals};
 use crate::collection::stream::Id;
 use crate::collection::{Collection, Stream};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements;
 
 /// The replies for each ID.
 const NOT_FOUND: Reply = Reply::Int(-1);

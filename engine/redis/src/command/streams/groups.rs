@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is_keyword};
 use super::super::state::{OpenCollection, Stop};
-use super::super::{Reply, State, elements};
+use super::super::{Reply, State};
 use super::{CONSUMER_CREATED, SubcommandArgs, ids, removals};
 use crate::collection::Stream;
 use crate::collection::stream::{Activity, Group, Position};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements;
 
 const NO_KEY: Reply = Reply::error(
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \

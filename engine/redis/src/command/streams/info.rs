@@ -1,13 +1,14 @@
 //! XINFO.
 
-use super::super::args::is_keyword;
 use super::super::number::parse_integer;
 use super::super::state::Stop;
-use super::super::{Reply, State, elements};
+use super::super::{Reply, State};
 use super::{SubcommandArgs, entry_reply, id_reply, open_existing};
 use crate::archive::rdb::stream::MAX_BLOCK_ENTRIES;
 use crate::collection::stream::{Activity, Consumer, Group, PendingEntry};
 use crate::collection::{Collection, End, Stream};
+use crate::command::parse::args::is_keyword;
+use crate::command::parse::elements;
 
 /// FULL's default COUNT, which limits the entries and each pending list.
 const DEFAULT_COUNT: u64 = 10;

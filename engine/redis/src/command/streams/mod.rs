@@ -23,7 +23,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::args::Args;
+use super::parse::args::Args;
 use super::state::{OpenCollection, Stop};
 use super::{Reply, State, subcommand};
 use crate::collection::Stream;

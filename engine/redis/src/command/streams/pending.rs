@@ -4,13 +4,14 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is_keyword};
 use super::super::number::parse_integer;
 use super::super::state::Stop;
-use super::super::{Reply, State, elements};
+use super::super::{Reply, State};
 use super::{first_ranks, id_reply, ids, open_group, removals};
 use crate::collection::Stream;
 use crate::collection::stream::{Delivery, Group, Id, PendingEntry};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements;
 
 pub(in crate::command) fn parse_xack<'a>(
     args: &mut Args<'a>,

@@ -4,13 +4,14 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is_keyword};
-use super::super::long_reply::{self, Shape};
 use super::super::state::Stop;
-use super::super::{Reply, State, elements};
+use super::super::{Reply, State};
 use super::{entry_reply, first_ranks, ids};
 use crate::collection::stream::Id;
 use crate::collection::{Chunks, Collection, End, Stream};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements;
+use crate::command::reply::long::{self, Shape};
 
 pub(in crate::command) fn xlen(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(elements::count(state.open::<Stream>(&key)?.len()))
@@ -67,7 +68,7 @@ pub(super) fn entries_reply(
     from: End,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    long_reply::reply(
+    long::reply(
         state,
         Shape::Array,
         remaining.end - remaining.start,

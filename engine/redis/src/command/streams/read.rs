@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is_keyword};
 use super::super::number::parse_integer;
 use super::super::state::Stop;
 use super::super::{Reply, State};
@@ -11,6 +10,7 @@ use super::deliver::GroupReader;
 use super::{check_upgraded, first_ranks, ids, open_group};
 use crate::collection::stream::Id;
 use crate::collection::{Collection, End, Stream};
+use crate::command::parse::args::{Args, is_keyword};
 
 const UNDELIVERED_WITHOUT_GROUP: Reply = Reply::error(
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",

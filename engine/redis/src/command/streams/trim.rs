@@ -4,15 +4,16 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is_keyword};
 use super::super::number::parse_integer;
 use super::super::state::Stop;
-use super::super::{Reply, State, elements};
+use super::super::{Reply, State};
 use super::delete::ReferencePolicy;
 use super::{check_upgraded, ids, removals};
 use crate::archive::rdb::stream::{MAX_BLOCK_ENTRIES, block_len};
 use crate::collection::stream::Id;
 use crate::collection::{Collection, Stream};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements;
 
 /// The maximum number of entries that `~` removes without a LIMIT.
 const DEFAULT_LIMIT: u64 = 100 * MAX_BLOCK_ENTRIES;

@@ -1,7 +1,7 @@
 //! The commands on the bits of strings.
 
 use super::prelude::*;
-use crate::command::{bitfield, bitop, bits};
+use crate::command::strings::{bitfield, bitop, bits};
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[

@@ -1,8 +1,8 @@
 //! The commands on geospatial indexes.
 
 use super::prelude::*;
-use crate::command::elements::parse_key_elements;
 use crate::command::geo;
+use crate::command::parse::elements::parse_key_elements;
 use crate::command::sorted_sets::add;
 
 #[rustfmt::skip]

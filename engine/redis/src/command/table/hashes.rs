@@ -1,8 +1,8 @@
 //! The commands on hashes.
 
 use super::prelude::*;
-use crate::command::elements;
 use crate::command::hashes::{self, expiry, field_args};
+use crate::command::parse::elements;
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[

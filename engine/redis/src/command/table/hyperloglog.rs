@@ -1,8 +1,8 @@
 //! The commands that estimate cardinalities.
 
 use super::prelude::*;
-use crate::command::elements::parse_key_elements;
 use crate::command::hyperloglog::{pfadd, pfcount, pfmerge};
+use crate::command::parse::elements::parse_key_elements;
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[

@@ -1,7 +1,8 @@
 //! The commands on keys of any type.
 
 use super::prelude::*;
-use crate::command::{args, dump, expiry, keys, moving, object, scan_range, sort};
+use crate::command::keys::{self, dump, expiry, moving, object, scan_range, sort};
+use crate::command::parse::args;
 
 const EXPIRE_SYNTAX: &str = "key seconds [NX | XX | GT | LT]";
 const PEXPIRE_SYNTAX: &str = "key milliseconds [NX | XX | GT | LT]";

@@ -1,8 +1,8 @@
 //! The commands on lists.
 
 use super::prelude::*;
-use crate::command::elements;
 use crate::command::lists::{self, ends};
+use crate::command::parse::elements;
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[

@@ -22,11 +22,10 @@ pub(super) mod streams;
 mod strings;
 mod transactions;
 
-pub use super::key_positions::{KeyPositions, MovableKeys};
-pub use super::lookup::parse_without_key_limit;
-pub use super::lookup::{Parsed, find, parse, unknown_command};
+pub use super::metadata::key_positions::{KeyPositions, MovableKeys};
+pub use super::metadata::spec::{Flag, Group, Handler, Spec};
+pub use super::parse::lookup::{Parsed, find, parse, parse_without_key_limit, unknown_command};
 pub use super::session::Session;
-pub use super::spec::{Flag, Group, Handler, Spec};
 
 const GROUPS: &[&[Spec]] = &[
     bitmaps::ROWS,

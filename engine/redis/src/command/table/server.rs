@@ -1,8 +1,8 @@
 //! Server commands.
 
 use super::prelude::*;
-use crate::command::events::UNNAMED;
 use crate::command::keys;
+use crate::command::keyspace::events::UNNAMED;
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[

@@ -1,7 +1,7 @@
 //! The commands on sets.
 
 use super::prelude::*;
-use crate::command::elements;
+use crate::command::parse::elements;
 use crate::command::sets::{self, algebra};
 
 #[rustfmt::skip]

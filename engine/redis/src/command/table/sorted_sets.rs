@@ -1,7 +1,7 @@
 //! The commands on sorted sets.
 
 use super::prelude::*;
-use crate::command::elements::{
+use crate::command::parse::elements::{
     parse_collection_scan, parse_key, parse_key_element, parse_key_elements,
 };
 use crate::command::sorted_sets::{add, algebra, members, pop, range};

@@ -1,11 +1,11 @@
 //! The commands on streams.
 
 use super::prelude::*;
-use crate::command::routing::UPDATE_DELETE;
+use crate::command::metadata::routing::UPDATE_DELETE;
+use crate::command::parse::{args, elements};
 use crate::command::streams::{
     add, claim, delete, groups, info, parse_subcommand, pending, range, read, trim,
 };
-use crate::command::{args, elements};
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[

@@ -1,7 +1,8 @@
 //! The commands on strings.
 
 use super::prelude::*;
-use crate::command::{args, compare, digest, floats, lcs, msetex, strings, substring};
+use crate::command::parse::args;
+use crate::command::strings::{self, compare, digest, floats, lcs, msetex, substring};
 
 const SET_ARGUMENTS: &str = "key value [NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest] [GET] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]";
 

@@ -15,8 +15,8 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use trilith::db::Layer;
 use trilith::{Db, Options, Range, Runtime, Snapshot, Storage, Sync};
+use trilith_store::db::Layer;
 
 #[allow(unused_imports, reason = "not every test generates keys")]
 pub use operations::{KEY_COUNT, Operation, Write, key, value};
@@ -46,7 +46,8 @@ pub trait World {
 /// Returns options so small that a few hundred operations cause memtable freezes, flushes, compactions, evictions and WAL
 /// rotations.
 pub fn options(sync: Sync) -> Options {
-    let mut compaction = trilith::lsm::compaction::CompactionOptions::for_memtables_of(12 << 10);
+    let mut compaction =
+        trilith_store::lsm::compaction::CompactionOptions::for_memtables_of(12 << 10);
     compaction.base_bytes = 32 << 10;
     Options {
         sync,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use trilith::random::Random;
 use trilith::{Batch, Range};
+use trilith_store::random::Random;
 
 /// The number of key IDs.
 pub const KEY_COUNT: u16 = 300;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use trilith::db::{Embedded, Layer};
 use trilith::{Batch, Db, Options, Runtime, Storage};
+use trilith_store::db::{Embedded, Layer};
 
 use super::operations::{Write, key, value};
 

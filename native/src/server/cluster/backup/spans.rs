@@ -4,7 +4,7 @@
 //! is complete, the backup's state therefore outlives its connection for some minutes. A node retains one such state.
 
 use bytes::Bytes;
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 use super::{ClusterSession, NOT_OPEN, parse_range, rejection};
 use crate::server::Member;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use trilith::ring::Quorum;
-use trilith::ring::driver::{Driver, DriverOptions, NoPeers, StartMode};
+use trilith_cluster::ring::Quorum;
+use trilith_cluster::ring::driver::{Driver, DriverOptions, NoPeers, StartMode};
 
 use super::super::testing::error;
 use super::*;
-use crate::server::backups::{Backups, MAX_OPEN_BACKUPS};
+use crate::server::member::backups::{Backups, MAX_OPEN_BACKUPS};
 use crate::server::tests::{query, start};
 use crate::{FileStorage, NativeRuntime};
 

@@ -1,6 +1,6 @@
 //! Tests of the addresses that are advertised to a client, depending on how it connected.
 
-use trilith::ring::meta::Proposal;
+use trilith_cluster::ring::meta::Proposal;
 
 use super::*;
 use crate::server::cluster::testing::cluster_with;

@@ -1,9 +1,9 @@
 //! Tests of the RING command.
 
-use trilith::ring::Quorum;
-use trilith::ring::driver::RangeStatus;
-use trilith::ring::meta::{MoveSettings, Proposal};
 use trilith::{Error, ErrorKind};
+use trilith_cluster::ring::Quorum;
+use trilith_cluster::ring::driver::RangeStatus;
+use trilith_cluster::ring::meta::{MoveSettings, Proposal};
 
 use super::*;
 use crate::server::cluster::ring_command::{Operation, failure_reply, parse_operation};

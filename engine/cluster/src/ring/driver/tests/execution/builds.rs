@@ -1,0 +1,311 @@
+//! Commands that build their result incrementally. Tiny limits make a few hundred elements a large collection.
+
+use std::collections::BTreeSet;
+
+use trilith_redis::collection::{ChunkKey, Limits};
+use trilith_redis::command::testing::format_reply;
+
+use crate::ring::driver::tests::*;
+
+const TINY_LIMITS: Limits = Limits {
+    packed_bytes: 40,
+    chunk_bytes: 48,
+};
+
+/// Repeats `template` for each number, with `#` replaced by the number, and joins the results with spaces.
+pub(crate) fn expand(numbers: std::ops::Range<u64>, template: &str) -> String {
+    Vec::from_iter(numbers.map(|number| template.replace('#', &number.to_string()))).join(" ")
+}
+
+impl Cluster {
+    pub(crate) fn use_tiny_limits(&self) {
+        self.nodes()
+            .for_each(|node| node.store().set_limits(TINY_LIMITS));
+    }
+
+    /// Waits for the sweep to finish, and returns the number of values that have chunks.
+    pub(crate) fn count_chunked_values(&self, index: usize) -> usize {
+        self.sleep_ms(4_000);
+        let mut records = self
+            .node(index)
+            .store()
+            .db()
+            .scan(db::Range::between(&[0], &[1]))
+            .unwrap();
+        let mut values = BTreeSet::new();
+        while let Some((key, _)) = self.runtime.block_on(records.next()).unwrap() {
+            assert!(
+                !matches!(key[2], 33 | 34 | 48..64),
+                "a sweep marker or deadline record remains"
+            );
+            values.extend(ChunkKey::parse(key).map(|key| (key.namespace, key.collection)));
+        }
+        values.len()
+    }
+}
+
+/// Starts three nodes with a 150-member sorted set `from`, and a one-member sorted set `to` for builds to replace.
+fn cluster_with_source() -> Cluster {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    cluster.use_tiny_limits();
+    cluster.run(
+        0,
+        &[
+            &format!("ZADD from {}", expand(0..150, "# m#")),
+            "ZADD to 1 old",
+        ],
+    );
+    cluster
+}
+
+/// Runs the build once per log entry that it writes: calls `interfere` after that entry, then `check` with the reply.
+fn at_every_increment(
+    line: &str,
+    interfere: impl Fn(&mut Cluster, usize),
+    check: impl Fn(&Cluster, Option<Reply>),
+) {
+    for entries in 1.. {
+        let mut cluster = cluster_with_source();
+        let (leader, follower) = cluster.leader_and_follower();
+        let applied = || {
+            cluster
+                .node(leader)
+                .store()
+                .ranges()
+                .applied(0)
+                .unwrap()
+                .0
+                .index
+        };
+        let (start, replies) = (
+            applied(),
+            cluster.client(follower, vec![vec![request(line)]]),
+        );
+        while applied() < start + entries {
+            cluster.sleep_ms(1);
+            if !replies.lock().is_empty() {
+                return assert!(entries > 8, "the build ended after only {entries} steps");
+            }
+        }
+        interfere(&mut cluster, leader);
+        cluster.use_tiny_limits();
+        cluster.sleep_ms(3_000);
+        check(&cluster, replies.lock().pop());
+    }
+}
+
+#[test]
+fn a_build_survives_a_failover_at_any_increment_without_leaks() {
+    at_every_increment(
+        "ZUNIONSTORE to 1 from",
+        Cluster::restart,
+        |cluster, reply| {
+            assert_eq!(reply, Some(Reply::Int(150)));
+            assert_eq!(cluster.query(0, "ZINTERCARD 2 from to"), Reply::Int(150));
+            assert_eq!(cluster.count_chunked_values(0), 2);
+        },
+    );
+}
+
+#[test]
+fn a_crash_at_any_increment_leaves_the_old_or_the_new_value() {
+    let crash = |cluster: &mut Cluster, _| {
+        (0..3).for_each(|index| cluster.kill(index));
+        (0..3).for_each(|index| cluster.restart(index));
+    };
+    at_every_increment("COPY from to REPLACE", crash, |cluster, _| {
+        let is_old = cluster.query(0, "ZRANGE to 0 -1") == Reply::Array(vec![bulk("old")]);
+        assert!(
+            is_old || cluster.query(0, "ZRANGE to 0 -1") == cluster.query(0, "ZRANGE from 0 -1")
+        );
+        assert_eq!(cluster.count_chunked_values(0), if is_old { 1 } else { 2 });
+    });
+}
+
+#[test]
+fn a_write_to_the_source_at_any_increment_is_not_lost() {
+    // The write bypasses the hold on the key, like a write that was already in flight.
+    let write = |cluster: &mut Cluster, leader: usize| {
+        let (parts, write) = (&cluster.node(leader).parts, command("ZADD from 0 late"));
+        let written = parts.rounds.run_on(0, &write, Consistency::default());
+        assert_eq!(cluster.runtime.block_on(written), Ok(Reply::Int(1)));
+    };
+    at_every_increment("MOVE from 1", write, |cluster, reply| {
+        assert_eq!(reply, Some(Reply::Int(1)));
+        let sizes = [0, 1].map(|database| {
+            format_reply(&cluster.execute(0, command("ZCARD from").in_database(database)))
+        });
+        assert!(
+            sizes == [":0", ":151"] || sizes == [":1", ":150"],
+            "{sizes:?}"
+        );
+        assert_eq!(cluster.count_chunked_values(0), 1);
+    });
+}
+
+#[test]
+fn flushing_the_target_database_at_any_increment_leaves_no_partial_value() {
+    let flush = |cluster: &mut Cluster, leader: usize| {
+        let batch = ["SET k v", "FLUSHDB"].map(|line| command(line).in_database(1));
+        cluster.client(leader, vec![batch.into()]);
+    };
+    at_every_increment("COPY from to DB 1", flush, |cluster, reply| {
+        assert_eq!(reply, Some(Reply::Int(1)));
+        let copy = cluster.execute(0, command("ZRANGE to 0 -1").in_database(1));
+        let is_flushed = copy == Reply::Array(Vec::new());
+        assert!(is_flushed || copy == cluster.query(0, "ZRANGE from 0 -1"));
+        assert_eq!(
+            cluster.count_chunked_values(0),
+            if is_flushed { 1 } else { 2 }
+        );
+    });
+}
+
+#[test]
+fn only_writers_of_the_source_wait_for_a_build() {
+    let cluster = cluster_with_source();
+    let (leader, follower) = cluster.leader_and_follower();
+    let repeat = |command: Command| cluster.client(follower, vec![vec![command]; 100]);
+    let clients = [
+        command("ZINCRBY from 1 m1"),
+        cluster.script(follower, "GET other; ZINCRBY from 1 m2"),
+        command("INCR other"),
+    ]
+    .map(repeat);
+    assert_eq!(
+        cluster.eval(leader, "INCR runs; ZUNIONSTORE to 1 from"),
+        Reply::Int(150)
+    );
+    let [writes, scripts, others] = clients.each_ref().map(|replies| replies.lock().len());
+    assert!(
+        writes < 6 && scripts < 6 && others > 10,
+        "{writes} {scripts} {others}"
+    );
+    cluster.sleep_ms(3_000);
+    assert_eq!(
+        format_reply(&cluster.execute(0, request("ZMSCORE from m1 m2; GET runs"))),
+        "[[$101 $102] $1]"
+    );
+}
+
+#[test]
+fn pruning_follows_a_rename_and_does_not_invalidate_watch() {
+    let cluster = cluster_with_source();
+    cluster.run(0, &["ZREMRANGEBYRANK from 20 120", "RENAME from to"]);
+    let (fingerprint, size) = (
+        || cluster.execute(0, Command::Watch(vec!["to".into()])),
+        || cluster.query(0, "OBJECT BYTES to"),
+    );
+    let before = (fingerprint(), size());
+    for read in ["ZSCAN to 0 COUNT 1000", "ZRANDMEMBER to 100"] {
+        assert_eq!(
+            format_reply(&cluster.query(0, read)).matches('m').count(),
+            49
+        );
+    }
+    assert_eq!(cluster.count_chunked_values(0), 1);
+    assert_eq!(fingerprint(), before.0);
+    assert!(
+        matches!((before.1, size()), (Reply::Int(before), Reply::Int(after)) if after < before / 2)
+    );
+}
+
+impl Cluster {
+    /// Runs `work`, and returns the number of entries that the leader of range 0 applied meanwhile.
+    pub(crate) fn count_entries(&self, work: impl FnOnce()) -> u64 {
+        let applied = || {
+            self.node(self.leader_of(0))
+                .store()
+                .ranges()
+                .applied(0)
+                .unwrap()
+                .0
+                .index
+        };
+        let before = applied();
+        work();
+        applied() - before
+    }
+}
+
+#[test]
+fn builds_that_replace_their_source_are_serialised() {
+    let (cluster, line) = (cluster_with_source(), "ZUNIONSTORE from 1 from WEIGHTS 2");
+    let one_build = cluster.count_entries(|| drop(cluster.query(0, line)));
+    let six_builds = cluster.count_entries(|| {
+        let clients =
+            [0, 1, 2, 0, 1, 2].map(|index| cluster.client(index, vec![vec![command(line)]]));
+        cluster.wait_until("every client has a reply", |_| {
+            clients.iter().all(|replies| !replies.lock().is_empty())
+        });
+    });
+    assert!(
+        (5 * one_build..8 * one_build).contains(&six_builds),
+        "{one_build} {six_builds}"
+    );
+    assert_eq!(format_reply(&cluster.query(0, "ZSCORE from m1")), "$128");
+}
+
+#[test]
+fn a_transaction_with_a_new_source_and_a_random_choice_builds_once() {
+    let cluster = cluster_with_source();
+    let baseline = cluster.count_entries(|| drop(cluster.query(0, "ZUNIONSTORE to 1 from")));
+    let text = format!(
+        "SADD new {}; SPOP new; ZUNIONSTORE to 2 from new",
+        expand(0..50, "m#")
+    );
+    let entries = cluster.count_entries(|| drop(cluster.execute(0, request(&text))));
+    assert!(entries.abs_diff(baseline) < 5, "{baseline} {entries}");
+}
+
+#[test]
+fn only_a_removal_that_exceeds_its_quota_rebuilds_the_collection() {
+    let cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+    cluster.use_tiny_limits();
+    cluster.run(
+        0,
+        &[
+            &format!("RPUSH l {}", expand(0..900, "# x")),
+            &format!("SADD s {}", expand(0..2000, "#")),
+        ],
+    );
+    for (line, removed, rebuilds) in [
+        ("LREM l 0 700", 1, false),
+        ("LREM l -898 x", 898, true),
+        (&format!("SREM s {}", expand(2..2100, "#")), 1998, true),
+    ] {
+        let entries =
+            cluster.count_entries(|| assert_eq!(cluster.query(0, line), Reply::Int(removed)));
+        assert_eq!(entries > 1, rebuilds, "{line:.20}");
+    }
+    assert_eq!(
+        format_reply(&cluster.execute(0, request("LRANGE l 0 5; SMEMBERS s"))),
+        "[[$0 $x $1 $x $2 $3] [$0 $1]]"
+    );
+}
+
+#[test]
+fn a_removal_sees_the_size_of_a_list_renamed_in_the_same_batch() {
+    let cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+    cluster.use_tiny_limits();
+    for texts in [
+        &["RENAME new l; LREM l 0 x"][..],
+        &["RENAME new l", "LREM l 0 x"],
+    ] {
+        cluster.run(
+            0,
+            &["DEL l", &format!("RPUSH new {}", expand(0..900, "# x"))],
+        );
+        cluster.sleep_ms(4_000);
+        let requests = Vec::from_iter(texts.iter().map(|text| request(text)));
+        let entries = cluster.count_entries(|| {
+            drop(
+                cluster
+                    .runtime
+                    .block_on(cluster.node(0).execute(requests, Consistency::default())),
+            )
+        });
+        assert!(entries > 2, "{texts:?} took {entries} entries");
+        assert_eq!(cluster.query(0, "LLEN l"), Reply::Int(900));
+    }
+}

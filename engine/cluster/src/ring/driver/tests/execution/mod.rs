@@ -1,0 +1,13 @@
+//! Tests of command execution: pipelines, transactions, scripts, blocking commands and incremental builds.
+
+pub(crate) mod atomic;
+mod blocking;
+pub(crate) mod builds;
+pub(crate) mod builds_model;
+mod call_encoding;
+mod pipelines;
+mod scripts;
+mod solo_gate;
+mod speculation;
+mod watches;
+mod write_gate;

@@ -1,0 +1,304 @@
+//! Multi-node clusters: joining, forwarding, failover and leadership transfer.
+
+use crate::ring::driver::tests::*;
+use crate::ring::effect::Input;
+use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
+
+fn preferred_leaders(map: &ClusterMap) -> Vec<NodeId> {
+    map.table.rows().map(|row| row[0]).collect()
+}
+
+fn three_nodes() -> Cluster {
+    Cluster::new(3, BALANCED)
+}
+
+#[test]
+fn each_of_three_nodes_replicates_all_ranges_and_serves_any_key() {
+    let cluster = three_nodes();
+    for index in 0..3 {
+        let ranges = cluster.node(index).ranges();
+        assert_eq!(ranges.len(), 257);
+        assert!(ranges.iter().all(|range| range.voters.len() == 3));
+        assert!(
+            ranges
+                .iter()
+                .all(|range| (range.n, range.w, range.r) == (3, 2, 2))
+        );
+    }
+    for n in 0..30 {
+        assert_eq!(cluster.query(n % 3, &format!("SET key{n} {n}")), Reply::OK);
+        for index in 0..3 {
+            let reply = cluster.query(index, &format!("GET key{n}"));
+            assert_eq!(reply, bulk(&n.to_string()), "key{n} at {index}");
+        }
+        let key = n + 100;
+        cluster.query(n % 3, &format!("SET key{key} {key}"));
+        // `EXPLAIN` executes the read.
+        for index in 0..3 {
+            let explained = cluster.query(index, &format!("EXPLAIN GET key{key}"));
+            assert!(
+                format!("{explained:?}").contains("\"found, 3 bytes"),
+                "{explained:?}"
+            );
+        }
+    }
+    // Each node counts the keys of the ranges that it leads, and every range has a leader.
+    let keys: i64 = (0..3)
+        .map(|index| match cluster.query(index, "DBSIZE") {
+            Reply::Int(keys) => keys,
+            reply => panic!("{reply:?}"),
+        })
+        .sum();
+    assert_eq!(keys, 60);
+    for index in 0..3 {
+        assert_eq!(cluster.query(index, "FLUSHALL"), Reply::OK);
+    }
+    assert_eq!(cluster.query(1, "GET key7"), Reply::Null);
+    // Leadership moves to the preferred nodes, and every node updates its routes.
+    cluster.wait_until("all routes point to the preferred leaders", |cluster| {
+        cluster.nodes().all(|node| {
+            let view = node.view();
+            let preferred: Vec<NodeId> = view.map.iter().flat_map(preferred_leaders).collect();
+            view.routes == preferred
+        })
+    });
+    let view = cluster.node(0).view();
+    for node in cluster.nodes() {
+        let routes = view.routes.iter();
+        let route_count = routes.filter(|&&route| route == node.id()).count();
+        assert!((85..=86).contains(&route_count), "{route_count}");
+    }
+}
+
+#[test]
+fn writes_continue_after_a_leader_crash_and_the_old_leader_catches_up() {
+    let mut cluster = three_nodes();
+    assert_eq!(cluster.query(0, "SET k 1"), Reply::OK);
+    let victim = cluster.leader_of(range_of_key("k"));
+    let victim_id = cluster.node(victim).id();
+    let others: Vec<usize> = (0..3).filter(|&index| index != victim).collect();
+    cluster.kill(victim);
+    assert_eq!(cluster.query_with_retry(others[0], "SET k 2"), Reply::OK);
+    for &index in &others {
+        assert_eq!(cluster.query(index, "GET k"), bulk("2"));
+    }
+    cluster.wait_until("no route points to the dead node", |cluster| {
+        let view = cluster.node(others[0]).view();
+        view.unreachable.contains(&victim_id) && !view.routes.contains(&victim_id)
+    });
+    let contacts = vec![cluster.node(others[0]).id()];
+    let machine = &mut cluster.machines[victim];
+    machine.storage = machine
+        .storage
+        .restart(trilith_store::storage::faulty::CrashMode::ProcessKilled);
+    cluster.boot(victim, StartMode::Join { contacts });
+    cluster.wait_until("the placement has converged again", |cluster| {
+        cluster.has_converged(3)
+    });
+    assert_eq!(cluster.query(victim, "GET k"), bulk("2"));
+    cluster.wait_until("all nodes are reachable", |cluster| {
+        cluster
+            .nodes()
+            .all(|node| node.view().unreachable.is_empty())
+    });
+}
+
+#[test]
+fn a_node_without_a_replica_forwards_requests() {
+    let cluster = Cluster::new(5, BALANCED);
+    cluster.wait_until("surplus replicas are removed", |cluster| {
+        let replicas: usize = cluster.nodes().map(|node| node.ranges().len()).sum();
+        replicas == 256 * 3 + 5
+    });
+    let mut without_replica = 0;
+    for n in 0..40 {
+        let key = format!("key{n}");
+        for index in 0..5 {
+            without_replica += usize::from(cluster.range(index, range_of_key(&key)).is_none());
+            let (set, get) = (format!("SET {key} {index}"), format!("GET {key}"));
+            assert_eq!(cluster.query(index, &set), Reply::OK);
+            let read = cluster.query((index + 2) % 5, &get);
+            assert_eq!(read, bulk(&index.to_string()), "{key} at {index}");
+        }
+    }
+    assert_eq!(without_replica, 80);
+    let forwards: u64 = cluster.nodes().map(|node| node.stats().forwards).sum();
+    assert!(forwards > 80, "{forwards}");
+    // Replies keep the order of the batch, whichever nodes hold the keys.
+    let sets: Vec<String> = (0..40).map(|n| format!("INCR n{n}")).collect();
+    let lines: Vec<&str> = sets.iter().map(String::as_str).collect();
+    assert_eq!(cluster.run(3, &lines), vec![Reply::Int(1); 40]);
+    let weak = Consistency {
+        weak: true,
+        ..Consistency::default()
+    };
+    cluster.sleep_ms(200);
+    assert_eq!(cluster.run_with(4, &["GET key1"], weak), [bulk("4")]);
+}
+
+#[test]
+fn a_graceful_shutdown_transfers_leadership_first() {
+    let mut cluster = three_nodes();
+    // The bootstrap node still leads all or almost all ranges.
+    cluster.query(0, "SET k 1");
+    let old_leader = cluster.leader_of(range_of_key("k"));
+    let other = (old_leader + 1) % 3;
+    let before = cluster.runtime.monotonic();
+    cluster
+        .runtime
+        .block_on(cluster.node(old_leader).step_down());
+    let elapsed = cluster.runtime.monotonic() - before;
+    assert!(elapsed < Duration::from_millis(900), "{elapsed:?}");
+    let ranges = cluster.node(old_leader).ranges();
+    assert!(ranges.iter().all(|range| range.role != "master"));
+    cluster
+        .runtime
+        .block_on(cluster.node(old_leader).close())
+        .unwrap();
+    assert!(matches!(
+        cluster.query(old_leader, "GET k"),
+        Reply::Error(_)
+    ));
+    let before = cluster.runtime.monotonic();
+    assert_eq!(cluster.query(other, "SET k 2"), Reply::OK);
+    let elapsed = cluster.runtime.monotonic() - before;
+    assert!(elapsed < Duration::from_millis(200), "{elapsed:?}");
+    cluster.kill(old_leader);
+    assert_eq!(cluster.query(other, "GET k"), bulk("2"));
+}
+
+#[test]
+fn a_briefly_paused_leader_keeps_its_leadership() {
+    let cluster = three_nodes();
+    let led_ranges = |index: usize| {
+        let ranges = cluster.node(index).ranges().into_iter();
+        let led_ranges = ranges.filter(|range| range.role == "master");
+        led_ranges
+            .map(|range| (range.range, range.term))
+            .collect::<Vec<_>>()
+    };
+    let before = led_ranges(0);
+    let process = &cluster.machines[0].process;
+    process.pause();
+    cluster.sleep_ms(400);
+    process.resume();
+    cluster.sleep_ms(2_000);
+    let after = led_ranges(0);
+    let retained = before.iter().filter(|range| after.contains(range)).count();
+    // By the end of the pause, the election timeouts of some followers have just expired.
+    assert!(
+        retained > before.len() / 2,
+        "{retained} of {}",
+        before.len()
+    );
+}
+
+#[test]
+fn draining_a_node_removes_all_its_replicas() {
+    let mut cluster = Cluster::new(4, BALANCED);
+    for n in 0..20 {
+        cluster.query(0, &format!("SET key{n} {n}"));
+    }
+    let drained = cluster.node(3).id();
+    cluster.propose(Proposal::Drain(drained));
+    cluster.wait_until("the drained node has no replicas", |cluster| {
+        cluster.node(3).ranges().is_empty()
+    });
+    assert_eq!(cluster.query(3, "GET key7"), bulk("7"));
+    cluster.propose(Proposal::Remove(drained));
+    cluster.kill(3);
+    cluster.wait_until("the node is removed from every cluster map", |cluster| {
+        cluster
+            .nodes()
+            .all(|node| node.view().map.as_ref().unwrap().members.len() == 3)
+    });
+    for n in 0..20 {
+        assert_eq!(
+            cluster.query(n % 3, &format!("GET key{n}")),
+            bulk(&n.to_string())
+        );
+    }
+}
+
+#[test]
+fn a_leader_change_propagates_to_all_nodes_immediately() {
+    let cluster = three_nodes();
+    let leader = cluster.leader_of(9);
+    let other = cluster.node((leader + 1) % 3).id();
+    cluster.node(leader).hand_over(9, Some(other));
+    for _ in 0..200 {
+        if cluster.node((leader + 1) % 3).leads(9) {
+            break;
+        }
+        cluster.sleep_ms(1);
+    }
+    // Shorter than the regular polling interval.
+    cluster.sleep_ms(60);
+    for node in cluster.nodes() {
+        assert_eq!(node.view().routes[9], other);
+        assert!(node.view().has_leader[9]);
+    }
+}
+
+#[test]
+fn the_view_reports_no_leader_until_a_new_one_is_elected() {
+    let mut cluster = three_nodes();
+    assert_eq!(cluster.query(0, "SET k 1"), Reply::OK);
+    let victim = cluster.leader_of(range_of_key("k"));
+    cluster.kill(victim);
+    let other = (victim + 1) % 3;
+    let range = range_of_key("k") as usize;
+    cluster.wait_until("the range is reported as leaderless", |cluster| {
+        !cluster.node(other).view().has_leader[range]
+    });
+    cluster.wait_until("the range has a new leader", |cluster| {
+        cluster.node(other).view().has_leader[range]
+    });
+}
+
+#[test]
+fn writes_continue_during_a_scrub() {
+    let cluster = Cluster::new(3, BALANCED);
+    let range = range_of_key("k");
+    let leader = cluster.leader_of(range);
+    assert_eq!(cluster.query(leader, "SET k 1"), Reply::OK);
+    for node in cluster.nodes() {
+        cluster.runtime.block_on(node.store().db().flush()).unwrap();
+    }
+    for machine in &cluster.machines {
+        let stalled_reads = Plan::new().always(When::kind(OpKind::Read), Fault::Hold);
+        machine.storage.set_plan(stalled_reads);
+        machine.storage.set_cold_reads(true);
+    }
+    cluster.node(leader).parts.shards.input(range, Input::Scrub);
+    cluster.sleep_ms(200);
+    let storage = &cluster.machines[leader].storage;
+    assert!(
+        !storage.held().is_empty(),
+        "the scrub should be waiting for a read"
+    );
+    assert_eq!(cluster.query(leader, "SET k 2"), Reply::OK);
+    assert!(
+        !storage.held().is_empty(),
+        "the scrub should still be waiting"
+    );
+}
+
+#[test]
+fn a_flush_on_every_node_during_an_election_misses_no_range() {
+    let mut cluster = three_nodes();
+    assert_eq!(cluster.query(0, "SET k 1"), Reply::OK);
+    let victim = cluster.leader_of(range_of_key("k"));
+    let others = [(victim + 1) % 3, (victim + 2) % 3];
+    cluster.kill(victim);
+    // Once the dead node is marked unreachable, clients are no longer redirected to it.
+    while cluster.node(others[0]).view().unreachable.is_empty() {
+        cluster.sleep_ms(1);
+    }
+    let range = range_of_key("k");
+    assert!(!cluster.nodes().any(|node| node.leads(range)));
+    for index in others {
+        assert_eq!(cluster.query(index, "FLUSHALL"), Reply::OK);
+    }
+    assert_eq!(cluster.query_with_retry(others[0], "GET k"), Reply::Null);
+}

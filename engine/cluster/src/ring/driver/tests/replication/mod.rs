@@ -1,0 +1,14 @@
+//! Tests of membership, forwarding, failover and catch-up.
+
+mod backup;
+mod catch_up;
+mod cluster;
+pub(crate) mod cluster_map;
+mod failures;
+mod forwarding;
+mod joins;
+mod large_values;
+mod readiness;
+mod restarts;
+mod standalone;
+mod tampering;

@@ -1,0 +1,7 @@
+//! Tests of disk space, memory budgets and bulk loading.
+
+mod bulk_load;
+mod full_disk;
+mod memory;
+mod reclaim;
+mod reserve;

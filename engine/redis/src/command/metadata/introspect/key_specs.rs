@@ -1,0 +1,98 @@
+//! The key specifications in COMMAND INFO, in Redis 7's format: `begin_search` and `find_keys`.
+
+use super::{count, map, set_reply};
+use crate::command::metadata::key_positions::{KeyPositions, MovableKeys};
+use crate::command::{KeyAccess, Reply};
+
+/// Returns one specification for the first key, and more for the other keys if they are movable or have different flags.
+pub(super) fn all(
+    keys: KeyPositions,
+    movable: Option<MovableKeys>,
+    uses: &[KeyAccess],
+) -> Vec<Reply> {
+    let (Some(first), Some(others)) = (uses.first(), uses.last()) else {
+        return Vec::new();
+    };
+    let spec_from = |position: usize, key_use| {
+        // `lastkey` is relative to the first key, unless it is negative and counts from the end.
+        let last = match keys.last {
+            last if last < 0 => last,
+            last => last - position.cast_signed(),
+        };
+        key_spec(key_use, index(position), range(last, keys.step, 0))
+    };
+    let mut specs = match keys.first {
+        0 => Vec::new(),
+        position if first == others || movable.is_some() => vec![spec_from(position, first)],
+        position => vec![
+            key_spec(first, index(position), range(0, keys.step, 0)),
+            spec_from(position + 1, others),
+        ],
+    };
+    match movable {
+        None => {}
+        Some(movable @ (MovableKeys::Counted(position) | MovableKeys::CountedPairs(position))) => {
+            specs.push(key_spec(others, index(position), counted(movable.step())))
+        }
+        Some(MovableKeys::Streams(start)) => {
+            specs.push(key_spec(others, keyword("STREAMS", start), range(-1, 1, 2)))
+        }
+        Some(MovableKeys::GeoStore(start)) => {
+            let after = |name| key_spec(others, keyword(name, start), range(0, 1, 0));
+            specs.extend(["STORE", "STOREDIST"].map(after));
+        }
+        Some(MovableKeys::Sort) => {
+            let unknown = || method("unknown", []);
+            specs.extend(
+                uses.iter()
+                    .map(|key_use| key_spec(key_use, unknown(), unknown())),
+            );
+        }
+    }
+    specs
+}
+
+fn key_spec(key_use: &KeyAccess, begin_search: Reply, find_keys: Reply) -> Reply {
+    map([
+        ("flags", set_reply(key_use.flags.iter().copied())),
+        ("begin_search", begin_search),
+        ("find_keys", find_keys),
+    ])
+}
+
+fn method<const N: usize>(name: &'static str, parameters: [(&'static str, Reply); N]) -> Reply {
+    map([("type", Reply::fixed(name)), ("spec", map(parameters))])
+}
+
+fn index(position: usize) -> Reply {
+    method("index", [("index", count(position))])
+}
+
+fn keyword(name: &'static str, start: usize) -> Reply {
+    method(
+        "keyword",
+        [("keyword", Reply::fixed(name)), ("startfrom", count(start))],
+    )
+}
+
+fn range(last: isize, step: usize, limit: usize) -> Reply {
+    method(
+        "range",
+        [
+            ("lastkey", Reply::Int(last as i64)),
+            ("keystep", count(step)),
+            ("limit", count(limit)),
+        ],
+    )
+}
+
+fn counted(step: usize) -> Reply {
+    method(
+        "keynum",
+        [
+            ("keynumidx", count(0)),
+            ("firstkey", count(1)),
+            ("keystep", count(step)),
+        ],
+    )
+}

@@ -1,0 +1,241 @@
+//! BITOP: bitwise operations on strings.
+
+use bytes::Bytes;
+use trilith_store::abort::Abort;
+use trilith_store::sorted::sort_cold;
+
+use super::length_reply;
+use crate::collection::{ByteString, Chunks, Collection, Page, PagedChunks, Type};
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements::HANDLE_BYTES;
+use crate::command::state::{Computed, Stop};
+use crate::command::{Reply, State, Value};
+use trilith_store::Result;
+
+/// A BITOP operation. Each variant states when a bit of the result is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BitOperation {
+    /// AND: set in all sources.
+    And,
+    /// OR: set in any source.
+    Or,
+    /// XOR: set in an odd number of sources.
+    Xor,
+    /// NOT: clear in the single source.
+    Not,
+    /// DIFF: set in the first source and in no other.
+    OnlyFirst,
+    /// DIFF1: set in some other source but not in the first.
+    OnlyOthers,
+    /// ANDOR: set in the first source and in some other.
+    FirstAndOther,
+    /// ONE: set in exactly one source.
+    One,
+}
+
+impl BitOperation {
+    /// The operation's keyword in BITOP.
+    fn name(self) -> &'static str {
+        match self {
+            Self::And => "AND",
+            Self::Or => "OR",
+            Self::Xor => "XOR",
+            Self::Not => "NOT",
+            Self::OnlyFirst => "DIFF",
+            Self::OnlyOthers => "DIFF1",
+            Self::FirstAndOther => "ANDOR",
+            Self::One => "ONE",
+        }
+    }
+
+    fn from_name(arg: &[u8]) -> Option<Self> {
+        use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
+        [And, Or, Xor, Not, OnlyFirst, OnlyOthers, FirstAndOther, One]
+            .into_iter()
+            .find(|operation| is_keyword(arg, operation.name()))
+    }
+
+    /// Whether the operation combines the first source with the union of the others.
+    fn distinguishes_first(self) -> bool {
+        matches!(
+            self,
+            Self::OnlyFirst | Self::OnlyOthers | Self::FirstAndOther
+        )
+    }
+
+    /// Removes the duplicates from `keys` that do not affect the result.
+    fn dedup_sources(self, keys: &[Bytes]) -> Vec<Bytes> {
+        let (first, others) = keys.split_at(self.distinguishes_first().into());
+        let mut keys = others.to_vec();
+        sort_cold(&mut keys, Ord::cmp);
+        let needed = |count: usize| match self {
+            // A pair cancels out, but still counts for the length.
+            Self::Xor => 2 - count % 2,
+            Self::One => count.min(2),
+            _ => 1,
+        };
+        let runs = keys.chunk_by(|a, b| a == b);
+        let others = runs.flat_map(|run| &run[..needed(run.len())]);
+        first.iter().chain(others).cloned().collect()
+    }
+}
+
+/// Parses the operation and the keys: the destination, followed by the sources.
+pub(crate) fn parse_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes>), Reply> {
+    let operation = BitOperation::from_name(args.take_ref()).ok_or(Reply::SYNTAX)?;
+    let keys = args.rest();
+    if operation == BitOperation::Not && keys.len() != 2 {
+        return Err(Reply::error(
+            "ERR BITOP NOT must be called with a single source key.",
+        ));
+    }
+    if operation.distinguishes_first() && keys.len() < 3 {
+        let name = operation.name();
+        let text = format!("ERR BITOP {name} must be called with at least two source keys.");
+        return Err(Reply::Error(text.into()));
+    }
+    Ok((operation, keys))
+}
+
+/// Whether the operation was added in semantics 4.
+pub(crate) fn has_newer_operation(args: &mut Args<'_>) -> bool {
+    use BitOperation::{And, Not, Or, Xor};
+    !matches!(
+        BitOperation::from_name(args.take_ref()),
+        Some(And | Or | Xor | Not)
+    )
+}
+
+pub(crate) fn bitop(
+    (operation, keys): (BitOperation, Vec<Bytes>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let Some((to, from)) = keys.split_first() else {
+        return Ok(Reply::SYNTAX);
+    };
+    state.reserve(from.len() * HANDLE_BYTES)?;
+    let from = &operation.dedup_sources(from);
+    let strings = from
+        .iter()
+        .map(|key| Ok(state.open_string(key)?.into_inner()));
+    let strings = strings.collect::<Result<Vec<_>, Stop>>()?;
+    let len = strings.iter().map(ByteString::size).max().unwrap_or(0);
+    // Combining bytes is several times as fast as combining collection elements.
+    let work = strings.iter().map(ByteString::len).sum::<u64>() / 4;
+    if len == 0 {
+        state.delete(to)?;
+    } else if let Some(sources) = state.large_sources(work, from)? {
+        let mut offset = 0;
+        let pages = move |chunks: &dyn Chunks| {
+            let part = combine(
+                operation,
+                &strings,
+                chunks,
+                offset..len.min(offset + strings[0].extent_bytes()),
+            )?;
+            offset += part.len();
+            Ok((!part.is_empty()).then(|| Page::Bytes(part.into())))
+        };
+        let computed = Computed {
+            kind: Type::String,
+            parameters: operation as u8,
+            pages,
+            merge: None,
+        };
+        state.store_computed(to, 0, sources, computed)?;
+    } else {
+        state.put(
+            to,
+            Value::string(combine(operation, &strings, state, 0..len)?, 0),
+        )?;
+    }
+    Ok(length_reply(len))
+}
+
+/// Computes the bytes of the result in `range`.
+fn combine(
+    operation: BitOperation,
+    strings: &[ByteString],
+    chunks: &dyn Chunks,
+    range: std::ops::Range<usize>,
+) -> Result<Vec<u8>, Abort> {
+    use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
+    let repeated_len = if operation == One { range.len() } else { 0 };
+    chunks.charge((range.len() + repeated_len) as u64)?;
+    let mut result = vec![
+        if matches!(operation, And | Not) {
+            0xff
+        } else {
+            0
+        };
+        range.len()
+    ];
+    // For ONE, the bits that are set in several values.
+    let mut repeated = vec![0; repeated_len];
+    // Iterate in reverse, so that the first source is combined with the union of the others.
+    for (index, string) in strings.iter().enumerate().rev() {
+        let value = string.read(&PagedChunks(chunks), range.clone())?;
+        let is_union = index > 0 && operation.distinguishes_first();
+        let operation = if is_union { Or } else { operation };
+        let pairs = result.iter_mut().zip(&value[..]);
+        match operation {
+            And | FirstAndOther => pairs.for_each(|(byte, new)| *byte &= new),
+            Or => pairs.for_each(|(byte, new)| *byte |= new),
+            Xor | Not => pairs.for_each(|(byte, new)| *byte ^= new),
+            OnlyFirst => pairs.for_each(|(byte, new)| *byte = new & !*byte),
+            OnlyOthers => pairs.for_each(|(byte, new)| *byte &= !new),
+            One => pairs
+                .zip(&mut repeated)
+                .for_each(|((byte, new), repeated): (_, &mut u8)| {
+                    *repeated |= *byte & new;
+                    *byte = (*byte | new) & !*repeated;
+                }),
+        }
+        // A shorter value is padded with zeros.
+        if matches!(operation, And | FirstAndOther | OnlyFirst) {
+            result[value.len()..].fill(0);
+        }
+    }
+    Ok(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::command::testing::Store;
+
+    #[test]
+    fn a_key_may_be_repeated() {
+        let mut store = Store::at(1_000_000);
+        store.run("MSET a abc b ab");
+        for (arguments, expected) in [
+            ("AND to a b a a", "$ab\0"),
+            ("XOR to a b a a a", "$ab\0"),
+            ("XOR to a b a b a", "$abc"),
+        ] {
+            assert_eq!(store.run(&format!("BITOP {arguments}")), ":3");
+            assert_eq!(store.run("GET to"), expected, "{arguments}");
+        }
+    }
+
+    #[test]
+    fn values_are_combined_and_shorter_ones_are_padded_with_zeros() {
+        let mut store = Store::at(1_000_000);
+        store.run("MSET a abc b ab c ABC");
+        assert_eq!(store.run("BITOP AND to a b"), ":3");
+        assert_eq!(store.run("GET to"), "$ab\0");
+        assert_eq!(store.run("BITOP or to c b"), ":3");
+        assert_eq!(store.run("GET to"), "$abC");
+        assert_eq!(store.run("BITOP XOR to a c"), ":3");
+        assert_eq!(store.run("GET to"), "$   ");
+        assert_eq!(store.run("BITOP NOT to a"), ":3");
+        assert_eq!(store.run("BITOP NOT to to"), ":3");
+        assert_eq!(store.run("GET to"), "$abc");
+        assert_eq!(store.run("BITOP OR to none nothing"), ":0");
+        assert_eq!(store.run("EXISTS to"), ":0");
+        assert_eq!(store.run("BITOP NAND to a b"), "-ERR syntax error");
+        assert_eq!(
+            store.run("BITOP NOT to a b"),
+            "-ERR BITOP NOT must be called with a single source key."
+        );
+    }
+}

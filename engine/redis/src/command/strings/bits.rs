@@ -1,0 +1,334 @@
+//! Bitmap commands. Bit 0 is the most significant bit of the first byte.
+
+use bytes::Bytes;
+use trilith_store::abort::Abort;
+
+use super::substring::{is_reversed, resolve_range};
+use crate::collection::{ByteString, Chunks, Collection};
+use crate::command::number::parse_integer;
+use crate::command::parse::args::Args;
+use crate::command::state::Stop;
+use crate::command::{Reply, State};
+use trilith_store::Result;
+use trilith_store::record::MAX_VALUE_BYTES;
+
+/// An inclusive range of bytes or bits in a string. Negative positions count from the end.
+#[derive(Clone, Copy)]
+pub(crate) struct BitRange {
+    /// The first position.
+    start: i64,
+    /// The last position; `None` for the value's end.
+    end: Option<i64>,
+    /// Whether positions count bits, not bytes.
+    in_bits: bool,
+}
+
+impl BitRange {
+    const ALL: Self = Self {
+        start: 0,
+        end: None,
+        in_bits: false,
+    };
+
+    /// Resolves the range to its first and last bit offsets in a string of `bytes` bytes.
+    fn resolve(self, bytes: usize) -> Option<(u64, u64)> {
+        let unit = if self.in_bits { 1 } else { 8 };
+        let len = 8 * bytes as u64 / unit;
+        let (first, last) = resolve_range(self.start, self.end.unwrap_or(-1), len)?;
+        Some((first * unit, last * unit + unit - 1))
+    }
+}
+
+const BAD_OFFSET: Reply = Reply::error("ERR bit offset is not an integer or out of range");
+
+/// Parses a bit offset. If `width` is given, `#3` means the fourth field of that width.
+pub(crate) fn parse_offset(arg: &[u8], width: Option<u8>) -> Result<u64, Reply> {
+    let (text, unit) = match (arg, width) {
+        ([b'#', rest @ ..], Some(width)) => (rest, width),
+        _ => (arg, 1),
+    };
+    let offset = parse_integer(text).and_then(|offset| offset.checked_mul(i64::from(unit)));
+    let last = |offset: u64| offset + u64::from(width.unwrap_or(1)) - 1;
+    let offset = offset.and_then(|offset| u64::try_from(offset).ok());
+    offset
+        .filter(|&offset| last(offset) / 8 < MAX_VALUE_BYTES as u64)
+        .ok_or(BAD_OFFSET)
+}
+
+/// Parses the key and the bit offset.
+pub(crate) fn parse_getbit(args: &mut Args<'_>) -> Result<(Bytes, u64), Reply> {
+    Ok((args.take(), parse_offset(&args.take(), None)?))
+}
+
+/// Parses the key, the bit offset and the new bit value.
+pub(crate) fn parse_setbit(args: &mut Args<'_>) -> Result<(Bytes, u64, bool), Reply> {
+    let key = args.take();
+    let offset = parse_offset(&args.take(), None)?;
+    let is_set = match parse_integer(&args.take()) {
+        Some(0) => false,
+        Some(1) => true,
+        _ => return Err(Reply::error("ERR bit is not an integer or out of range")),
+    };
+    Ok((key, offset, is_set))
+}
+
+/// Parses the optional BYTE or BIT argument. Returns true for BIT.
+fn parse_unit(args: &mut Args<'_>) -> Result<bool, Reply> {
+    let in_bits = match args.next() {
+        None => false,
+        Some(arg) if arg.eq_ignore_ascii_case(b"byte") => false,
+        Some(arg) if arg.eq_ignore_ascii_case(b"bit") => true,
+        Some(_) => return Err(Reply::SYNTAX),
+    };
+    args.end()?;
+    Ok(in_bits)
+}
+
+/// Parses the key and the optional range.
+pub(crate) fn parse_bitcount(args: &mut Args<'_>) -> Result<(Bytes, Option<BitRange>), Reply> {
+    let key = args.take();
+    let range = match args.len() {
+        0 => None,
+        1 | 4.. => return Err(Reply::SYNTAX),
+        _ => Some(BitRange {
+            start: args.integer()?,
+            end: Some(args.integer()?),
+            in_bits: parse_unit(args)?,
+        }),
+    };
+    Ok((key, range))
+}
+
+/// Parses the key, the bit value to search for, and the optional range.
+pub(crate) fn parse_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<BitRange>), Reply> {
+    let key = args.take();
+    let is_set = match args.integer()? {
+        0 => false,
+        1 => true,
+        _ => return Err(Reply::error("ERR The bit argument must be 1 or 0.")),
+    };
+    let range = match args.len() {
+        0 => None,
+        4.. => return Err(Reply::SYNTAX),
+        _ => {
+            // Redis checks the unit before the end.
+            let (start, end, in_bits) = (args.integer()?, args.next_ref(), parse_unit(args)?);
+            let end = end
+                .map(|end| parse_integer(end).ok_or(Reply::NOT_AN_INTEGER))
+                .transpose()?;
+            Some(BitRange {
+                start,
+                end,
+                in_bits,
+            })
+        }
+    };
+    Ok((key, is_set, range))
+}
+
+pub(crate) fn getbit((key, offset): (Bytes, u64), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let string = state.open_string(&key)?;
+    let is_set = byte_containing(&string, state, offset)?.unwrap_or(0) & mask(offset) != 0;
+    Ok(Reply::Int(is_set.into()))
+}
+
+pub(crate) fn bitcount(
+    (key, range): (Bytes, Option<BitRange>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let string = state.open_string(&key)?;
+    Ok(integer_reply(count(
+        &string,
+        state,
+        range.unwrap_or(BitRange::ALL),
+    )?))
+}
+
+pub(crate) fn bitpos(
+    (key, is_set, range): (Bytes, bool, Option<BitRange>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    const NOT_FOUND: Reply = Reply::Int(-1);
+    let string = state.open_string(&key)?;
+    Ok(match string.exists() {
+        true => find(&string, state, is_set, range.unwrap_or(BitRange::ALL))?
+            .map_or(NOT_FOUND, integer_reply),
+        // A missing key counts as an infinite string of zeros.
+        false if is_set => NOT_FOUND,
+        false => integer_reply(0),
+    })
+}
+
+fn integer_reply(number: u64) -> Reply {
+    Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
+}
+
+/// The byte that contains the bit at `offset`, or `None` beyond the end of the string.
+fn byte_containing(
+    string: &ByteString,
+    chunks: &dyn Chunks,
+    offset: u64,
+) -> Result<Option<u8>, Abort> {
+    Ok(string
+        .read(chunks, byte_range(offset, offset))?
+        .first()
+        .copied())
+}
+
+/// The byte range that contains the bits from `first` to `last`.
+fn byte_range(first: u64, last: u64) -> std::ops::Range<usize> {
+    (first / 8) as usize..(last / 8) as usize + 1
+}
+
+fn mask(offset: u64) -> u8 {
+    0x80 >> (offset % 8)
+}
+
+pub(crate) fn setbit(
+    (key, offset, is_set): (Bytes, u64, bool),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let mut string = state.open_string(&key)?;
+    let old = byte_containing(&string, state, offset)?;
+    let was_set = old.unwrap_or(0) & mask(offset) != 0;
+    let new = old.unwrap_or(0) ^ if was_set == is_set { 0 } else { mask(offset) };
+    if old != Some(new) {
+        string.write(state, (offset / 8) as usize, &[new])?;
+        let (mut digits, bit) = (itoa::Buffer::new(), if is_set { b"1" } else { b"0" });
+        let args = [b"SETBIT", &key[..], digits.format(offset).as_bytes(), bit];
+        state.save_string(&key, string, &args)?;
+    }
+    Ok(Reply::Int(was_set.into()))
+}
+
+fn count(string: &ByteString, chunks: &dyn Chunks, range: BitRange) -> Result<u64, Abort> {
+    let ones = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .map(|byte| u64::from(byte.count_ones()))
+            .sum::<u64>()
+    };
+    let is_empty = is_reversed(range.start, range.end.unwrap_or(-1));
+    let Some((first, last)) = range.resolve(string.size()).filter(|_| !is_empty) else {
+        return Ok(0);
+    };
+    let mut total = 0;
+    string.search(chunks, byte_range(first, last), |_, bytes| {
+        total += ones(bytes);
+        None::<()>
+    })?;
+    // Subtract the bits before `first` and after `last`.
+    let before = byte_containing(string, chunks, first)?.unwrap_or(0) & !(0xff_u8 >> (first % 8));
+    let after = byte_containing(string, chunks, last)?.unwrap_or(0) & !(0xff_u8 << (7 - last % 8));
+    Ok(total - ones(&[before, after]))
+}
+
+fn find(
+    string: &ByteString,
+    chunks: &dyn Chunks,
+    is_set: bool,
+    range: BitRange,
+) -> Result<Option<u64>, Abort> {
+    let Some((first, last)) = range.resolve(string.size()) else {
+        return Ok(None);
+    };
+    let skipped = if is_set { 0 } else { 0xff };
+    let found = string.search(chunks, byte_range(first, last), |offset, bytes| {
+        let mut candidates = (offset as u64..)
+            .zip(bytes)
+            .filter(|(_, byte)| **byte != skipped);
+        candidates.find_map(|(at, byte)| {
+            (first.max(8 * at)..=last.min(8 * at + 7))
+                .find(|&bit| (byte & mask(bit) != 0) == is_set)
+        })
+    })?;
+    // If the range has no explicit end, the string counts as padded with zeros.
+    Ok(found.or((!is_set && range.end.is_none()).then_some(8 * string.len())))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::command::testing::Store;
+
+    #[test]
+    fn getbit_returns_what_setbit_wrote() {
+        let mut store = Store::at(1_000_000);
+        assert_eq!(store.run("SETBIT k 1 1"), ":0");
+        assert_eq!(store.run("SETBIT k 1 1"), ":1");
+        assert_eq!(store.run("GET k"), "$@");
+        assert_eq!(store.run("GETBIT k 1"), ":1");
+        assert_eq!(store.run("GETBIT k 4294967295"), ":0");
+        assert_eq!(store.run("SETBIT k 23 0"), ":0");
+        assert_eq!(store.run("STRLEN k"), ":3");
+        for command in ["SETBIT k 4294967296 1", "GETBIT k -1", "GETBIT k #1"] {
+            assert_eq!(
+                store.run(command),
+                "-ERR bit offset is not an integer or out of range"
+            );
+        }
+        assert_eq!(
+            store.run("SETBIT k 1 2"),
+            "-ERR bit is not an integer or out of range"
+        );
+    }
+
+    #[test]
+    fn bitcount_supports_byte_and_bit_ranges() {
+        let mut store = Store::at(1_000_000);
+        store.run("SET k foobar");
+        for (range, count) in [
+            ("", 26),
+            ("0 0", 4),
+            ("1 1", 6),
+            ("1 1 BYTE", 6),
+            ("5 30 BIT", 17),
+            ("-2 -1", 7),
+            ("-1 -2", 0),
+            ("9 12", 0),
+        ] {
+            assert_eq!(
+                store.run(&format!("BITCOUNT k {range}")),
+                format!(":{count}"),
+                "{range}"
+            );
+        }
+        assert_eq!(store.run("BITCOUNT none"), ":0");
+        assert_eq!(store.run("BITCOUNT k 1"), "-ERR syntax error");
+        assert_eq!(store.run("BITCOUNT k 1 2 WORD"), "-ERR syntax error");
+    }
+
+    #[test]
+    fn bitpos_finds_the_first_set_or_clear_bit() {
+        let mut store = Store::at(1_000_000);
+        store.run("SETBIT k 12 1");
+        store.run("SETBIT k 17 1");
+        for (args, at) in [
+            ("1", 12),
+            ("0", 0),
+            ("1 2", 17),
+            ("1 0 0", -1),
+            ("1 13 -1 BIT", 17),
+            ("0 12 12 BIT", -1),
+            ("0 12 13 BIT", 13),
+            ("1 7", -1),
+        ] {
+            assert_eq!(
+                store.run(&format!("BITPOS k {args}")),
+                format!(":{at}"),
+                "{args}"
+            );
+        }
+        assert_eq!(store.run("BITPOS none 0"), ":0");
+        assert_eq!(store.run("BITPOS none 1"), ":-1");
+        assert_eq!(store.run("SETRANGE f 0 a"), ":1");
+        for offset in 0..8 {
+            store.run(&format!("SETBIT f {offset} 1"));
+        }
+        assert_eq!(store.run("BITPOS f 0"), ":8");
+        assert_eq!(store.run("BITPOS f 0 0 -1"), ":-1");
+        assert_eq!(
+            store.run("BITPOS f 2"),
+            "-ERR The bit argument must be 1 or 0."
+        );
+    }
+}

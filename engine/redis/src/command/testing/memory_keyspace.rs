@@ -1,0 +1,115 @@
+//! An in-memory keyspace that runs commands without a store. Tests use it as a reference model.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::Mode;
+use crate::collection::{Limits, Type};
+use crate::command::entry::payload::{Bounds, Quota};
+use crate::command::keyspace::{InternalKeyKind, internal_key_kind, span_of, split_key};
+use crate::command::{Command, Reply, Scope, State, Value, apply};
+use trilith_store::abort::Abort;
+use trilith_store::db::Meta;
+use trilith_store::ranges::{Changes, Counts, Records, WriteOp};
+
+/// A keyspace in a `BTreeMap`. Expired keys and the chunks of removed collections are never swept.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryKeyspace {
+    pub(crate) records: BTreeMap<Bytes, (Bytes, Meta)>,
+    /// The size limits of packed collections and chunks.
+    pub limits: Limits,
+    /// The number of commands run so far, which seeds the next one.
+    runs: u64,
+}
+
+impl MemoryKeyspace {
+    /// Runs a command at `now_ms`, in milliseconds since the Unix epoch.
+    pub fn run(&mut self, command: &Command, now_ms: u64) -> Reply {
+        self.run_with_quota(command, now_ms, Quota::Memory(u64::MAX))
+            .0
+    }
+
+    /// Like [`Self::run`], with a quota. Also returns the command's changes.
+    pub(crate) fn run_with_quota(
+        &mut self,
+        command: &Command,
+        now_ms: u64,
+        quota: Quota,
+    ) -> (Reply, Changes) {
+        self.runs += 1;
+        let scope = Scope {
+            bounds: Bounds {
+                limits: self.limits,
+                ..Bounds::with_quota(quota)
+            },
+            has_journal: true,
+            ..Scope::at(Mode::Cluster, now_ms, self.runs)
+        };
+        let mut changes = Changes::default();
+        let reply = apply(command, &mut State::new(self, &mut changes, scope));
+        self.commit(&changes);
+        let reply = reply.unwrap_or_else(|abort| Reply::Error(format!("ERR {abort:?}").into()));
+        (reply, changes)
+    }
+
+    pub(crate) fn commit(&mut self, changes: &Changes) {
+        for (key, action) in changes.writes() {
+            match action {
+                WriteOp::Put(value, meta) => {
+                    self.records
+                        .insert(Bytes::copy_from_slice(key), (value.clone(), *meta));
+                }
+                WriteOp::Delete => drop(self.records.remove(key)),
+                WriteOp::DeleteRange(end) => {
+                    self.records.retain(|other, _| other < key || other >= end)
+                }
+            }
+        }
+    }
+
+    /// All keys by database and name, including expired ones, each with its record or its whole string.
+    pub fn keys(&self) -> BTreeMap<(u8, Bytes), Value> {
+        let keys = self
+            .records
+            .iter()
+            .filter_map(|(record_key, (bytes, meta))| {
+                let (database, key) = split_key(record_key)?;
+                let mut value = Value::from_stored(bytes.clone(), *meta).ok()?;
+                if value.kind == Type::String {
+                    let mut changes = Changes::default();
+                    let state = State::new(self, &mut changes, Scope::at(Mode::Cluster, 0, 0));
+                    value = state
+                        .assemble(Mode::Cluster.namespace_of(database, key), value)
+                        .ok()?;
+                }
+                Some(((database, record_key.slice_ref(key)), value))
+            });
+        keys.collect()
+    }
+}
+
+impl Records for MemoryKeyspace {
+    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
+        Ok(self.records.get(key).cloned())
+    }
+
+    fn counts(&self, range: u32) -> Result<Counts, Abort> {
+        let start = span_of(range).start;
+        let record_keys = self
+            .records
+            .range(start.clone()..)
+            .map(|(record_key, _)| record_key);
+        let record_keys = record_keys.take_while(|record_key| record_key.starts_with(&start));
+        let count = |kind| {
+            record_keys
+                .clone()
+                .filter(|record_key| internal_key_kind(record_key) == Some(kind))
+                .count() as i64
+        };
+        Ok(Counts {
+            keys: count(InternalKeyKind::Key),
+            with_deadline: count(InternalKeyKind::Deadline),
+        })
+    }
+}

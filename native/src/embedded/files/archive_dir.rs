@@ -1,0 +1,192 @@
+//! A `Storage` for the archive files in an arbitrary directory, without a lock or the layout of a data directory.
+//!
+//! The files that it reads may belong to a running node, to Redis, or to a copy of either. It writes only to directories
+//! that no other process uses yet.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use trilith::{
+    Contents, Durability, Error, ErrorKind, MaybeSend, Object, Reader, Result, Storage, Writer,
+};
+
+use crate::embedded::files::durable::rename_durably;
+use crate::embedded::files::failure;
+use crate::embedded::sys;
+
+/// A plain directory of AOF and RDB files, as a `Storage`.
+#[derive(Clone, Debug)]
+pub struct ArchiveDir {
+    root: PathBuf,
+}
+
+impl ArchiveDir {
+    /// Wraps the directory `root`, which must exist.
+    pub fn new(root: impl Into<PathBuf>) -> Self {
+        Self { root: root.into() }
+    }
+
+    fn path_of(&self, object: &Object) -> Result<PathBuf> {
+        object.check_name()?;
+        match object {
+            Object::Archive(name) => Ok(self.root.join(&**name)),
+            _ => Err(invalid(
+                "resolving the path",
+                "an archive directory holds only AOF and RDB files",
+            )),
+        }
+    }
+}
+
+fn invalid(context: &'static str, detail: &str) -> Error {
+    Error::new(ErrorKind::Invalid, context, detail)
+}
+
+impl Storage for ArchiveDir {
+    type Writer = ArchiveDirWriter;
+    type Reader = ArchiveDirReader;
+    type Place = PathBuf;
+
+    async fn load(&self) -> Result<Contents> {
+        Err(invalid(
+            "loading",
+            "an archive directory is not a data directory",
+        ))
+    }
+
+    async fn commit(&self, _meta: Bytes) -> Result<()> {
+        Err(invalid(
+            "committing",
+            "an archive directory is not a data directory",
+        ))
+    }
+
+    async fn create(&self, object: Object) -> Result<ArchiveDirWriter> {
+        let path = self.path_of(&object)?;
+        let file = File::create(&path);
+        let file = file.map_err(|error| failure("creating the file", &error).on(object.clone()))?;
+        Ok(ArchiveDirWriter {
+            file: Arc::new(file),
+            object,
+            len: 0,
+        })
+    }
+
+    async fn resume(&self, object: Object, cut_at: u64) -> Result<ArchiveDirWriter> {
+        let path = self.path_of(&object)?;
+        let fail = |error: io::Error| failure("truncating the file", &error).on(object.clone());
+        let file = File::options().write(true).open(&path).map_err(fail)?;
+        file.set_len(cut_at).map_err(fail)?;
+        file.sync_all().map_err(fail)?;
+        Ok(ArchiveDirWriter {
+            file: Arc::new(file),
+            object,
+            len: cut_at,
+        })
+    }
+
+    async fn open(&self, object: Object) -> Result<ArchiveDirReader> {
+        let path = self.path_of(&object)?;
+        let fail = |error: io::Error| failure("opening the file", &error).on(object.clone());
+        let file = sys::open(&path, false).map_err(fail)?;
+        let len = file.metadata().map_err(fail)?.len();
+        Ok(ArchiveDirReader(Arc::new((file, object, len))))
+    }
+
+    async fn replace(&self, from: Object, to: Object) -> Result<()> {
+        let (old, new) = (self.path_of(&from)?, self.path_of(&to)?);
+        let fail = |error: io::Error| failure("renaming the file", &error).on(from.clone());
+        rename_durably(&old, &new).map_err(fail)
+    }
+
+    async fn remove(&self, objects: Vec<Object>) -> Result<()> {
+        for object in objects {
+            match fs::remove_file(self.path_of(&object)?) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(failure("removing the file", &error).on(object));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn checkpoint(
+        &self,
+        _to: PathBuf,
+        _objects: Vec<(Object, u64)>,
+        _meta: Bytes,
+    ) -> Result<()> {
+        Err(invalid(
+            "creating a checkpoint",
+            "an archive directory is not a data directory",
+        ))
+    }
+
+    async fn room(&self) -> Result<Option<u64>> {
+        sys::free_bytes(&self.root).map_err(|error| failure("checking free disk space", &error))
+    }
+}
+
+/// An unbuffered writer for a file in an [`ArchiveDir`].
+#[derive(Debug)]
+pub struct ArchiveDirWriter {
+    file: Arc<File>,
+    object: Object,
+    len: u64,
+}
+
+impl Writer for ArchiveDirWriter {
+    fn append(&mut self, bytes: &[u8]) -> Result<u64> {
+        sys::write_all_at(&self.file, bytes, self.len).map_err(|error| {
+            failure("writing", &error)
+                .on(self.object.clone())
+                .at(self.len)
+        })?;
+        self.len += bytes.len() as u64;
+        Ok(self.len)
+    }
+
+    fn settle(
+        &self,
+        _upto: u64,
+        durability: Durability,
+    ) -> impl Future<Output = Result<()>> + MaybeSend + use<> {
+        let synced = match durability {
+            Durability::Written => Ok(()),
+            Durability::Synced => self.file.sync_all(),
+        };
+        let object = self.object.clone();
+        std::future::ready(synced.map_err(|error| failure("syncing", &error).on(object)))
+    }
+}
+
+/// A blocking reader for a file in an [`ArchiveDir`].
+#[derive(Clone, Debug)]
+pub struct ArchiveDirReader(Arc<(File, Object, u64)>);
+
+impl ArchiveDirReader {
+    fn read(&self, offset: u64, len: u32) -> Result<Bytes> {
+        let (file, object, _) = &*self.0;
+        sys::read_exact_at(file, offset, len as usize)
+            .map(Bytes::from)
+            .map_err(|error| failure("reading", &error).on(object.clone()).at(offset))
+    }
+}
+
+impl Reader for ArchiveDirReader {
+    fn len(&self) -> u64 {
+        self.0.2
+    }
+
+    fn read_now(&self, offset: u64, len: u32) -> Option<Result<Bytes>> {
+        Some(self.read(offset, len))
+    }
+
+    async fn read_at(&self, offset: u64, len: u32) -> Result<Bytes> {
+        self.read(offset, len)
+    }
+}

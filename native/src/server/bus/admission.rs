@@ -1,0 +1,111 @@
+//! Admission, the last stage of connection setup: each side verifies the other's data directory (ring rule 18).
+//!
+//! It precedes all other traffic, so a copy of a member can neither displace the member's connection nor change its
+//! address. Each side sends a frame with its claim, and then one with its verdict.
+
+use std::fmt;
+
+use bytes::BytesMut;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use trilith_cluster::ring::NodeId;
+use trilith_cluster::ring::lineage::{Claim, Verdict};
+
+use super::frame::{FrameDecoder, FrameEncoder, FrameKind, HEADER_BYTES};
+use super::handshake::Session;
+use super::rejection::{LinkError, Rejection};
+use crate::server::net::stream::Stream;
+
+/// Enough for a claim, which lists a few dozen process starts, or for a verdict, which contains an address.
+const MAX_PAYLOAD_BYTES: usize = 4096;
+
+/// Decides which peers to admit. The methods delegate to the driver.
+pub trait Gatekeeper: fmt::Debug + Send + Sync {
+    /// Returns the claim about its data directory that this node presents to peers.
+    fn claim(&self) -> Claim;
+    /// Verifies the claim of a peer that announces `address`.
+    fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict;
+    /// Acts on an admitted peer's verdict about this node.
+    fn on_verdict(&self, witness: NodeId, verdict: Verdict);
+}
+
+/// Exchanges claims and verdicts after the handshake.
+///
+/// # Errors
+/// Either side rejects the other, or has not decided yet.
+pub(super) async fn exchange(
+    stream: &mut Stream,
+    session: &Session,
+    gatekeeper: &dyn Gatekeeper,
+) -> Result<(), LinkError> {
+    // Sequence numbers restart at 0 after admission. Later frames have other kinds, so these cannot be replayed as them.
+    let mut channel = Channel {
+        stream,
+        encoder: FrameEncoder::new(session.send_integrity.clone()),
+        decoder: FrameDecoder::new(session.receive_integrity.clone()),
+    };
+    let claim = channel.exchange(&gatekeeper.claim()).await?;
+    let local_verdict = gatekeeper.verify_peer(session.node, &session.address, &claim);
+    let remote_verdict = channel.exchange(&local_verdict).await?;
+    let node = format_args!("{:016x} at {}", session.node, session.address);
+    let detail = match (local_verdict, remote_verdict) {
+        (Verdict::Admitted, Verdict::Admitted) => return Ok(()),
+        (Verdict::Admitted, verdict) => {
+            // The driver logs the action that it takes.
+            gatekeeper.on_verdict(session.node, verdict);
+            return Err(LinkError::AdmissionPending);
+        }
+        (Verdict::Undecided, _) => return Err(LinkError::AdmissionPending),
+        (Verdict::RolledBack, _) => {
+            format!("node {node} was rolled back, and has to flag its replicas")
+        }
+        (Verdict::Copy(address), _) => {
+            format!("node {node} is an older copy of the member at {address}")
+        }
+        (Verdict::Duplicate(address), _) => {
+            format!("node {node} is a copy of the member that runs at {address}")
+        }
+        (Verdict::Replaced, _) => format!("node {node} was replaced"),
+    };
+    Err(LinkError::Rejected(Rejection::Directory, detail))
+}
+
+struct Channel<'a> {
+    stream: &'a mut Stream,
+    encoder: FrameEncoder,
+    decoder: FrameDecoder,
+}
+
+impl Channel<'_> {
+    /// Sends a value, and receives the other side's. Reads nothing beyond its frame.
+    async fn exchange<T: Serialize + DeserializeOwned>(
+        &mut self,
+        local: &T,
+    ) -> Result<T, LinkError> {
+        let malformed =
+            || LinkError::Rejected(Rejection::Malformed, "invalid claim or verdict".into());
+        let (payload, mut out) = (
+            postcard::to_allocvec(local).map_err(|_| malformed())?,
+            Vec::new(),
+        );
+        self.encoder
+            .encode(&mut out, FrameKind::Admission, &payload);
+        self.stream.write_all(&out).await?;
+        self.stream.flush().await?;
+
+        let mut header = [0; HEADER_BYTES];
+        self.stream.read_exact(&mut header).await?;
+        let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]) as usize;
+        if length > MAX_PAYLOAD_BYTES {
+            return Err(malformed());
+        }
+        let mut buffer = BytesMut::from(&header[..]);
+        buffer.resize(HEADER_BYTES + length + self.decoder.trailer_bytes(), 0);
+        self.stream.read_exact(&mut buffer[HEADER_BYTES..]).await?;
+        let frame =
+            (self.decoder.decode(&mut buffer)?).filter(|frame| frame.kind == FrameKind::Admission);
+        let value = frame.and_then(|frame| postcard::from_bytes(&frame.payload).ok());
+        value.ok_or_else(malformed)
+    }
+}

@@ -1,0 +1,80 @@
+//! The operating system process: its clocks, randomness and resource usage, its allocator, signals and service manager.
+
+pub mod allocator;
+pub(crate) mod descriptors;
+pub(crate) mod log_limit;
+pub(crate) mod notify;
+pub mod signals;
+pub(crate) mod standby;
+pub(crate) mod task;
+pub mod timestamp;
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use trilith_session::Host;
+
+/// The clocks and randomness of the operating system, for sessions.
+#[derive(Debug)]
+pub struct SystemHost(Instant);
+
+impl SystemHost {
+    /// Creates a host whose monotonic clock starts at zero now.
+    pub fn new() -> Self {
+        Self(Instant::now())
+    }
+}
+
+impl Host for SystemHost {
+    fn monotonic(&self) -> Duration {
+        self.0.elapsed()
+    }
+
+    fn unix_time(&self) -> Duration {
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) -> bool {
+        getrandom::fill(bytes).is_ok()
+    }
+}
+
+/// Microseconds since the Unix epoch.
+pub fn unix_time_us() -> u128 {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |time| time.as_micros())
+}
+
+/// Returns the user and system CPU time of this process in seconds, if the OS reports them.
+pub fn cpu_seconds() -> Option<(f64, f64)> {
+    #[cfg(target_os = "linux")]
+    {
+        /// Linux's `USER_HZ`, which is independent of the kernel's internal tick rate.
+        const TICKS_PER_SECOND: f64 = 100.0;
+        let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+        // The program name, in parentheses, may contain spaces.
+        let (_, rest) = stat.rsplit_once(") ")?;
+        let mut fields = rest.split(' ').skip(11);
+        let mut next = || Some(fields.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND);
+        Some((next()?, next()?))
+    }
+    #[cfg(not(target_os = "linux"))]
+    None
+}
+
+/// Returns the resident set size of this process, if the OS reports it.
+pub fn resident_bytes() -> Option<u64> {
+    #[cfg(target_os = "linux")]
+    {
+        let status = std::fs::read_to_string("/proc/self/status").ok()?;
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmRSS:"))?;
+        let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
+        Some(kib * 1024)
+    }
+    #[cfg(not(target_os = "linux"))]
+    None
+}

@@ -1,0 +1,131 @@
+//! `trilith check-archive` on a backup.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use trilith_store::sorted::SortedMap;
+
+use super::load::{FileCheck, check_files};
+use super::manifest::Manifest;
+use super::settings::{self, without_passwords};
+use crate::block_on;
+use crate::server::format_size;
+use crate::server::process::timestamp;
+use crate::tools::error::CliError;
+use crate::tools::output::table::{Cell, Palette, Severity, Table, plain};
+use crate::tools::output::{count, print_line};
+
+/// Checks that every file of the backup is present and intact, and prints a report.
+///
+/// # Errors
+/// A file is missing or corrupt.
+pub fn check(dir: &Path, as_json: bool) -> Result<(), CliError> {
+    let manifest = Manifest::read(dir)?;
+    let results = block_on(check_files(dir, &manifest));
+    let users = settings::read(dir, &manifest);
+    let valid_users = users.clone().ok().flatten().unwrap_or_default();
+    print_line(match as_json {
+        true => json_report(dir, &manifest, &results, &valid_users).to_string(),
+        false => text_report(dir, &manifest, &results, &valid_users),
+    })?;
+    super::libraries::read(dir, &manifest)?;
+    if let Err(reason) = users {
+        return Err(CliError::failed(
+            format!("the backup's users file is missing or corrupt: {reason}"),
+            "restore it from another copy of the backup, or skip it with trilith import --users no",
+        ));
+    }
+    match results.iter().filter(|file| file.error.is_some()).count() {
+        0 => Ok(()),
+        count => Err(CliError::failed(
+            format!(
+                "the backup is corrupt: {count} of {} files failed the check",
+                results.len()
+            ),
+            "restore these files from another copy of the backup, or use another backup; intact files can be \
+             loaded one by one with trilith import",
+        )),
+    }
+}
+
+fn text_report(
+    dir: &Path,
+    manifest: &Manifest,
+    results: &[FileCheck<'_>],
+    users: &SortedMap<String, String>,
+) -> String {
+    let mut text = format!(
+        "{}: backup of {}, {}, {}.\nStarted {}, finished {}.\n",
+        dir.display(),
+        manifest.count_files(manifest.ranges.len() as u64),
+        count(manifest.keys(), "key"),
+        format_size(manifest.bytes()),
+        timestamp::format_time(manifest.begun_ms / 1000),
+        timestamp::format_time(manifest.ended_ms / 1000),
+    );
+    let mut table = Table::new(&["#range", "file", "#index", "#keys", "#bytes", "status"]);
+    let mut has_errors = false;
+    for FileCheck { file, error } in results {
+        let Some(error) = error else { continue };
+        has_errors = true;
+        table.add_row(vec![
+            plain(file.range),
+            plain(&file.file),
+            plain(file.index),
+            plain(file.keys),
+            plain(format_size(file.bytes)),
+            Cell::new(error, Severity::Bad),
+        ]);
+    }
+    match has_errors {
+        true => text.push_str(&table.render(Palette::for_stdout())),
+        false => text.push_str("All range files are intact; checksums OK.\n"),
+    }
+    text.push_str(&format!(
+        "Mode: {}.\nReplication: N={}, W={}, R={}.\n",
+        manifest.mode, manifest.n, manifest.w, manifest.r
+    ));
+    for (name, value) in &manifest.config {
+        text.push_str(&format!("Setting {name}: {value:?}.\n"));
+    }
+    for (name, rules) in users {
+        text.push_str(&format!("User {name}: {}\n", without_passwords(rules)));
+    }
+    text
+}
+
+fn json_report(
+    dir: &Path,
+    manifest: &Manifest,
+    results: &[FileCheck<'_>],
+    users: &SortedMap<String, String>,
+) -> Value {
+    let redact = |(name, rules): (&String, &String)| (name.clone(), without_passwords(rules));
+    let users: SortedMap<String, String> = users.iter().map(redact).collect();
+    let file_json = |result: &FileCheck<'_>| {
+        let file = result.file;
+        json!({
+            "range": file.range,
+            "file": file.file,
+            "term": file.term,
+            "index": file.index,
+            "time_ms": file.time_ms,
+            "keys": file.keys,
+            "bytes": file.bytes,
+            "error": result.error,
+        })
+    };
+    json!({
+        "backup": dir.display().to_string(),
+        "mode": manifest.mode,
+        "begun_ms": manifest.begun_ms,
+        "ended_ms": manifest.ended_ms,
+        "keys": manifest.keys(),
+        "bytes": manifest.bytes(),
+        "quorum": { "n": manifest.n, "w": manifest.w, "r": manifest.r },
+        "moving": manifest.moving,
+        "config": manifest.config,
+        "users": users,
+        "ranges": results.iter().map(file_json).collect::<Value>(),
+    })
+}

@@ -1,0 +1,74 @@
+//! Identifies the node and cluster of a data directory, and warns if it holds only some of the cluster's ranges.
+
+use std::fs;
+use std::path::Path;
+
+use trilith_cluster::ring::meta::ClusterMap;
+use trilith_cluster::ring::{ManifestNodes, NodeId};
+use trilith_redis::slot::RANGE_COUNT;
+
+use crate::server::data_dir::saved_map;
+use crate::tools::cluster::format_range_ids;
+
+/// The node and cluster that a data directory belongs to. Read without opening the store.
+pub struct Provenance {
+    pub node: Option<NodeId>,
+    /// The last cluster map that the node saved.
+    pub map: Option<ClusterMap>,
+}
+
+impl Provenance {
+    /// Reads the provenance of `directory`, which need not be a data directory.
+    pub fn read(directory: &Path) -> Self {
+        let meta = fs::read(directory.join("META")).ok();
+        let identity = meta.and_then(|meta| ManifestNodes::decode(&meta).ok());
+        Self {
+            node: identity.map(|identity| identity.node),
+            map: saved_map::read(directory),
+        }
+    }
+
+    /// The number of nodes in the cluster; 0 if unknown.
+    pub fn node_count(&self) -> usize {
+        self.map.as_ref().map_or(0, |map| map.members.len())
+    }
+}
+
+/// Returns a hint to use the other nodes' archives when `from` does not cover the restore point. Empty for a single node.
+pub fn other_nodes_hint(from: &Path) -> String {
+    match Provenance::read(from).node_count() {
+        0 | 1 => String::new(),
+        nodes => format!(
+            "; this node belongs to a cluster of {nodes} nodes, so you can also pass every node's data directory \
+             with its own --from, or restore only this node's complete ranges with --partial"
+        ),
+    }
+}
+
+/// Returns a warning if the source lacks some ranges of its cluster. `restore_point` is the value of `--to`.
+pub fn partial_restore_warning(
+    from: &Path,
+    missing: &[u32],
+    restore_point: Option<&str>,
+) -> Option<String> {
+    let nodes = Provenance::read(from).node_count();
+    if missing.is_empty() || nodes == 1 {
+        return None;
+    }
+    let cluster = match nodes {
+        0 => "of a multi-node cluster".to_owned(),
+        nodes => format!("of a cluster of {nodes} nodes"),
+    };
+    let to = restore_point.map_or(String::new(), |restore_point| {
+        format!(" --to {restore_point}")
+    });
+    Some(format!(
+        "Partial restore: {from} belongs to one node {cluster} and holds {held} of {RANGE_COUNT} ranges.\n\
+         MISSING: all keys of {ranges}.\n\
+         To restore the whole cluster, pass the data directories of all its nodes: trilith restore --from {from} \
+         --from OTHER_DIR ...{to} --into NEW_DIR\n",
+        from = from.display(),
+        held = usize::from(RANGE_COUNT) - missing.len(),
+        ranges = format_range_ids(missing),
+    ))
+}

@@ -1,0 +1,149 @@
+//! Loads one source into a data directory or a server. Shared by `restore` and `import`.
+
+use std::path::Path;
+
+use trilith_cluster::restore::Report;
+
+use super::destination::{Destination, DestinationSpec, LibraryReport};
+use super::report;
+use super::source::Source;
+use crate::server::process::timestamp;
+use crate::tools::args::MetadataArgs;
+use crate::tools::backup;
+use crate::tools::client::libraries;
+use crate::tools::data_dir::provenance;
+use crate::tools::error::CliError;
+use crate::tools::output::print_line;
+use crate::tools::restore::{LoadRequest, load};
+
+/// The source, destination and options of a restore or import.
+pub struct LoadJob<'a> {
+    /// The source path, as given on the command line.
+    pub from: &'a Path,
+    /// The restore point, and the handling of unsupported data.
+    pub request: LoadRequest,
+    pub destination: DestinationSpec,
+    /// Whether to restore a backup's users and settings.
+    pub metadata_args: MetadataArgs,
+    /// Whether the source may flush the server's existing keys.
+    pub may_flush: bool,
+    /// Whether to fail if the server has any keys.
+    pub must_be_empty: bool,
+    /// Whether to format the report as JSON.
+    pub as_json: bool,
+}
+
+impl LoadJob<'_> {
+    /// Loads the source, and returns the report.
+    ///
+    /// # Errors
+    /// The source cannot be read, the destination cannot be written, or some data was skipped.
+    pub async fn run(&self) -> Result<String, CliError> {
+        let source = match self.request.to {
+            Some(_) => Source::find(self.from)?,
+            None => Source::newest(self.from)?,
+        };
+        let metadata = match &source {
+            Source::Backup(dir) => Some(backup::read_metadata(dir, self.metadata_args)?),
+            _ => None,
+        };
+        let mode = source.mode().await;
+        let mut destination = self.destination.open(mode, self.may_flush).await?;
+        if self.must_be_empty {
+            destination.check_empty()?;
+        }
+        let was_empty = destination.is_empty();
+        let loaded = load(self.from, &source, self.request, &mut destination).await;
+        let mut installed = match &loaded {
+            Ok(report) => {
+                self.install_libraries(&source, report, &mut destination)
+                    .await
+            }
+            Err(_) => LibraryReport::default(),
+        };
+        let mut messages = std::mem::take(&mut installed.messages);
+        let loaded = match (loaded, &metadata, &destination) {
+            (Ok(report), Some(metadata), Destination::Directory { node, .. }) => {
+                let applied = metadata
+                    .apply_to_node(node.node(), self.metadata_args)
+                    .await;
+                applied
+                    .map(|lines| {
+                        messages.extend(lines);
+                        report
+                    })
+                    .map_err(|error| crate::tools::restore::load_error(&source, &error))
+            }
+            (loaded, ..) => loaded,
+        };
+        let mode_message = destination.mode_message();
+        let address = destination.address().map(ToOwned::to_owned);
+        let (report, mut keys) = destination.finish(loaded).await?;
+        if let (Some(metadata), Some(address)) = (&metadata, &address) {
+            // Count only the loaded keys, not those that the server already had.
+            keys = report.items().saturating_sub(report.expired);
+            messages.extend(metadata.apply_to_cluster(address, was_empty, self.metadata_args));
+        }
+        if self.as_json {
+            let mut json = report::report_json(&source, mode, &report, keys);
+            json["applied"] = serde_json::json!(messages);
+            return self.finish_report(json.to_string(), report.lost, &installed);
+        }
+        let mut text = report::report_text(&source, &report, keys, &self.destination.describe());
+        for line in messages.into_iter().chain(mode_message) {
+            text.push_str(&line);
+            text.push('\n');
+        }
+        let restore_point = self.request.to.map(timestamp::format_time);
+        let missing = match source {
+            Source::Backup(_) => Default::default(),
+            _ => report.missing_ranges(mode),
+        };
+        text.extend(provenance::partial_restore_warning(
+            self.from,
+            &missing,
+            restore_point.as_deref(),
+        ));
+        self.finish_report(text, report.lost, &installed)
+    }
+
+    /// Returns the report, or prints it and fails if data or libraries were skipped without `--skip-unsupported`.
+    fn finish_report(
+        &self,
+        report: String,
+        lost: u64,
+        installed: &LibraryReport,
+    ) -> Result<String, CliError> {
+        if lost == 0 || self.request.skip_unsupported {
+            return installed.finish_report(report, self.request.skip_unsupported);
+        }
+        print_line(report)?;
+        Err(CliError::incomplete(
+            format!(
+                "{} was loaded, but some data was skipped",
+                self.from.display()
+            ),
+            "see what the report lists as skipped, and accept its loss with --skip-unsupported",
+        ))
+    }
+
+    /// Installs the source's function libraries.
+    async fn install_libraries(
+        &self,
+        source: &Source,
+        report: &Report,
+        destination: &mut Destination,
+    ) -> LibraryReport {
+        // Only a node's archive records log positions.
+        if matches!(source, Source::Backup(_)) || report.positions.is_none() {
+            return destination.install_libraries(&report.libraries).await;
+        }
+        match libraries::to_restore(self.from, &report.libraries, self.request.to.is_none()) {
+            Some(libraries) => destination.install_libraries(&libraries).await,
+            None => LibraryReport {
+                messages: vec![libraries::NOT_RECORDED.to_owned()],
+                has_failures: false,
+            },
+        }
+    }
+}

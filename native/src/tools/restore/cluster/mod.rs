@@ -1,0 +1,277 @@
+//! Restores a whole cluster from the archives of its nodes.
+//!
+//! Each node archives the ranges that it has replicas of. All archives are scanned first, and then each range is loaded
+//! from the one archive chosen for it. A missing range fails the restore before anything is loaded, unless `--partial` is
+//! given.
+
+mod find;
+mod report;
+
+use std::path::{Path, PathBuf};
+
+use trilith::{Error, Runtime};
+use trilith_cluster::restore::{
+    AofDir, Inventory, Libraries, Options, RangeCoverage, RangeSources, Report, ScanDepth, Sink,
+    covered_by_all,
+};
+use trilith_cluster::ring::Mode;
+use trilith_redis::archive::aof::{Chain, TimeSpan};
+
+use super::{LoadRequest, load_error};
+use crate::NativeRuntime;
+use crate::embedded::files::archive_dir::ArchiveDir;
+use crate::server::process::timestamp;
+use crate::tools::cluster::format_range_ids;
+use crate::tools::data_dir::provenance::Provenance;
+use crate::tools::error::CliError;
+use crate::tools::load::report as formatting;
+use crate::tools::load::source::Source;
+use crate::tools::output::progress::Bar;
+
+pub use find::data_directories;
+pub use report::{json, text};
+
+/// A node's archive, after it has been scanned.
+pub struct Archive {
+    /// The node's data directory.
+    directory: PathBuf,
+    provenance: Provenance,
+    mode: Mode,
+    source: Source,
+    log: AofDir<ArchiveDir>,
+    inventory: Inventory,
+    /// The files that lead up to the restore point, and their coverage of each range; `None` if the archive does not reach
+    /// it.
+    restore_point: Option<(Chain, RangeCoverage)>,
+}
+
+impl Archive {
+    async fn scan(directory: &Path, to: Option<u64>) -> Result<Self, CliError> {
+        let source = Source::find(directory)?;
+        let Source::Log(_) = &source else {
+            return Err(CliError::failed(
+                format!(
+                    "cannot restore a cluster from {}: no AOF manifest found",
+                    directory.display()
+                ),
+                "specify the data directories of the cluster's nodes; to restore a backup, pass it as the only --from",
+            ));
+        };
+        let fail = |error: Error| load_error(&source, &error);
+        let (dir, object) = source.open()?;
+        let log = AofDir::open(dir, object).await.map_err(fail)?;
+        let bar = Bar::new(&format!("Scanning {}", directory.display()));
+        let inventory = log.scan(ScanDepth::Times, to, |progress| bar.update(progress));
+        let inventory = inventory.await.map_err(fail)?;
+        drop(bar);
+        if to.is_some() {
+            formatting::warn_of_future_timestamps(&source, &inventory);
+        }
+        Ok(Self {
+            directory: directory.to_owned(),
+            provenance: Provenance::read(directory),
+            mode: source.mode().await,
+            source,
+            log,
+            inventory,
+            restore_point: None,
+        })
+    }
+
+    /// Sets `restore_point`. `newest` is the latest second recorded in any of the archives.
+    fn locate_restore_point(&mut self, to: Option<u64>, newest: Option<u64>) {
+        let chain = self.inventory.chain_at(to);
+        self.restore_point = chain
+            .and_then(|chain| Some((chain.clone(), self.inventory.range_coverage(chain, newest)?)));
+    }
+}
+
+/// A plan for restoring a cluster: the archive to load each range from.
+pub struct Plan {
+    archives: Vec<Archive>,
+    /// The mode of the cluster that wrote the archives.
+    pub mode: Mode,
+    range_sources: RangeSources,
+    request: LoadRequest,
+    /// Report lines: warnings about missing or uncertain data, and the function libraries that were restored.
+    pub messages: Vec<String>,
+}
+
+impl Plan {
+    /// Scans the archives in the nodes' data directories, and chooses one for each range.
+    ///
+    /// # Errors
+    /// An archive is unreadable, the archives belong to different clusters, or ranges are missing and `partial` is not set.
+    pub async fn build(
+        directories: &[PathBuf],
+        request: LoadRequest,
+        partial: bool,
+    ) -> Result<Self, CliError> {
+        let mut archives = Vec::new();
+        for directory in directories {
+            archives.push(Archive::scan(directory, request.to).await?);
+        }
+        let mut messages = find::check_cluster(&archives)?;
+        let last = archives
+            .iter()
+            .filter_map(|archive| archive.inventory.last_timestamp());
+        let last = last.max();
+        if let Some(to) = request.to
+            && last.is_none_or(|last| last < to)
+        {
+            return Err(not_covered_error(to, &archives));
+        }
+        for archive in &mut archives {
+            archive.locate_restore_point(request.to, last);
+        }
+        let coverages = archives.iter().map(|archive| match &archive.restore_point {
+            Some((_, coverage)) => coverage.clone(),
+            None => RangeCoverage::default(),
+        });
+        let mode = mode_of(&archives);
+        let range_sources = RangeSources::select(&coverages.collect::<Vec<_>>(), mode);
+        if !range_sources.missing.is_empty() {
+            let ranges = format_range_ids(&range_sources.missing);
+            if !partial {
+                return Err(missing_ranges_error(&ranges, request.to, &archives));
+            }
+            messages.push(format!("MISSING: all keys of {ranges}."));
+        }
+        if !range_sources.behind.is_empty() {
+            let entries: u64 = range_sources.behind.values().sum();
+            let ranges: Vec<u32> = range_sources.behind.keys().copied().collect();
+            messages.push(format!(
+                "Up to {entries} of the last writes before the restore point are missing from ranges that were \
+                 moving between nodes ({}).",
+                format_range_ids(&ranges)
+            ));
+        }
+        Ok(Self {
+            archives,
+            mode,
+            range_sources,
+            request,
+            messages,
+        })
+    }
+
+    /// Returns the function libraries, or `None` if no file records them. A point-in-time restore takes them from the
+    /// archive closest to that time, and any other from the newest `cluster.json`.
+    ///
+    /// # Errors
+    /// An archive file cannot be read.
+    pub async fn libraries(&self) -> Result<Option<Libraries>, CliError> {
+        let maps = self
+            .archives
+            .iter()
+            .flat_map(|archive| &archive.provenance.map);
+        let newest = maps.max_by_key(|map| map.version).map(Libraries::from_map);
+        if self.request.to.is_none() && newest.is_some() {
+            return Ok(newest);
+        }
+        let mut recorded = Vec::new();
+        for archive in &self.archives {
+            if let Some((chain, _)) = &archive.restore_point {
+                let read = archive.log.libraries(&archive.inventory, chain).await;
+                recorded.push(read.map_err(|error| load_error(&archive.source, &error))?);
+            }
+        }
+        recorded.retain(|(libraries, _)| libraries.is_recorded());
+        let closest = recorded.into_iter().max_by_key(|&(_, second)| second);
+        Ok(closest.map(|(libraries, _)| libraries).or(newest))
+    }
+
+    /// Loads all ranges into an empty sink.
+    ///
+    /// # Errors
+    /// An archive file cannot be read, or the sink fails. The sink may then hold partial data.
+    pub async fn load<K: Sink>(&self, sink: &mut K) -> Result<Report, CliError> {
+        let options = Options {
+            skip_unsupported: self.request.skip_unsupported,
+            until: self.request.to,
+            now_ms: NativeRuntime::new().wall_ms(),
+        };
+        let mut total = Report::default();
+        for (archive, ranges) in self.archives.iter().zip(&self.range_sources.by_archive) {
+            let Some((chain, coverage)) = archive
+                .restore_point
+                .as_ref()
+                .filter(|_| !ranges.is_empty())
+            else {
+                continue;
+            };
+            let bar = Bar::new(&format!("Loading {}", archive.directory.display()));
+            let range_filter =
+                (self.mode == Mode::Cluster).then(|| ranges.iter().copied().collect());
+            let loaded = archive.log.load_ranges(
+                &archive.inventory,
+                (chain, coverage),
+                range_filter,
+                options,
+                sink,
+                |progress| bar.update(progress),
+            );
+            let report = loaded
+                .await
+                .map_err(|error| load_error(&archive.source, &error))?;
+            total.expired += report.expired;
+            total.last_timestamp = total.last_timestamp.max(report.last_timestamp);
+            total.files.extend(report.files);
+        }
+        Ok(total)
+    }
+}
+
+/// The mode of the cluster. The archive of a node that never had a replica does not record it.
+fn mode_of(archives: &[Archive]) -> Mode {
+    let mut modes = archives.iter().map(|archive| archive.mode);
+    modes
+        .find(|&mode| mode == Mode::Standalone)
+        .unwrap_or_default()
+}
+
+/// Returns the time intervals in which all ranges are covered, and their text for an error hint.
+fn covered_intervals(archives: &[Archive]) -> (Vec<TimeSpan>, String) {
+    let inventories: Vec<&Inventory> = archives.iter().map(|archive| &archive.inventory).collect();
+    let covered = covered_by_all(&inventories, mode_of(archives));
+    let text = formatting::format_intervals(&covered);
+    (covered, text)
+}
+
+fn not_covered_error(to: u64, archives: &[Archive]) -> CliError {
+    let (covered, text) = covered_intervals(archives);
+    let hint = match covered.is_empty() {
+        true => "omit --to to restore the latest state".to_owned(),
+        false => format!(
+            "set --to to a restorable time ({text}), or omit it to restore the latest state"
+        ),
+    };
+    CliError::failed(
+        format!(
+            "cannot restore to {}: all archives end before that time",
+            timestamp::format_time(to)
+        ),
+        hint,
+    )
+}
+
+fn missing_ranges_error(ranges: &str, to: Option<u64>, archives: &[Archive]) -> CliError {
+    let restore_point = to.map_or("at the latest state".to_owned(), |to| {
+        format!("at {}", timestamp::format_time(to))
+    });
+    let (covered, text) = covered_intervals(archives);
+    let alternative = match covered.is_empty() {
+        true => String::new(),
+        false => format!(" set --to to a time that all ranges cover ({text}),"),
+    };
+    CliError::failed(
+        format!(
+            "none of the {} archives has complete data {restore_point} for {ranges}; nothing was restored",
+            archives.len()
+        ),
+        format!(
+            "add a --from for every node that was in the cluster at that time,{alternative} or use --partial to restore \
+             the other ranges"
+        ),
+    )
+}

@@ -1,0 +1,123 @@
+//! fjall as a benchmark target, with default options except for the memory budget. fjall has no working limit on total
+//! memtable size, so the cache is sized to leave space for three memtables.
+
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use trilith_server::tools::bench::{Sync, Target, TargetOptions};
+
+const MEMTABLE_BYTES: u64 = 64 << 20;
+const MEMTABLES: u64 = 3;
+
+/// An open fjall database with one keyspace.
+pub struct Fjall {
+    database: Database,
+    keyspace: Keyspace,
+    sync: Sync,
+}
+
+impl Fjall {
+    pub fn open(path: &Path, options: &TargetOptions) -> Result<Self, String> {
+        let memtable = MEMTABLE_BYTES.min(options.memory_bytes / 8);
+        let cache = options.memory_bytes.saturating_sub(memtable * MEMTABLES);
+        let database = Database::builder(path)
+            .cache_size(cache)
+            .manual_journal_persist(options.sync == Sync::No)
+            .open()
+            .map_err(describe)?;
+        let keyspace = database
+            .keyspace("bench", || {
+                KeyspaceCreateOptions::default().max_memtable_size(memtable)
+            })
+            .map_err(describe)?;
+        Ok(Self {
+            database,
+            keyspace,
+            sync: options.sync,
+        })
+    }
+
+    /// Calls fdatasync if configured, as RocksDB's sync does. Without manual persistence, each write already reaches the
+    /// kernel.
+    fn persist(&self) -> Result<(), String> {
+        if self.sync == Sync::Always {
+            self.database
+                .persist(PersistMode::SyncData)
+                .map_err(describe)?;
+        }
+        Ok(())
+    }
+}
+
+fn describe(error: fjall::Error) -> String {
+    error.to_string()
+}
+
+impl Target for Fjall {
+    fn name(&self) -> &str {
+        "fjall"
+    }
+
+    fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String> {
+        self.keyspace.insert(key, value).map_err(describe)?;
+        self.persist()
+    }
+
+    fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
+        let value = self.keyspace.get(key).map_err(describe)?;
+        if let Some(value) = &value {
+            visit(value);
+        }
+        Ok(value.is_some())
+    }
+
+    fn delete(&self, key: &[u8]) -> Result<(), String> {
+        self.keyspace.remove(key).map_err(describe)?;
+        self.persist()
+    }
+
+    fn scan(
+        &self,
+        from: Option<&[u8]>,
+        limit: u64,
+        visit: &mut dyn FnMut(&[u8], &[u8]),
+    ) -> Result<u64, String> {
+        let pairs = match from {
+            Some(key) => self.keyspace.range(key..),
+            None => self.keyspace.iter(),
+        };
+        let mut count = 0;
+        for pair in pairs.take(usize::try_from(limit).unwrap_or(usize::MAX)) {
+            let (key, value) = pair.into_inner().map_err(describe)?;
+            visit(&key, &value);
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    fn quiesce(&self) -> Result<(), String> {
+        self.keyspace.rotate_memtable_and_wait().map_err(describe)?;
+        // fjall does not report pending compactions, so wait until it has been idle for 20 consecutive polls.
+        let mut last = (0, 0);
+        let mut idle_polls = 0;
+        while idle_polls < 20 {
+            let current = (
+                self.database.compactions_completed(),
+                self.keyspace.table_count(),
+            );
+            let busy = self.database.outstanding_flushes() > 0
+                || self.keyspace.sealed_memtable_count() > 0
+                || self.database.active_compactions() > 0;
+            idle_polls = if busy || current != last {
+                0
+            } else {
+                idle_polls + 1
+            };
+            last = current;
+            thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,86 @@
+//! Benchmarks servers and clusters, as real processes on this machine's loopback: `metrics --help`. It needs Linux.
+//!
+//! Set `TRILITH_BIN` to the server binary. Data is kept in the directory for temporary files (`TMPDIR`), which should
+//! be on a real disk.
+
+mod cluster_status;
+mod dead_data;
+mod failover;
+mod growth;
+mod load;
+mod metrics;
+mod options;
+mod progress;
+mod quorum;
+mod restart;
+mod router;
+mod servers;
+mod table;
+mod train;
+mod workloads;
+
+use std::io;
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+
+use metrics::BenchOutput;
+
+/// Benchmark the server binary in TRILITH_BIN, with real processes on loopback
+#[derive(Parser)]
+#[command(name = "benchmarks")]
+struct Arguments {
+    /// Print the results as one JSON object
+    #[arg(long, global = true)]
+    json: bool,
+
+    #[command(subcommand)]
+    what: Benchmark,
+}
+
+#[derive(Subcommand)]
+enum Benchmark {
+    /// Throughput, p99 and processor time of application workloads, compared with other servers
+    Workloads(workloads::Options),
+    /// Time to the first reply after kill -9, compared with other servers
+    Restart(restart::Options),
+    /// Write latency of one client for each choice of N, W and R
+    Quorum(quorum::Options),
+    /// Write unavailability when a node is killed or stopped
+    Failover(failover::Options),
+    /// Data moved and client latency while nodes join and leave
+    Growth(growth::Options),
+    /// The longest delay of a writer while each read command runs over data that is 99 % expired or deleted
+    DeadData(dead_data::Options),
+    /// Run every workload without measuring, to record the profile of an instrumented build
+    Train,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    match run(&arguments.what) {
+        Ok(output) => {
+            match arguments.json {
+                true => println!("{}", output.json),
+                false => print!("{}", output.text),
+            }
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("benchmarks: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(benchmark: &Benchmark) -> io::Result<BenchOutput> {
+    match benchmark {
+        Benchmark::Workloads(options) => workloads::run(options),
+        Benchmark::Restart(options) => restart::run(options),
+        Benchmark::Quorum(options) => quorum::run(options),
+        Benchmark::Failover(options) => failover::run(options),
+        Benchmark::Growth(options) => growth::run(options),
+        Benchmark::DeadData(options) => dead_data::run(options),
+        Benchmark::Train => train::run(),
+    }
+}

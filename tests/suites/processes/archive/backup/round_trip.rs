@@ -1,0 +1,123 @@
+//! Backups taken under load, and restored into clusters of different sizes.
+
+use std::fs;
+use std::io;
+use std::process::{Command, Stdio};
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread;
+
+use trilith_store::random::Random;
+use trilith_tests::cluster::poll_for;
+use trilith_tests::redis::version;
+
+use super::load::{COUNTERS, Counters, take_counters};
+use super::{
+    RANGE_COUNT, TIMEOUT, back_up, import, manifest, read_cluster, set_all, start_cluster,
+};
+use crate::archive::files::{read_store, run_ok, to_str};
+use crate::archive::keys::{assert_same, random_pairs};
+
+const WRITERS: usize = 3;
+
+#[test]
+fn a_backup_under_load_is_consistent_per_range_and_fits_any_cluster_size() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let source = start_cluster(3, root.path(), "source")?;
+    let pairs = random_pairs(&mut Random::new(61), 20_000);
+    set_all(&mut source.connect(0)?, &pairs)?;
+    let counters = Counters::new();
+    let addresses = source.addresses();
+    let to = root.path().join("backup");
+    let (report, before, after) = thread::scope(|scope| -> io::Result<_> {
+        for first in 0..WRITERS {
+            let (counters, addresses) = (&counters, &addresses);
+            scope.spawn(move || counters.write(addresses, first, WRITERS));
+        }
+        let result = (|| {
+            poll_for("a first round of writes", TIMEOUT, || {
+                let written = counters.acknowledged();
+                written.iter().all(|&number| number > 0).then_some(())
+            })?;
+            let before = counters.acknowledged();
+            let report = back_up(&source, &to, &[])?;
+            Ok((report, before, counters.sent()))
+        })();
+        counters.stop.store(true, SeqCst);
+        result
+    })?;
+    assert!(
+        before
+            .iter()
+            .zip(&after)
+            .any(|(before, after)| before < after)
+    );
+    let keys = (pairs.len() + 2 * COUNTERS) as u64;
+    assert_eq!(report["keys"], keys);
+    assert_eq!(report["transferred"]["ranges"], RANGE_COUNT);
+
+    let manifest = manifest(&to)?;
+    let files = manifest["ranges"].as_array().expect("a list of ranges");
+    assert_eq!(files.len(), RANGE_COUNT);
+    for (range, file) in files.iter().enumerate() {
+        assert_eq!(file["range"], range);
+        assert!(file["index"].as_u64() >= file["changed"]["index"].as_u64());
+        let path = to
+            .join("ranges")
+            .join(file["file"].as_str().expect("a name"));
+        assert_eq!(file["bytes"], fs::metadata(&path)?.len());
+        if version().is_some() {
+            let check = Command::new("redis-check-rdb")
+                .arg(&path)
+                .stdin(Stdio::null())
+                .output()?;
+            let output = String::from_utf8_lossy(&check.stdout);
+            assert!(check.status.success(), "{output}");
+        }
+    }
+    let output = run_ok(&["check-archive", to_str(&to)]);
+    assert!(output.contains("All range files are intact"), "{output}");
+
+    // Restore into a single node.
+    let single_node = root.path().join("alone");
+    run_ok(&[
+        "restore",
+        "--from",
+        to_str(&to),
+        "--into",
+        to_str(&single_node),
+    ]);
+    let restored = read_store(&single_node)?;
+    let mut found = restored.clone();
+    take_counters(&mut found, &before, &after);
+    assert_same(&found, &pairs);
+    // Import into a cluster that is larger than the source.
+    let larger = start_cluster(5, root.path(), "larger")?;
+    let report = import(&larger, &to);
+    assert_eq!(report["keys"], keys);
+    assert_same(&read_cluster(&larger)?, &restored);
+    Ok(())
+}
+
+#[test]
+fn import_keeps_deadlines_and_skips_keys_that_have_since_expired() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let source = start_cluster(1, root.path(), "source")?;
+    let mut client = source.connect(0)?;
+    let pairs = random_pairs(&mut Random::new(67), 1_000);
+    set_all(&mut client, &pairs)?;
+    client.call(&["SET", "soon", "gone", "PX", "3000"])?;
+    let to = root.path().join("backup");
+    assert_eq!(back_up(&source, &to, &[])?["keys"], pairs.len() as u64 + 1);
+    poll_for("the key's expiry", TIMEOUT, || {
+        let reply = client.call(&["EXISTS", "soon"]);
+        reply
+            .is_ok_and(|reply| reply == trilith_tests::Reply::Integer(0))
+            .then_some(())
+    })?;
+    let target = start_cluster(1, root.path(), "into")?;
+    let report = import(&target, &to);
+    assert_eq!(report["keys"], pairs.len());
+    assert_eq!(report["expired"], 1);
+    assert_same(&read_cluster(&target)?, &pairs);
+    Ok(())
+}

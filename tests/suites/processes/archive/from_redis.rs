@@ -1,0 +1,203 @@
+//! Imports of files that redis-server has written.
+
+use std::io;
+use std::path::Path;
+
+use trilith_redis::archive::aof::Manifest;
+use trilith_store::random::Random;
+use trilith_tests::Client;
+use trilith_tests::redis::{RedisServer, version};
+
+use crate::archive::files::{read_store, run_err, run_ok, to_str};
+use crate::archive::keys::{assert_same, now_ms, random_bytes, read_all};
+use crate::archive::redis_tools::stop;
+
+/// Runs random string commands, including transactions.
+fn run_workload(client: &mut Client, random: &mut Random, rounds: usize) -> io::Result<()> {
+    let in_one_hour_ms = now_ms() + 3_600_000;
+    let mut pipeline: Vec<Vec<Vec<u8>>> = Vec::new();
+    for _ in 0..rounds {
+        let key = format!("key:{}", random.below(3000)).into_bytes();
+        let other = format!("key:{}", random.below(3000)).into_bytes();
+        let number = format!("number:{}", random.below(100)).into_bytes();
+        let value = random_bytes(random, 50);
+        let deadline = (in_one_hour_ms + random.below(1 << 32))
+            .to_string()
+            .into_bytes();
+        let arg = |arg: &str| arg.as_bytes().to_vec();
+        let set = vec![arg("SET"), key.clone(), value.clone()];
+        let command = match random.below(24) {
+            0 => vec![arg("SET"), key, value, arg("PXAT"), deadline],
+            1 => vec![arg("SET"), key, value, arg("EX"), arg("5000")],
+            2 => vec![arg("PEXPIREAT"), key, deadline],
+            3 => vec![arg("EXPIRE"), key, arg("4000"), arg("NX")],
+            4 => vec![arg("PERSIST"), key],
+            5 => vec![arg("APPEND"), key, value],
+            6 => vec![arg("SETRANGE"), key, arg("7"), value],
+            7 => vec![arg("INCRBY"), number, arg("7")],
+            8 => vec![arg("INCRBYFLOAT"), number, arg("10")],
+            9 => vec![arg("MSET"), key, value.clone(), other, value],
+            10 => vec![arg("DEL"), key, other],
+            11 => vec![arg("SET"), key, value, arg("KEEPTTL")],
+            12 => vec![arg("GETEX"), key, arg("EX"), arg("7000")],
+            13 => vec![arg("GETDEL"), key],
+            14 => vec![arg("COPY"), key, other, arg("REPLACE")],
+            15 => {
+                pipeline.push(set);
+                vec![arg("RENAME"), key, other]
+            }
+            16 => vec![arg("SETBIT"), key, arg("100"), arg("1")],
+            17 => vec![arg("MSETNX"), key, value.clone(), other, value],
+            18 => vec![arg("SET"), key, value, arg("XX"), arg("GET")],
+            19 => {
+                pipeline.extend([vec![arg("MULTI")], set, vec![arg("APPEND"), other, value]]);
+                vec![arg("EXEC")]
+            }
+            20 => vec![arg("SELECT"), arg("0")],
+            _ => set,
+        };
+        pipeline.push(command);
+        if pipeline.len() > 500 {
+            client.pipeline(&pipeline)?;
+            pipeline.clear();
+        }
+    }
+    client.pipeline(&pipeline)?;
+    Ok(())
+}
+
+/// Starts an AOF rewrite and waits for it to finish.
+fn rewrite_aof(client: &mut Client) -> io::Result<()> {
+    client.call(&["BGREWRITEAOF"])?;
+    let timeout = std::time::Duration::from_secs(30);
+    trilith_tests::cluster::poll_for("the rewrite", timeout, || {
+        let reply = client.call(&["INFO", "persistence"]).ok()?;
+        let trilith_tests::Reply::Bulk(info) = reply else {
+            return None;
+        };
+        let info = String::from_utf8_lossy(&info).into_owned();
+        let is_done =
+            info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0");
+        is_done.then_some(())
+    })
+}
+
+fn assert_imports(root: &Path, preamble: &str) -> io::Result<()> {
+    let settings = [
+        "--appendonly",
+        "yes",
+        "--appendfsync",
+        "no",
+        "--aof-timestamp-enabled",
+        "yes",
+        "--aof-use-rdb-preamble",
+        preamble,
+    ];
+    let from = root.join("redis");
+    std::fs::create_dir_all(&from)?;
+    let redis = RedisServer::start(&from, &settings)?;
+    let mut client = redis.connect()?;
+    let mut random = Random::new(preamble.len() as u64);
+    run_workload(&mut client, &mut random, 20_000)?;
+    rewrite_aof(&mut client)?;
+    run_workload(&mut client, &mut random, 20_000)?;
+    let expected = read_all(&mut client)?;
+    assert!(expected.len() > 1000);
+    stop(&redis)?;
+    let into = root.join("trilith");
+    run_ok(&["import", to_str(&from), "--into", to_str(&into)]);
+    assert_same(&read_store(&into)?, &expected);
+    Ok(())
+}
+
+#[test]
+fn a_redis_aof_with_an_rdb_base_is_imported() -> io::Result<()> {
+    if version().is_none() {
+        return Ok(());
+    }
+    assert_imports(tempfile::tempdir()?.path(), "yes")
+}
+
+#[test]
+fn a_redis_aof_with_a_base_of_commands_is_imported() -> io::Result<()> {
+    if version().is_none() {
+        return Ok(());
+    }
+    assert_imports(tempfile::tempdir()?.path(), "no")
+}
+
+/// Concatenates a multi-part AOF into the single file that Redis wrote before version 7.
+fn concat_aof(dir: &Path) -> io::Result<Vec<u8>> {
+    let text = std::fs::read(dir.join("appendonly.aof.manifest"))?;
+    let manifest = Manifest::decode(&text).map_err(io::Error::other)?;
+    let mut all = Vec::new();
+    for file in manifest.newest_chain().files() {
+        all.extend(std::fs::read(dir.join(&file.name))?);
+    }
+    Ok(all)
+}
+
+#[test]
+fn a_single_file_aof_with_an_rdb_preamble_is_imported() -> io::Result<()> {
+    if version().is_none() {
+        return Ok(());
+    }
+    let root = tempfile::tempdir()?;
+    let redis = RedisServer::start(root.path(), &["--appendonly", "yes", "--appendfsync", "no"])?;
+    let mut client = redis.connect()?;
+    let mut random = Random::new(53);
+    run_workload(&mut client, &mut random, 5000)?;
+    rewrite_aof(&mut client)?;
+    run_workload(&mut client, &mut random, 5000)?;
+    let expected = read_all(&mut client)?;
+    stop(&redis)?;
+    let bytes = concat_aof(&root.path().join("appendonlydir"))?;
+    assert!(bytes.starts_with(b"REDIS"));
+    let (file, into) = (root.path().join("old.aof"), root.path().join("into"));
+    // Add a torn tail as well.
+    std::fs::write(&file, [&bytes[..], b"*3\r\n$3\r\nSET"].concat())?;
+    let output = run_ok(&["import", to_str(&file), "--into", to_str(&into)]);
+    assert!(output.contains("ends within a command"), "{output}");
+    assert_same(&read_store(&into)?, &expected);
+    run_err(&["check-archive", to_str(&file)]);
+    Ok(())
+}
+
+#[test]
+fn unsupported_data_is_reported_as_an_error_or_skipped_and_counted() -> io::Result<()> {
+    if version().is_none() {
+        return Ok(());
+    }
+    let root = tempfile::tempdir()?;
+    let redis = RedisServer::start(root.path(), &["--appendonly", "yes", "--databases", "32"])?;
+    let mut client = redis.connect()?;
+    client.call(&["SET", "a", "1"])?;
+    client.call(&["APPEND", "a", "2"])?;
+    client.call(&["SELECT", "30"])?;
+    client.call(&["SET", "elsewhere", "1"])?;
+    client.call(&["SELECT", "0"])?;
+    client.call(&["APPEND", "a", "3"])?;
+    let expected = read_all(&mut client)?;
+    stop(&redis)?;
+    let into = root.path().join("trilith");
+    let error = run_err(&["import", to_str(root.path()), "--into", to_str(&into)]);
+    assert!(
+        error.contains("database 30") && error.contains("at offset"),
+        "{error}"
+    );
+    assert!(error.contains("--skip-unsupported"), "{error}");
+    assert!(!into.exists(), "nothing is left behind");
+    let json = run_ok(&[
+        "import",
+        to_str(root.path()),
+        "--into",
+        to_str(&into),
+        "--skip-unsupported",
+        "--json",
+    ]);
+    let report: serde_json::Value = serde_json::from_str(&json)?;
+    let skipped = serde_json::json!({ "database 30": 1 });
+    assert_eq!(report["skipped"], skipped, "{json}");
+    assert_same(&read_store(&into)?, &expected);
+    Ok(())
+}

@@ -1,0 +1,433 @@
+//! Recovery of lost or corrupt stores from their archive, with every key, value and expiry time.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use trilith_store::random::Random;
+use trilith_tests::cluster::poll_for;
+use trilith_tests::{Client, Reply, ServerOptions};
+
+use crate::archive::keys::{Pairs, assert_same, random_pairs, read_all};
+use crate::archive::live::{await_info, copy_dir, info};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const RECOVER_FLAG: &str = "--recover-from-archive";
+/// A small budget, so that data is flushed to SSTables.
+const MEMORY: [&str; 2] = ["--memory", "8mb"];
+
+/// Returns an incompressible value that WAL replay does not read.
+fn large_value() -> Vec<u8> {
+    let mut random = Random::new(11);
+    (0..1 << 17)
+        .flat_map(|_| random.next().to_le_bytes())
+        .collect()
+}
+
+fn options() -> ServerOptions {
+    ServerOptions::default()
+        .appendfsync("everysec")
+        .arguments(MEMORY)
+}
+
+fn recovery_options() -> ServerOptions {
+    options().arguments([RECOVER_FLAG])
+}
+
+fn set_all(client: &mut Client, pairs: &Pairs) -> io::Result<()> {
+    let commands = pairs.iter().map(|(key, (value, deadline_ms))| {
+        let mut args = vec![b"SET".to_vec(), key.clone(), value.clone()];
+        if *deadline_ms != 0 {
+            args.extend([b"PXAT".to_vec(), deadline_ms.to_string().into_bytes()]);
+        }
+        args
+    });
+    for commands in commands.collect::<Vec<_>>().chunks(1000) {
+        for reply in client.pipeline(commands)? {
+            assert_eq!(reply, Reply::ok());
+        }
+    }
+    Ok(())
+}
+
+/// Creates a data directory whose archive has an AOF base, a snapshot and later commands. Returns its keys.
+fn populate(data: &Path, seed: u64) -> io::Result<Pairs> {
+    let mut random = Random::new(seed);
+    let mut pairs = random_pairs(&mut random, 20_000);
+    pairs.insert(b"large".to_vec(), (large_value(), 0));
+    let server = options().start(data)?;
+    let mut client = server.connect()?;
+    set_all(&mut client, &pairs)?;
+    await_info(&mut client, "aof_rewrite_in_progress", "0")?;
+    assert_eq!(client.call(&["SAVE"])?, Reply::ok());
+    client.call(&["BGREWRITEAOF"])?;
+    await_info(&mut client, "aof_rewrite_in_progress", "0")?;
+    let later_pairs = random_pairs(&mut random, 5_000);
+    set_all(&mut client, &later_pairs)?;
+    pairs.extend(later_pairs);
+    let deleted = pairs.keys().filter(|key| *key != b"large").step_by(7);
+    let deleted: Vec<Vec<u8>> = deleted.cloned().collect();
+    for key in deleted {
+        assert_eq!(client.call(&[&b"DEL"[..], &key])?, Reply::Integer(1));
+        pairs.remove(&key);
+    }
+    await_info(&mut client, "aof_buffer_length", "0")?;
+    assert!(server.shutdown(TIMEOUT)?.success());
+    Ok(pairs)
+}
+
+/// Lists the files in `data` whose names end with `suffix`.
+fn files(data: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(data)?;
+    let paths = entries.map(|entry| Ok(entry?.path()));
+    let paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
+    let has_suffix = |path: &PathBuf| path.to_string_lossy().ends_with(suffix);
+    Ok(paths.into_iter().filter(has_suffix).collect())
+}
+
+/// Lists the directories to which recoveries have moved the old files.
+fn condemned_dirs(data: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(data)?;
+    let paths = entries.map(|entry| Ok(entry?.path()));
+    let paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
+    let is_condemned = |path: &PathBuf| path.to_string_lossy().contains("condemned-");
+    Ok(paths.into_iter().filter(is_condemned).collect())
+}
+
+/// Flips one bit in each of `len` bytes, starting `permille` thousandths into the file.
+fn corrupt(path: &Path, permille: usize, len: usize) -> io::Result<()> {
+    let mut content = fs::read(path)?;
+    let start = content.len() * permille / 1000;
+    for byte in content.iter_mut().skip(start).take(len) {
+        *byte ^= 0x10;
+    }
+    fs::write(path, content)
+}
+
+fn remove_all(data: &Path, suffix: &str) -> io::Result<()> {
+    let found = files(data, suffix)?;
+    assert!(!found.is_empty(), "there is no {suffix}");
+    found.into_iter().try_for_each(fs::remove_file)
+}
+
+fn largest(files: Vec<PathBuf>) -> PathBuf {
+    let length = |path: &PathBuf| fs::metadata(path).map_or(0, |metadata| metadata.len());
+    files
+        .into_iter()
+        .max_by_key(length)
+        .expect("at least one file")
+}
+
+/// Asserts that the server fails to start, and returns the error message.
+fn startup_error(options: &ServerOptions, data: &Path) -> String {
+    match options.start(data) {
+        Ok(server) => panic!("the server started:\n{}", server.output()),
+        Err(error) => error.to_string(),
+    }
+}
+
+fn start_and_read(options: &ServerOptions, data: &Path) -> io::Result<Pairs> {
+    let server = options.start(data)?;
+    let pairs = read_all(&mut server.connect()?)?;
+    assert!(server.shutdown(TIMEOUT)?.success());
+    Ok(pairs)
+}
+
+type Fault = fn(&Path) -> io::Result<()>;
+
+#[test]
+fn a_lost_or_corrupt_store_is_fully_recovered() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let intact = root.path().join("sound");
+    let expected = populate(&intact, 71)?;
+    let faults: [(&str, Fault); 5] = [
+        ("everything is gone", |data| {
+            remove_all(data, ".table")?;
+            remove_all(data, ".segment")?;
+            fs::remove_file(data.join("META"))
+        }),
+        ("META is gone", |data| fs::remove_file(data.join("META"))),
+        ("META is corrupt", |data| {
+            corrupt(&data.join("META"), 500, 1)
+        }),
+        ("an SSTable is truncated", |data| {
+            let table = largest(files(data, ".table")?);
+            let mut content = fs::read(&table)?;
+            let half = content.len() / 2;
+            content.truncate(half);
+            fs::write(&table, content)
+        }),
+        ("the WAL is corrupt", |data| {
+            let mut segments = files(data, ".segment")?;
+            segments.sort();
+            corrupt(&segments[0], 300, 4)
+        }),
+    ];
+    for (case, inject) in faults {
+        let data = root.path().join("data");
+        copy_dir(&intact, &data)?;
+        inject(&data)?;
+        let output = startup_error(&options(), &data);
+        assert!(
+            output.contains(RECOVER_FLAG) && output.contains("is complete up to 20"),
+            "{case}: {output}"
+        );
+        assert!(condemned_dirs(&data)?.is_empty(), "{case}");
+
+        let server = recovery_options().start(&data)?;
+        let output = server.output();
+        assert!(
+            output.contains("Recovered the store in") && output.contains(".base.rdb"),
+            "{case}: {output}"
+        );
+        let found = read_all(&mut server.connect()?)?;
+        assert_same(&found, &expected);
+        assert_eq!(info(&mut server.connect()?, "aof_enabled")?, "1");
+        let recovered = info(&mut server.connect()?, "recovered_from_archive")?;
+        assert_eq!(recovered, "1");
+        // The recovered node accepts writes and has an archive again.
+        server.connect()?.call(&["SET", "since", "then"])?;
+        await_info(&mut server.connect()?, "aof_rewrite_in_progress", "0")?;
+        assert!(server.shutdown(TIMEOUT)?.success());
+        let [condemned] = &condemned_dirs(&data)?[..] else {
+            panic!("{case}: expected exactly one condemned directory");
+        };
+        assert!(condemned.join("archive/dump.rdb").exists(), "{case}");
+        assert!(fs::read_to_string(condemned.join("recovery.txt"))?.contains("keys, as of 20"));
+
+        let mut later = expected.clone();
+        later.insert(b"since".to_vec(), (b"then".to_vec(), 0));
+        assert_same(&start_and_read(&recovery_options(), &data)?, &later);
+        fs::remove_file(data.join("META"))?;
+        assert_same(&start_and_read(&recovery_options(), &data)?, &later);
+        assert_eq!(condemned_dirs(&data)?.len(), 2, "{case}");
+        fs::remove_dir_all(&data)?;
+    }
+    Ok(())
+}
+
+/// Leaves a few deletes in the WAL whose keys are in SSTables. [`populate`] deletes so many keys that the node may flush
+/// those deletes to reclaim space.
+fn log_few_deletes(data: &Path, pairs: &mut Pairs) -> io::Result<()> {
+    let server = options().start(data)?;
+    let mut client = server.connect()?;
+    assert_eq!(client.call(&["COMPACT"])?, Reply::ok());
+    let keys = pairs.keys().filter(|key| *key != b"large").step_by(500);
+    for key in Vec::from_iter(keys.cloned()) {
+        assert_eq!(client.call(&[&b"DEL"[..], &key])?, Reply::Integer(1));
+        pairs.remove(&key);
+    }
+    assert!(server.shutdown(TIMEOUT)?.success());
+    Ok(())
+}
+
+#[test]
+fn corruption_found_during_wal_replay_triggers_recovery() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let data = root.path().join("data");
+    let mut expected = populate(&data, 97)?;
+    log_few_deletes(&data, &mut expected)?;
+    // Corrupt every block of every SSTable, so that the first read fails.
+    for table in files(&data, ".table")? {
+        let mut content = fs::read(&table)?;
+        let blocks = content.len() * 3 / 4;
+        // Skip the header, which is checked when the SSTable is opened.
+        for byte in content[64..blocks].iter_mut().step_by(512) {
+            *byte ^= 2;
+        }
+        fs::write(&table, content)?;
+    }
+    let server = options().start(&data)?;
+    let output = server.output();
+    assert!(
+        output.contains("its storage failed") && output.contains(RECOVER_FLAG),
+        "{output}"
+    );
+    server.kill()?;
+    let server = recovery_options().start(&data)?;
+    let output = server.output();
+    assert!(output.contains("Recovered the store in"), "{output}");
+    assert_same(&read_all(&mut server.connect()?)?, &expected);
+    assert!(server.shutdown(TIMEOUT)?.success());
+    assert_same(&start_and_read(&options(), &data)?, &expected);
+    Ok(())
+}
+
+#[test]
+fn latent_corruption_triggers_recovery_only_with_verify() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let data = root.path().join("data");
+    let expected = populate(&data, 73)?;
+    let part = &large_value()[500_000..500_064];
+    let mut is_corrupt = false;
+    for table in files(&data, ".table")? {
+        let mut content = fs::read(&table)?;
+        let found = content.windows(part.len()).position(|bytes| bytes == part);
+        if let Some(at) = found {
+            content[at] ^= 1;
+            fs::write(&table, content)?;
+            is_corrupt = true;
+        }
+    }
+    assert!(is_corrupt, "the large value is in no file");
+    // Without `verify`, the store opens normally.
+    assert!(
+        recovery_options()
+            .start(&data)?
+            .terminate(TIMEOUT)?
+            .success()
+    );
+    assert!(condemned_dirs(&data)?.is_empty());
+    let verifying = options().arguments([format!("{RECOVER_FLAG}=verify")]);
+    assert_same(&start_and_read(&verifying, &data)?, &expected);
+    assert_eq!(condemned_dirs(&data)?.len(), 1);
+    // An intact store is left unchanged.
+    assert_same(&start_and_read(&verifying, &data)?, &expected);
+    assert_eq!(condemned_dirs(&data)?.len(), 1);
+    Ok(())
+}
+
+#[test]
+fn recovery_skips_and_reports_corrupt_archive_files() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let data = root.path().join("data");
+    let expected = populate(&data, 79)?;
+    let dir = data.join("archive/appendonlydir");
+    corrupt(&largest(files(&dir, ".base.rdb")?), 500, 1)?;
+    fs::remove_file(data.join("META"))?;
+    // Recovery falls back to an older base or the snapshot, plus the later commands.
+    let server = recovery_options().start(&data)?;
+    let output = server.output();
+    assert!(
+        output.contains("not used") && output.contains("checksum"),
+        "{output}"
+    );
+    assert_same(&read_all(&mut server.connect()?)?, &expected);
+    assert!(server.shutdown(TIMEOUT)?.success());
+
+    // Now no file in the archive is usable.
+    fs::remove_file(data.join("META"))?;
+    let archive = data.join("archive");
+    // The node may have stopped before it created its new archive.
+    fs::create_dir_all(archive.join("appendonlydir"))?;
+    fs::write(archive.join("appendonlydir/appendonly.aof.manifest"), "x")?;
+    let dump = archive.join("dump.rdb");
+    if dump.exists() {
+        fs::write(dump, "x")?;
+    }
+    let output = startup_error(&recovery_options(), &data);
+    assert!(
+        output.contains("recovery from the archive also failed"),
+        "{output}"
+    );
+    assert!(!files(&data, ".segment")?.is_empty(), "nothing was changed");
+    Ok(())
+}
+
+#[test]
+fn a_recovery_killed_at_any_point_restarts_or_is_complete() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let intact = root.path().join("sound");
+    let expected = populate(&intact, 83)?;
+    fs::remove_file(intact.join("META"))?;
+    let exchange_points = (1..).map(|count| ("exchange", count));
+    let build_points = [
+        ("prepare", 1),
+        ("commit", 1),
+        ("commit", 3),
+        ("log", 1),
+        ("log", 3),
+    ];
+    let mut kills = 0;
+    for (point, count) in build_points.into_iter().chain(exchange_points) {
+        let data = root.path().join("data");
+        copy_dir(&intact, &data)?;
+        let killed = recovery_options().env("TRILITH_KILL_AT", format!("{point}:{count}"));
+        if let Ok(server) = killed.start(&data) {
+            // The kill point is not reached that many times.
+            assert_eq!(point, "exchange");
+            server.kill()?;
+            break;
+        }
+        kills += 1;
+        // Without the flag, the store is either still unrecovered or fully recovered.
+        match options().start(&data) {
+            Ok(server) => {
+                assert_eq!(point, "exchange");
+                assert_same(&read_all(&mut server.connect()?)?, &expected);
+                server.kill()?;
+            }
+            Err(error) => {
+                assert!(
+                    error.to_string().contains(RECOVER_FLAG),
+                    "{point}:{count}: {error}"
+                );
+            }
+        }
+        assert_same(&start_and_read(&recovery_options(), &data)?, &expected);
+        assert_eq!(condemned_dirs(&data)?.len(), 1, "{point}:{count}");
+        for leftover in [
+            "recovery.unfinished",
+            "recovery.complete",
+            "recovery.placing",
+        ] {
+            assert!(!data.join(leftover).exists(), "{point}:{count}: {leftover}");
+        }
+        fs::remove_dir_all(&data)?;
+    }
+    // At least five files are moved and two directories are renamed.
+    assert!(kills >= 12, "{kills}");
+    Ok(())
+}
+
+#[test]
+fn a_node_of_a_cluster_is_not_recovered_from_its_archive() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let (first, second) = (root.path().join("first"), root.path().join("second"));
+    let one = options().in_cluster().start(&first)?;
+    one.connect()?.call(&["SET", "k", "v"])?;
+    let join = ["--join".to_owned(), one.address().to_string()];
+    let two = options()
+        .in_cluster()
+        .arguments(join.clone())
+        .start(&second)?;
+    for data in [&first, &second] {
+        poll_for("both members in the cluster map", TIMEOUT, || {
+            let map = fs::read(data.join("cluster.json")).ok()?;
+            let map: serde_json::Value = serde_json::from_slice(&map).ok()?;
+            (map["members"].as_object()?.len() == 2).then_some(())
+        })?;
+    }
+    poll_for("an archive", TIMEOUT, || {
+        let manifest = "archive/appendonlydir/appendonly.aof.manifest";
+        [&first, &second]
+            .iter()
+            .all(|data| data.join(manifest).exists())
+            .then_some(())
+    })?;
+    two.kill()?;
+    one.kill()?;
+    let rejection = "cannot recover from the archive";
+    for data in [&first, &second] {
+        fs::remove_file(data.join("META"))?;
+        for options in [options(), recovery_options()] {
+            let output = startup_error(&options, data);
+            assert!(
+                output.contains("a cluster of 2 nodes") && output.contains("cluster remove"),
+                "{output}"
+            );
+            assert!(output.contains(rejection), "{output}");
+        }
+    }
+    // Without a cluster map, `--join` still marks the node as a cluster member.
+    fs::remove_file(first.join("cluster.json"))?;
+    let join_options = recovery_options().arguments(["--join", "127.0.0.1:1"]);
+    let output = startup_error(&join_options, &first);
+    assert!(
+        output.contains("--join") && output.contains(rejection),
+        "{output}"
+    );
+    assert!(condemned_dirs(&first)?.is_empty() && condemned_dirs(&second)?.is_empty());
+    Ok(())
+}

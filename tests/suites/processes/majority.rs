@@ -1,0 +1,232 @@
+//! Recovery from the permanent loss of a majority of nodes, with the commands in docs/troubleshooting.md.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::process::Output;
+use std::time::Duration;
+
+use serde_json::Value;
+use trilith_redis::slot::{RANGE_COUNT, range_of_slot, slot_of};
+use trilith_tests::cluster::poll_for;
+use trilith_tests::{Cluster, ClusterOptions, Reply, ServerOptions};
+
+const KEYS: usize = 2_000;
+
+/// A generous timeout for operations whose duration is not under test.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn key(i: usize) -> String {
+    format!("key:{i:06}")
+}
+
+fn fill(cluster: &Cluster, node: usize) {
+    let sets: Vec<_> = (0..KEYS)
+        .map(|i| vec!["SET".to_owned(), key(i), i.to_string()])
+        .collect();
+    poll_for("a write in every range", TIMEOUT, || {
+        let replies = cluster.connect(node).ok()?.pipeline(&sets).ok()?;
+        let is_done = replies.iter().all(|reply| *reply == Reply::ok());
+        is_done.then_some(())
+    })
+    .unwrap();
+}
+
+fn replicas(cluster: &Cluster, nodes: &[usize]) -> Vec<Value> {
+    let rows = nodes.iter().map(|&node| cluster.ranges(node).unwrap());
+    rows.flat_map(|rows| rows.as_array().cloned().unwrap())
+        .collect()
+}
+
+/// The ranges that have a replica on any of these nodes.
+fn ranges_on(cluster: &Cluster, nodes: &[usize]) -> BTreeSet<u64> {
+    let replicas = replicas(cluster, nodes).into_iter();
+    replicas.map(|row| row["range"].as_u64().unwrap()).collect()
+}
+
+/// Waits until each range has exactly its configured replicas, and all have caught up with the leader.
+fn await_convergence(cluster: &Cluster) {
+    let len = |list: &Value| list.as_array().map_or(0, Vec::len);
+    poll_for("the replicas to converge", TIMEOUT, || {
+        let replicas = replicas(cluster, &cluster.running());
+        let leaders = replicas.iter().filter(|row| row["role"] == "master");
+        let leaders: BTreeMap<u64, &Value> = leaders
+            .filter_map(|row| Some((row["range"].as_u64()?, row)))
+            .collect();
+        let expected = leaders.values();
+        let expected: usize = expected
+            .map(|row| len(&row["voters"]) + len(&row["learners"]))
+            .sum();
+        let is_caught_up = |row: &Value| {
+            let leader = row["range"].as_u64().and_then(|range| leaders.get(&range));
+            leader.is_some_and(|leader| leader["last"] == row["last"])
+        };
+        let is_complete =
+            leaders.len() == usize::from(RANGE_COUNT) + 1 && replicas.len() == expected;
+        (is_complete && replicas.iter().all(is_caught_up)).then_some(())
+    })
+    .unwrap();
+}
+
+fn output_text(output: &Output) -> String {
+    let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    format!("{out}{err}")
+}
+
+/// Starts a cluster. With two nodes, the one with the lower id stores the cluster map; `map_on_first` selects whether that
+/// is node 0.
+fn start(directory: &Path, nodes: usize, map_on_first: bool) -> Cluster {
+    for attempt in 0.. {
+        let directory = directory.join(attempt.to_string());
+        std::fs::create_dir(&directory).unwrap();
+        let cluster = ClusterOptions::default()
+            .nodes(nodes)
+            .concurrent_moves(64)
+            .server(ServerOptions::default().appendfsync("everysec"))
+            .start(&directory)
+            .unwrap();
+        if nodes > 2 || (cluster.id(0) < cluster.id(1)) == map_on_first {
+            return cluster;
+        }
+    }
+    unreachable!("ids are random")
+}
+
+/// Permanently kills the `lost` nodes, and follows the documented recovery procedure. Returns the output of `recover all`
+/// without `--yes`.
+fn lose_and_recover(cluster: &mut Cluster, lost: &[usize]) -> String {
+    let nodes = cluster.running();
+    fill(cluster, 0);
+    await_convergence(cluster);
+    let survivors: Vec<usize> = nodes
+        .iter()
+        .copied()
+        .filter(|node| !lost.contains(node))
+        .collect();
+    let surviving_ranges = ranges_on(cluster, &survivors);
+    let ids: Vec<String> = lost
+        .iter()
+        .map(|&node| cluster.id(node).to_owned())
+        .collect();
+    for &node in lost {
+        cluster.kill(node).unwrap();
+    }
+    let survivor = survivors[0];
+    poll_for("the lost nodes to be reported as silent", TIMEOUT, || {
+        let status = cluster.status(survivor).ok()?;
+        let members = status["members"].as_array()?;
+        let silent = members.iter().filter(|member| member["silent"] == true);
+        (silent.count() == lost.len()).then_some(())
+    })
+    .unwrap();
+
+    let preview = cluster.trilith(survivor, &["recover", "all"]).unwrap();
+    assert_eq!(preview.status.code(), Some(2), "{}", output_text(&preview));
+    let recovered = cluster
+        .trilith(survivor, &["recover", "all", "--yes"])
+        .unwrap();
+    assert!(recovered.status.success(), "{}", output_text(&recovered));
+    for id in &ids {
+        let remove = ["remove", id, "--yes", "--no-wait"];
+        assert!(
+            output_text(&recovered).contains(&remove.join(" ")),
+            "{}",
+            output_text(&recovered)
+        );
+        let removed = cluster.trilith(survivor, &remove).unwrap();
+        assert!(removed.status.success(), "{}", output_text(&removed));
+    }
+    for _ in lost {
+        cluster.add().unwrap();
+    }
+    cluster.await_converged(TIMEOUT).unwrap();
+    let status: Value = cluster.status(survivor).unwrap();
+    let members = status["members"].as_array().unwrap();
+    assert_eq!(members.len(), nodes.len(), "{status}");
+
+    let gets: Vec<_> = (0..KEYS).map(|i| vec!["GET".to_owned(), key(i)]).collect();
+    let replies = cluster.connect(survivor).unwrap().pipeline(&gets).unwrap();
+    for (i, reply) in replies.into_iter().enumerate() {
+        let range = u64::from(range_of_slot(slot_of(key(i).as_bytes())));
+        let expected = match surviving_ranges.contains(&range) {
+            true => Reply::bulk(i.to_string()),
+            false => Reply::Nil,
+        };
+        assert_eq!(reply, expected, "key {i} in range {range}");
+    }
+    fill(cluster, *cluster.running().last().unwrap());
+    output_text(&preview)
+}
+
+#[test]
+fn a_two_node_cluster_recovers_from_losing_the_cluster_map() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 2, true);
+    let output = lose_and_recover(&mut cluster, &[0]);
+    assert!(
+        output.contains("No replica of the meta range is available"),
+        "{output}"
+    );
+}
+
+#[test]
+fn a_two_node_cluster_recovers_from_losing_the_leader_of_all_ranges() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 2, false);
+    lose_and_recover(&mut cluster, &[0]);
+}
+
+#[test]
+fn removing_a_node_before_recovery_suggests_the_recover_command() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 2, true);
+    let lost = cluster.id(0).to_owned();
+    cluster.kill(0).unwrap();
+    let output = poll_for("a rejection", TIMEOUT, || {
+        let removed = cluster.trilith(1, &["remove", &lost, "--yes"]).ok()?;
+        let output = output_text(&removed);
+        output
+            .contains("which stores the cluster map")
+            .then_some(output)
+    })
+    .unwrap();
+    assert!(output.contains("trilith cluster recover all"), "{output}");
+    let status = output_text(&cluster.trilith(1, &["status"]).unwrap());
+    assert!(status.contains("trilith cluster recover all"), "{status}");
+}
+
+#[test]
+fn an_unrelated_server_at_a_lost_nodes_address_is_not_mistaken_for_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 2, false);
+    // The second node is a learner, and cluster startup does not wait for learners to receive their replicas.
+    await_convergence(&cluster);
+    cluster.kill(0).unwrap();
+    let options = ServerOptions::default().port(cluster.address(0).port());
+    let unrelated = options.start(&directory.path().join("stranger")).unwrap();
+    assert_eq!(
+        unrelated
+            .connect()
+            .unwrap()
+            .call(&["SET", "k", "v"])
+            .unwrap(),
+        Reply::ok()
+    );
+    let output = cluster.trilith(1, &["recover", "all"]).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{}", output_text(&output));
+}
+
+#[test]
+fn a_three_node_cluster_recovers_from_one_survivor() {
+    let directory = tempfile::tempdir().unwrap();
+    lose_and_recover(&mut start(directory.path(), 3, true), &[0, 1]);
+}
+
+#[test]
+fn a_five_node_cluster_recovers_from_two_survivors_and_reports_lost_ranges() {
+    let directory = tempfile::tempdir().unwrap();
+    let output = lose_and_recover(&mut start(directory.path(), 5, true), &[0, 1, 2]);
+    assert!(
+        output.contains("DATA LOSS: no replica is available for "),
+        "{output}"
+    );
+}
