@@ -39,11 +39,8 @@ impl FifoLock {
             if queue.tasks[0].0 == guard.ticket {
                 return Poll::Ready(());
             }
-            let entry = queue
-                .tasks
-                .iter_mut()
-                .find(|(ticket, _)| *ticket == guard.ticket);
-            if let Some((_, waker)) = entry {
+            let mut tasks = queue.tasks.iter_mut();
+            if let Some((_, waker)) = tasks.find(|(ticket, _)| *ticket == guard.ticket) {
                 *waker = Some(context.waker().clone());
             }
             Poll::Pending
@@ -65,12 +62,10 @@ impl Drop for FifoGuard<'_> {
     fn drop(&mut self) {
         let next = {
             let mut queue = self.lock.0.lock();
-            let mut tickets = queue.tasks.iter().map(|(ticket, _)| *ticket);
-            let index = tickets.position(|ticket| ticket == self.ticket);
-            queue
-                .tasks
-                .remove(index.expect("a guard is in its lock's queue"));
-            let first = queue.tasks.front_mut().filter(|_| index == Some(0));
+            let tasks = &mut queue.tasks;
+            let index = tasks.iter().position(|(ticket, _)| *ticket == self.ticket);
+            tasks.remove(index.expect("a guard is in its lock's queue"));
+            let first = tasks.front_mut().filter(|_| index == Some(0));
             first.and_then(|(_, waker)| waker.take())
         };
         if let Some(waker) = next {
@@ -148,10 +143,8 @@ mod tests {
         assert!(poll_once(second.as_mut()).is_none());
         drop(first);
         let mut late = pin!(lock.lock());
-        assert!(
-            poll_once(late.as_mut()).is_none(),
-            "a later task overtook a waiter"
-        );
+        let overtook = poll_once(late.as_mut()).is_some();
+        assert!(!overtook, "a later task overtook a waiter");
         let guard = poll_once(second.as_mut()).unwrap();
         assert_eq!(*guard, 1);
         drop(guard);

@@ -5,7 +5,6 @@
 /// A seeded pseudorandom number generator.
 ///
 /// ```
-/// # use trilith_store as trilith;
 /// use trilith_store::random::Random;
 /// let (mut one, mut other) = (Random::new(7), Random::new(7));
 /// assert_eq!(one.next(), other.next());

@@ -38,7 +38,7 @@ pub enum Kind {
     Delete,
     /// The value is stored inline.
     Put(ValueType),
-    /// The value is in a separate value file, and the record holds a reference to it.
+    /// The value is in a values file, and the record holds a reference to it.
     PutSeparated(ValueType),
 }
 
@@ -54,7 +54,7 @@ impl Kind {
         }
     }
 
-    /// Whether the value is in a separate value file.
+    /// Whether the value is in a values file.
     pub fn is_separated(self) -> bool {
         matches!(self, Self::PutSeparated(_))
     }
@@ -99,7 +99,19 @@ pub struct Record<'a> {
     pub value: &'a [u8],
 }
 
-impl Record<'_> {
+impl<'a> Record<'a> {
+    /// Creates a record of plain bytes that never expires.
+    #[inline]
+    pub(crate) fn put(key: &'a [u8], seq: u64, value: &'a [u8]) -> Self {
+        Self {
+            key,
+            seq,
+            kind: Kind::PUT,
+            deadline_ms: 0,
+            value,
+        }
+    }
+
     /// Returns the record's sort key.
     pub fn sort_key(&self) -> (&[u8], std::cmp::Reverse<u64>) {
         (self.key, std::cmp::Reverse(self.seq))
@@ -123,6 +135,15 @@ pub struct RangeDelete {
 }
 
 impl RangeDelete {
+    #[cfg(test)]
+    pub(crate) fn of_text(start: &str, end: Option<&str>, seq: u64) -> Self {
+        Self {
+            start: start.as_bytes().into(),
+            end: end.map(|end| end.as_bytes().into()),
+            seq,
+        }
+    }
+
     /// Whether `key` is within the deleted range.
     pub fn covers(&self, key: &[u8]) -> bool {
         key >= &*self.start && self.end.as_ref().is_none_or(|end| key < &**end)

@@ -22,7 +22,6 @@ pub const AOF_MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
 /// Returns the temporary archive file that is renamed to `name` once it is complete.
 ///
 /// ```
-/// # use trilith_store as trilith;
 /// assert_eq!(trilith_store::archive::draft_of("dump.rdb").to_string(), "archive dump.rdb.draft");
 /// ```
 pub fn draft_of(name: &str) -> Object {

@@ -23,13 +23,11 @@ pub async fn replay<R: Reader>(
     let len = reader.len();
     let mut records = SegmentReader::open(reader, expected).await?;
     while records.next().await?.is_some() {}
-    match records.finish().bytes {
-        valid_bytes if valid_bytes <= len => Ok(()),
-        _ => Err(Error::corrupt(
-            "replaying the WAL",
-            "end offset out of bounds",
-        )),
+    if records.finish().bytes > len {
+        let detail = "end offset out of bounds";
+        return Err(Error::corrupt("replaying the WAL", detail));
     }
+    Ok(())
 }
 
 /// Decodes `body` as a record with a valid checksum.
@@ -56,14 +54,14 @@ pub fn write<W: Writer>(
     store_id: u128,
     records: &[LogRecord<'_>],
 ) -> Result<()> {
-    let segment_start = SegmentStart {
+    let params = SegmentStart {
         segment,
         start: 0,
         base_time_ms: records.first().map_or(0, |record| record.time_ms),
         store_id,
         synced_upto: 0,
     };
-    let mut log = SegmentWriter::begin(writer, segment_start)?;
+    let mut log = SegmentWriter::begin(writer, params)?;
     log.release()?;
     for record in records {
         log.append(record)?;

@@ -78,28 +78,28 @@ impl<W: Writer> SegmentWriter<W> {
     /// Begins a segment in a new object, and writes its header; a header implies that the previous segment is complete.
     /// Appended records are held back until [`Self::release`]. By then the header must be synced, so that a missing header
     /// implies that nothing was acknowledged, and so must the previous segment, so that only the last can have a torn tail.
-    pub(crate) fn begin(writer: W, segment_start: SegmentStart) -> Result<Self> {
-        let mut log = Self::prepare(writer, segment_start);
+    pub(crate) fn begin(writer: W, params: SegmentStart) -> Result<Self> {
+        let mut log = Self::prepare(writer, params);
         log.write_header()?;
         Ok(log)
     }
 
     /// Like [`Self::begin`], for a segment with a predecessor. Nothing may reach the storage until the predecessor is
     /// synced; call [`Self::write_header`] then.
-    pub(crate) fn prepare(writer: W, segment_start: SegmentStart) -> Self {
+    pub(crate) fn prepare(writer: W, params: SegmentStart) -> Self {
         let header = SegmentHeader {
-            segment: segment_start.segment,
-            start: segment_start.start,
-            base_time_ms: segment_start.base_time_ms,
-            store_id: segment_start.store_id,
+            segment: params.segment,
+            start: params.start,
+            base_time_ms: params.base_time_ms,
+            store_id: params.store_id,
         };
         Self {
             writer: Some(writer),
-            segment: segment_start.segment,
-            start: segment_start.start,
+            segment: params.segment,
+            start: params.start,
             bytes: HEADER_BYTES as u64,
-            base_time_ms: segment_start.base_time_ms,
-            synced_upto: segment_start.synced_upto,
+            base_time_ms: params.base_time_ms,
+            synced_upto: params.synced_upto,
             logged_watermark: 0,
             held: true,
             header: Some(header.encode()),
@@ -134,15 +134,7 @@ impl<W: Writer> SegmentWriter<W> {
     pub(crate) fn resume(writer: W, segment: u64, end: &SegmentEnd) -> Self {
         Self {
             writer: Some(writer),
-            segment,
-            start: end.position - end.bytes,
-            bytes: end.bytes,
-            base_time_ms: end.base_time_ms,
-            synced_upto: end.synced_upto,
-            logged_watermark: 0,
-            held: false,
-            header: None,
-            buffer: Vec::new(),
+            ..Self::without_writer(segment, end)
         }
     }
 
@@ -212,18 +204,16 @@ impl<W: Writer> SegmentWriter<W> {
         position: u64,
         level: Durability,
     ) -> impl Future<Output = Result<()>> + MaybeSend + use<W> {
-        let future = self
-            .writer
-            .as_ref()
+        let writer = self.writer.as_ref();
+        let future = writer
             .ok_or_else(|| not_open_error(self.segment))
             .map(|writer| writer.settle(position.saturating_sub(self.start), level));
         async move { future?.await }
     }
 
     fn writer(&mut self) -> Result<&mut W> {
-        self.writer
-            .as_mut()
-            .ok_or_else(|| not_open_error(self.segment))
+        let writer = self.writer.as_mut();
+        writer.ok_or_else(|| not_open_error(self.segment))
     }
 
     /// Records a successful sync. Later records carry it as their watermark.
@@ -236,7 +226,6 @@ impl<W: Writer> SegmentWriter<W> {
         self.start + self.bytes
     }
 
-    /// Position of the segment's first byte.
     pub(crate) fn start(&self) -> u64 {
         self.start
     }
@@ -246,22 +235,16 @@ impl<W: Writer> SegmentWriter<W> {
         self.bytes
     }
 
-    /// The segment's ID.
     pub(crate) fn segment(&self) -> u64 {
         self.segment
     }
 
-    /// Position up to which everything is known to be synced.
     pub(crate) fn synced_upto(&self) -> u64 {
         self.synced_upto
     }
 }
 
 fn not_open_error(segment: u64) -> Error {
-    Error::new(
-        ErrorKind::Closed,
-        "appending to the WAL",
-        "replay is still in progress",
-    )
-    .on(Object::Segment(segment))
+    let detail = "replay is still in progress";
+    Error::new(ErrorKind::Closed, "appending to the WAL", detail).on(Object::Segment(segment))
 }

@@ -224,18 +224,13 @@ pub(super) fn peek(bytes: &[u8], frame: Frame) -> Option<Candidate> {
 }
 
 pub(super) fn checksum(len_and_body: &[u8], position: u64) -> u32 {
-    let mut hasher = crc32::Hasher::new_with_initial(position_seed(position));
+    let mut hasher = crc32::Hasher::new_with_initial(initial_checksum(position));
     hasher.update(len_and_body);
     hasher.finalize()
 }
 
-/// The initial checksum value for a record at `frame`.
-pub(super) fn initial_checksum(frame: Frame) -> u32 {
-    position_seed(frame.position)
-}
-
 /// Folds the position into the initial checksum value, so that a stale or misplaced record fails its checksum.
-fn position_seed(position: u64) -> u32 {
+pub(super) fn initial_checksum(position: u64) -> u32 {
     (position as u32) ^ (position >> 32) as u32
 }
 
@@ -260,10 +255,15 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_record_round_trips() {
+    fn encoded_sample() -> Vec<u8> {
         let mut out = Vec::new();
         encode(&sample(b"payload"), FRAME, Some(4200), &mut out);
+        out
+    }
+
+    #[test]
+    fn a_record_round_trips() {
+        let mut out = encoded_sample();
         out.extend_from_slice(b"the next record");
         let decoded = decode(&out, FRAME).unwrap();
         assert_eq!(decoded.record, sample(b"payload"));
@@ -273,8 +273,7 @@ mod tests {
 
     #[test]
     fn every_bit_flip_is_detected() {
-        let mut out = Vec::new();
-        encode(&sample(b"payload"), FRAME, Some(4200), &mut out);
+        let out = encoded_sample();
         for bit in 0..out.len() * 8 {
             let mut flipped = out.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
@@ -284,27 +283,20 @@ mod tests {
 
     #[test]
     fn a_record_at_another_position_fails_its_checksum() {
-        let mut out = Vec::new();
-        encode(&sample(b"payload"), FRAME, Some(4200), &mut out);
         let elsewhere = Frame {
             position: FRAME.position + 64,
             ..FRAME
         };
-        assert!(matches!(
-            decode(&out, elsewhere),
-            Err(DecodeError::Corrupt(_))
-        ));
+        let error = decode(&encoded_sample(), elsewhere).unwrap_err();
+        assert!(matches!(error, DecodeError::Corrupt(_)));
     }
 
     #[test]
     fn every_truncation_is_incomplete_or_blank() {
-        let mut out = Vec::new();
-        encode(&sample(b"payload"), FRAME, Some(4200), &mut out);
+        let out = encoded_sample();
         for len in 1..out.len() {
-            assert!(matches!(
-                decode(&out[..len], FRAME),
-                Err(DecodeError::Incomplete(_))
-            ));
+            let error = decode(&out[..len], FRAME).unwrap_err();
+            assert!(matches!(error, DecodeError::Incomplete(_)));
         }
         assert_eq!(decode(&[0; 64], FRAME).unwrap_err(), DecodeError::Blank);
         assert_eq!(decode(&[0; 3], FRAME).unwrap_err(), DecodeError::Blank);

@@ -29,7 +29,7 @@ pub struct Cut {
     pub why: String,
 }
 
-/// The facts known about a segment before it is read, against which replay validates it.
+/// The expected properties of a segment, against which replay validates it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ExpectedSegment {
     pub segment: u64,
@@ -78,8 +78,7 @@ pub(crate) async fn is_uninitialised<R: Reader>(
     segment: u64,
     store_id: u128,
 ) -> Result<bool> {
-    let len = reader.len().min(READ_BYTES);
-    let bytes = match len {
+    let bytes = match reader.len().min(READ_BYTES) {
         0 => return Ok(true),
         len => reader.read_at(0, len as u32).await?,
     };
@@ -110,10 +109,9 @@ pub(crate) struct SegmentReader<R> {
 
 impl<R: Reader> SegmentReader<R> {
     pub(crate) async fn open(reader: R, expected: ExpectedSegment) -> Result<Self> {
-        let header_len = (reader.len()).min(HEADER_BYTES as u64) as u32;
-        let bytes = match header_len {
+        let bytes = match reader.len().min(HEADER_BYTES as u64) {
             0 => Bytes::new(),
-            _ => reader.read_at(0, header_len).await?,
+            len => reader.read_at(0, len as u32).await?,
         };
         let header = SegmentHeader::decode(&bytes, expected.segment, expected.store_id)?;
         let mut this = Self {
@@ -185,7 +183,7 @@ impl<R: Reader> SegmentReader<R> {
                 Ok(decoded) => {
                     let (bytes, record) = (decoded.bytes, decoded.record);
                     self.synced_upto = self.synced_upto.max(decoded.synced_upto);
-                    let mut replayed = ReplayedRecord {
+                    let replayed = ReplayedRecord {
                         payload: self.buffer.slice(bytes - record.payload.len()..bytes),
                         kind: record.kind,
                         range: record.range,
@@ -193,11 +191,10 @@ impl<R: Reader> SegmentReader<R> {
                         index: record.index,
                         time_ms: record.time_ms,
                         seed: record.seed,
-                        position: 0,
+                        position: self.header.start + self.offset + bytes as u64,
                     };
                     self.buffer.advance(bytes);
                     self.offset += bytes as u64;
-                    replayed.position = self.header.start + self.offset;
                     return Ok(Some(replayed));
                 }
                 Err(DecodeError::UnknownKind(kind)) => return Err(self.unknown_kind(kind)),
@@ -302,8 +299,7 @@ impl<R: Reader> SegmentReader<R> {
         Ok(self.offset)
     }
 
-    async fn is_blank_from(&self, from: u64) -> Result<bool> {
-        let mut offset = from;
+    async fn is_blank_from(&self, mut offset: u64) -> Result<bool> {
         while offset < self.reader.len() {
             let len = READ_BYTES.min(self.reader.len() - offset);
             let bytes = self.reader.read_at(offset, len as u32).await?;
@@ -316,13 +312,9 @@ impl<R: Reader> SegmentReader<R> {
     }
 
     fn unknown_kind(&self, kind: u8) -> Error {
-        Error::new(
-            ErrorKind::Newer,
-            "replaying the WAL",
-            format!("unknown record type {kind}; upgrade to open this store"),
-        )
-        .on(Object::Segment(self.expected.segment))
-        .at(self.offset)
+        let detail = format!("unknown record type {kind}; upgrade to open this store");
+        self.corrupt(self.offset, detail)
+            .into_kind(ErrorKind::Newer)
     }
 
     fn corrupt(&self, offset: u64, detail: String) -> Error {

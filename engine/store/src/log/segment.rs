@@ -13,16 +13,13 @@
 //! ```
 
 use crate::codec::Decoder;
-use crate::crc32;
-use crate::{Error, ErrorKind, Object, Result};
+use crate::{Error, ErrorKind, Object, Result, crc32};
 
 const MAGIC: &[u8; 8] = b"TRILLOG\n";
 const VERSION: u32 = 1;
 
-/// Bytes of a segment's header.
 pub(crate) const HEADER_BYTES: usize = 64;
 
-/// The fields of a segment's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     pub segment: u64,
@@ -63,8 +60,7 @@ impl SegmentHeader {
         if crc32::hash(body).to_le_bytes() != crc {
             return Ok(None);
         }
-        let header = Self::decode_fields(body);
-        match header {
+        match Self::decode_fields(body) {
             Some((MAGIC, VERSION, header))
                 if header.segment == segment && header.store_id == store_id =>
             {
@@ -115,10 +111,8 @@ mod tests {
 
     #[test]
     fn a_header_round_trips() {
-        assert_eq!(
-            SegmentHeader::decode(&HEADER.encode(), 4, 77).unwrap(),
-            Some(HEADER)
-        );
+        let decoded = SegmentHeader::decode(&HEADER.encode(), 4, 77);
+        assert_eq!(decoded.unwrap(), Some(HEADER));
     }
 
     #[test]
@@ -129,10 +123,8 @@ mod tests {
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes;
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert_ne!(
-                SegmentHeader::decode(&flipped, 4, 77).ok(),
-                Some(Some(HEADER))
-            );
+            let decoded = SegmentHeader::decode(&flipped, 4, 77);
+            assert_ne!(decoded.ok(), Some(Some(HEADER)));
         }
         let error = SegmentHeader::decode(&bytes, 5, 77).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Corrupt);

@@ -48,17 +48,18 @@ impl<'a> TailScanner<'a> {
         };
         // Cheap checks first: most bytes that are not a record fail them.
         let end = at + candidate.bytes;
+        let initial = initial_checksum(frame.position);
         (position + 1..=frame.position).contains(&candidate.synced_upto)
             && end <= self.bytes.len()
-            && self.range_crc(at + PREFIX_BYTES / 2, end, initial_checksum(frame)) == candidate.crc
+            && self.range_crc(at + PREFIX_BYTES / 2, end, initial) == candidate.crc
     }
 
     /// Returns the checksum of `from..to`, with `initial` as its initial value.
     fn range_crc(&self, from: usize, to: usize, initial: u32) -> u32 {
         let len = (to - from) as u64;
         // CRCs are linear, so the bytes that both prefixes share cancel out.
-        let mut shifted =
-            crc32fast::Hasher::new_with_initial_len(initial ^ self.prefix_crc(from), 0);
+        let initial = initial ^ self.prefix_crc(from);
+        let mut shifted = crc32fast::Hasher::new_with_initial_len(initial, 0);
         shifted.combine(&crc32fast::Hasher::new_with_initial_len(0, len));
         shifted.finalize() ^ self.prefix_crc(to)
     }
@@ -118,10 +119,8 @@ mod tests {
         let scanner = TailScanner::new(&bytes, FRAME);
         for (from, to) in [(0, 0), (0, 5000), (1, 511), (511, 513), (700, 4999)] {
             let expected = checksum(&bytes[from..to], FRAME.position);
-            assert_eq!(
-                scanner.range_crc(from, to, initial_checksum(FRAME)),
-                expected
-            );
+            let crc = scanner.range_crc(from, to, initial_checksum(FRAME.position));
+            assert_eq!(crc, expected);
         }
     }
 

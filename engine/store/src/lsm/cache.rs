@@ -120,8 +120,7 @@ pub struct BlockCacheStats {
 /// A size-bounded block cache, shared by all tables of a store.
 #[derive(Debug)]
 pub struct BlockCache {
-    blocks:
-        Cache<Key, CachedBlock, MemoryWeighter, FixedHasher, DefaultLifecycle<Key, CachedBlock>>,
+    blocks: Cache<Key, CachedBlock, MemoryWeighter, FixedHasher>,
     /// Fingerprints of the blocks that were recently denied admission.
     rejected: Box<[AtomicU16]>,
     /// Total size of the blocks passed to `offer`; stops growing once it reaches the capacity.
@@ -202,7 +201,6 @@ impl BlockCache {
         }
     }
 
-    /// Returns the memory limit in bytes.
     pub(crate) fn capacity(&self) -> u64 {
         self.capacity_bytes.load(Ordering::Relaxed)
     }
@@ -240,10 +238,8 @@ impl BlockCache {
     /// second time; otherwise random reads would spend their time evicting unused blocks.
     pub(crate) fn offer(&self, table: u64, offset: u64, block: &CachedBlock) {
         let hash = FixedHasher::default().hash_one(Key { table, offset });
-        let (slot, fingerprint) = (
-            &self.rejected[(hash >> 32) as usize % self.rejected.len()],
-            hash as u16,
-        );
+        let slot = &self.rejected[(hash >> 32) as usize % self.rejected.len()];
+        let fingerprint = hash as u16;
         if self.offered_bytes.load(Ordering::Relaxed) < self.capacity() {
             self.offered_bytes
                 .fetch_add(block.bytes().len() as u64, Ordering::Relaxed);
@@ -275,12 +271,17 @@ mod tests {
         CachedBlock::Filter(Bytes::from(vec![7; len]))
     }
 
+    /// Inserts 16 MiB of blocks.
+    fn fill(cache: &BlockCache) {
+        for block in 0..4096 {
+            cache.insert(1, block * 4096, filter_block(4096));
+        }
+    }
+
     #[test]
     fn memory_usage_stays_within_capacity() {
         let cache = BlockCache::new(1 << 20);
-        for offset in 0..4096 {
-            cache.insert(1, offset * 4096, filter_block(4096));
-        }
+        fill(&cache);
         let stats = cache.stats();
         assert!(stats.bytes <= 1 << 20, "{stats:?}");
         assert!(stats.bytes > 1 << 19, "{stats:?}");
@@ -298,25 +299,22 @@ mod tests {
     #[test]
     fn pinned_memory_shrinks_the_cache_until_released() {
         let cache = BlockCache::new(1 << 20);
-        let fill = || (0..4096).for_each(|block| cache.insert(1, block * 4096, filter_block(4096)));
-        fill();
+        fill(&cache);
         let before = cache.stats();
         let mut granted = 0;
         while cache.pin(10_000) {
             granted += 10_000;
         }
-        assert!(
-            ((1 << 19) - 10_000..=1 << 19).contains(&granted),
-            "{granted}"
-        );
+        let share = 1 << 19;
+        assert!((share - 10_000..=share).contains(&granted), "{granted}");
         cache.charge(100_000);
-        fill();
+        fill(&cache);
         let stats = cache.stats();
         assert_eq!(stats.pinned_bytes, granted + 100_000);
         assert!(stats.bytes <= 1 << 20, "{stats:?}");
         assert!(stats.blocks < before.blocks / 2, "{stats:?}");
         cache.release(granted + 100_000);
-        fill();
+        fill(&cache);
         assert_eq!(cache.stats().pinned_bytes, 0);
         assert_eq!(cache.stats().blocks, before.blocks);
     }
@@ -324,15 +322,12 @@ mod tests {
     #[test]
     fn a_full_cache_can_be_resized() {
         let cache = BlockCache::new(1 << 20);
-        let fill = || (0..4096).for_each(|block| cache.insert(1, block * 4096, filter_block(4096)));
         let check_resize = |capacity: u64| {
             cache.set_capacity(capacity);
-            fill();
+            fill(&cache);
             let bytes = cache.stats().bytes;
-            assert!(
-                (capacity / 2..=capacity).contains(&bytes),
-                "{bytes} of {capacity}"
-            );
+            let expected = capacity / 2..=capacity;
+            assert!(expected.contains(&bytes), "{bytes} of {capacity}");
         };
         check_resize(4 << 20);
         check_resize(512 << 10);

@@ -28,10 +28,9 @@ impl CorruptReads {
         }
         let error = error.on(Object::Table(file));
         let mut files = self.0.lock();
-        let (first_error, previous_reads) =
-            files.remove(&file).unwrap_or_else(|| (error.clone(), 0));
-        let reads = previous_reads + 1;
-        files.insert(file, (first_error, reads));
+        let (first, earlier_reads) = files.remove(&file).unwrap_or_else(|| (error.clone(), 0));
+        let reads = earlier_reads + 1;
+        files.insert(file, (first, reads));
         drop(files);
         // A client may retry the read indefinitely, so log only the 1st, 10th, 100th failure and so on.
         if reads == 10_u64.pow(reads.ilog10()) {
@@ -42,11 +41,9 @@ impl CorruptReads {
 
     pub(crate) fn summary(&self, is_in_use: impl Fn(u64) -> bool) -> Corruption {
         let mut summary = Corruption::default();
-        for (&file, (first_error, reads)) in self.0.lock().iter() {
+        for (&file, (first, reads)) in self.0.lock().iter() {
             summary.reads += reads;
-            summary
-                .files
-                .extend(is_in_use(file).then(|| first_error.clone()));
+            summary.files.extend(is_in_use(file).then(|| first.clone()));
         }
         summary
     }

@@ -4,8 +4,9 @@
 //! [`Cursor::step`] returns [`Position::Refill`], and the caller awaits [`Cursor::refill`] to complete the move. A scan of
 //! in-memory data therefore never yields to the scheduler.
 
+use crate::Result;
+use crate::record::Record;
 use crate::storage::MaybeSend;
-use crate::{Result, record::Record};
 
 /// The order in which a cursor returns records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,6 @@ use crate::Reader;
 /// An index of the open tables by level and key range, for point reads.
 pub(crate) struct TableDirectory<R>([Vec<DirectoryEntry<R>>; LEVELS]);
 
-/// An open table with its level, metadata and key bounds.
 pub(crate) struct DirectoryEntry<R> {
     /// The prefixes of the table's lower and upper key bounds.
     prefixes: RangeInclusive<u128>,
@@ -86,23 +85,18 @@ impl<R: Reader> TableDirectory<R> {
         key: &[u8],
     ) -> impl Iterator<Item = &DirectoryEntry<R>> {
         let (prefix, [level_0, sorted @ ..]) = (prefix(key), &self.0);
-        let upper = level_0
-            .iter()
-            .filter(move |entry| entry.prefixes.contains(&prefix));
-        upper
-            .clone()
-            .for_each(|entry| entry.table.prefetch_filter(hash));
+        let prefetch = |entry: &DirectoryEntry<R>| entry.table.prefetch_filter(hash);
+        let upper = level_0.iter();
+        let upper = upper.filter(move |entry| entry.prefixes.contains(&prefix));
+        upper.clone().for_each(prefetch);
         let lower = sorted.each_ref().map(|level| {
             let at = level.partition_point(|entry| entry.ends_before(prefix, key));
-            level
-                .get(at)
-                .inspect(|entry| entry.table.prefetch_filter(hash))
+            level.get(at).inspect(|entry| prefetch(entry))
         });
-        upper
-            .chain(lower.into_iter().flatten())
-            .filter(move |entry| {
-                !(entry.starts_after(prefix, key) || entry.ends_before(prefix, key))
-            })
+        let all = upper.chain(lower.into_iter().flatten());
+        all.filter(move |entry| {
+            !(entry.starts_after(prefix, key) || entry.ends_before(prefix, key))
+        })
     }
 }
 
@@ -114,23 +108,20 @@ mod tests {
 
     #[test]
     fn lookups_match_the_levels_for_any_common_prefix_length() {
-        for prefix_len in [0, 14, 15, 16, 40] {
+        for len in [0, 14, 15, 16, 40] {
             // Trailing zeros are indistinguishable from a prefix's padding.
-            let key =
-                |n: usize| [vec![b'k'; prefix_len], vec![(n / 3) as u8], vec![0; n % 3]].concat();
+            let key = |n: usize| [vec![b'k'; len], vec![(n / 3) as u8], vec![0; n % 3]].concat();
             let runtime = TestRuntime::new(1);
             let options = Options {
                 memtable_bytes: Some(4096),
                 compress: false,
                 ..Options::default()
             };
-            let db = runtime
-                .block_on(Db::open(MemoryStorage::new(), runtime.clone(), options))
-                .unwrap();
+            let open = Db::open(MemoryStorage::new(), runtime.clone(), options);
+            let db = runtime.block_on(open).unwrap();
             for n in 0..600 {
-                runtime
-                    .block_on(db.put(&key(10 + n * 7 % 600), &[1; 100]))
-                    .unwrap();
+                let key = key(10 + n * 7 % 600);
+                runtime.block_on(db.put(&key, &[1; 100])).unwrap();
             }
             runtime.block_on(db.compact()).unwrap();
             for n in [100, 301] {

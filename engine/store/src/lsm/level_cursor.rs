@@ -17,7 +17,6 @@ pub(crate) struct LevelCursor<R: Reader> {
     direction: Direction,
     options: CursorOptions,
     current: Option<TableCursor<R>>,
-    /// Index of the current table.
     index: usize,
 }
 
@@ -45,10 +44,8 @@ impl<R: Reader> LevelCursor<R> {
         let Some(meta) = self.tables.get(index) else {
             return Ok(Position::End);
         };
-        let cursor = self
-            .open_tables
-            .get(meta.id)?
-            .cursor(self.direction, self.options);
+        let table = self.open_tables.get(meta.id)?;
+        let cursor = table.cursor(self.direction, self.options);
         self.current.insert(cursor).seek(key)
     }
 
@@ -67,16 +64,15 @@ impl<R: Reader> LevelCursor<R> {
 
 impl<R: Reader> Cursor for LevelCursor<R> {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
+        let tables = &self.tables;
         let index = match (key, self.direction) {
             (None, Direction::Forward) => 0,
-            (None, Direction::Backward) => self.tables.len().wrapping_sub(1),
+            (None, Direction::Backward) => tables.len().wrapping_sub(1),
             // The last table that starts at or before the key. If all its keys are smaller, `skip_exhausted` moves on.
-            (Some(key), Direction::Forward) => self
-                .tables
+            (Some(key), Direction::Forward) => tables
                 .partition_point(|meta| &*meta.smallest <= key)
                 .saturating_sub(1),
-            (Some(key), Direction::Backward) => self
-                .tables
+            (Some(key), Direction::Backward) => tables
                 .partition_point(|meta| &*meta.smallest < key)
                 .wrapping_sub(1),
         };
@@ -106,9 +102,7 @@ impl<R: Reader> Cursor for LevelCursor<R> {
     }
 
     fn record(&self) -> Record<'_> {
-        self.current
-            .as_ref()
-            .expect("a cursor on a record has a table")
-            .record()
+        let cursor = self.current.as_ref();
+        cursor.expect("a cursor on a record has a table").record()
     }
 }

@@ -99,6 +99,11 @@ impl Deref for SortedRun {
 }
 
 const CHECK_CONTEXT: &str = "checking the levels";
+const UPDATE_CONTEXT: &str = "updating the levels";
+
+fn corrupt(operation: &'static str, detail: &str, id: u64) -> Error {
+    Error::corrupt(operation, detail).on(Object::Table(id))
+}
 
 impl Levels {
     /// Returns the tables of a level: newest first in level 0, in key order otherwise.
@@ -111,10 +116,8 @@ impl Levels {
 
     /// Iterates over all tables with their levels.
     pub fn all(&self) -> impl Iterator<Item = (usize, &Arc<TableMeta>)> {
-        self.levels
-            .iter()
-            .enumerate()
-            .flat_map(|(level, tables)| tables.iter().map(move |table| (level, table)))
+        let levels = self.levels.iter().enumerate();
+        levels.flat_map(|(level, tables)| tables.iter().map(move |table| (level, table)))
     }
 
     /// Returns the values files by id.
@@ -129,12 +132,9 @@ impl Levels {
 
     /// Returns the total size of all tables and values files.
     pub fn total_bytes(&self) -> u64 {
+        let tables = self.bytes.iter().copied();
         let values = self.values.values().map(|file| file.bytes);
-        self.bytes
-            .iter()
-            .copied()
-            .chain(values)
-            .fold(0, u64::saturating_add)
+        tables.chain(values).fold(0, u64::saturating_add)
     }
 
     /// Returns the read cost of level 0 in sorted runs: the maximum number of tables that overlap one key. Ingesting whole
@@ -195,10 +195,8 @@ impl Levels {
             return self.run(level, span).to_vec();
         }
         let tables = self.levels[0].iter();
-        tables
-            .filter(|table| table.span().overlaps(span))
-            .cloned()
-            .collect()
+        let overlapping = tables.filter(|table| table.span().overlaps(span));
+        overlapping.cloned().collect()
     }
 
     /// Applies `edit` and returns the next version. Fails if the edit would violate an invariant.
@@ -213,10 +211,7 @@ impl Levels {
                 ref_count: 0,
             };
             if values.insert(file.id, usage).is_some() {
-                return Err(
-                    Error::corrupt("updating the levels", "duplicate values file")
-                        .on(Object::Table(file.id)),
-                );
+                return Err(corrupt(UPDATE_CONTEXT, "duplicate values file", file.id));
             }
         }
         for (level, table) in &edit.add {
@@ -245,10 +240,10 @@ impl Levels {
                 let removed = ids.remove(&table.id);
                 if removed {
                     self.bytes[level] = self.bytes[level].saturating_sub(table.bytes);
-                    for values_ref in &table.values {
-                        if let Some(file) = values.get_mut(&values_ref.id) {
+                    for used in &table.values {
+                        if let Some(file) = values.get_mut(&used.id) {
                             file.referenced_bytes =
-                                file.referenced_bytes.saturating_sub(values_ref.bytes);
+                                file.referenced_bytes.saturating_sub(used.bytes);
                             file.ref_count = file.ref_count.saturating_sub(1);
                         }
                     }
@@ -258,26 +253,25 @@ impl Levels {
         }
         match ids.first() {
             None => Ok(()),
-            Some(&id) => Err(Error::corrupt(
-                "updating the levels",
+            Some(&id) => Err(corrupt(
+                UPDATE_CONTEXT,
                 "SSTable to remove is in no level",
-            )
-            .on(Object::Table(id))),
+                id,
+            )),
         }
     }
 
     fn add(&mut self, level: usize, table: &Arc<TableMeta>) -> Result<()> {
-        let reject =
-            |detail| Err(Error::corrupt("updating the levels", detail).on(Object::Table(table.id)));
+        let reject = |detail| Err(corrupt(UPDATE_CONTEXT, detail, table.id));
         let Some(tables) = self.levels.get_mut(level) else {
             return reject("no such level");
         };
         let values = Arc::make_mut(&mut self.values);
-        for values_ref in &table.values {
-            let Some(file) = values.get_mut(&values_ref.id) else {
+        for used in &table.values {
+            let Some(file) = values.get_mut(&used.id) else {
                 return reject("SSTable refers to a missing values file");
             };
-            file.referenced_bytes = file.referenced_bytes.saturating_add(values_ref.bytes);
+            file.referenced_bytes = file.referenced_bytes.saturating_add(used.bytes);
             file.ref_count += 1;
         }
         self.bytes[level] = self.bytes[level].saturating_add(table.bytes);
@@ -286,14 +280,11 @@ impl Levels {
     }
 
     fn sort(&mut self) {
-        let (first, rest) = self.levels.split_at_mut(1);
+        let [level_0, rest @ ..] = &mut self.levels;
         // Check the order first, so that unchanged levels stay shared. The sort is stable, and levels are nearly sorted.
-        for tables in first {
-            if !tables.is_sorted_by(|a, b| recency(a) >= recency(b)) {
-                sort_cold_by_key(Arc::make_mut(tables).as_mut_slice(), |table| {
-                    Reverse(recency(table))
-                });
-            }
+        if !level_0.is_sorted_by(|a, b| recency(a) >= recency(b)) {
+            let tables = Arc::make_mut(level_0).as_mut_slice();
+            sort_cold_by_key(tables, |table| Reverse(recency(table)));
         }
         for tables in rest {
             if !tables.is_sorted_by(|a, b| a.smallest <= b.smallest) {
@@ -307,42 +298,36 @@ impl Levels {
         let mut referenced: SortedMap<u64, (u64, u64)> = SortedMap::new();
         for (_, table) in self.all() {
             table.check()?;
-            for values_ref in &table.values {
-                let sum = referenced.entry(values_ref.id).or_default();
-                *sum = (sum.0.saturating_add(values_ref.bytes), sum.1 + 1);
+            for used in &table.values {
+                let sum = referenced.entry(used.id).or_default();
+                *sum = (sum.0.saturating_add(used.bytes), sum.1 + 1);
             }
         }
+        let reject = |detail, id| Err(corrupt(CHECK_CONTEXT, detail, id));
         let mut ids: Vec<u64> = self.all().map(|(_, table)| table.id).collect();
         sort_cold(&mut ids, Ord::cmp);
         if let Some(duplicate) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
-            let detail = "duplicate SSTable";
-            return Err(Error::corrupt(CHECK_CONTEXT, detail).on(Object::Table(duplicate[0])));
+            return reject("duplicate SSTable", duplicate[0]);
         }
         self.check_order()?;
         for (&id, file) in self.values.iter() {
             if ids.binary_search(&id).is_ok() {
-                let detail = "values file and SSTable share an ID";
-                return Err(Error::corrupt(CHECK_CONTEXT, detail).on(Object::Table(id)));
+                return reject("values file and SSTable share an ID", id);
             }
             if referenced.remove(&id) != Some((file.referenced_bytes, file.ref_count)) {
-                let detail = "wrong reference count for values file";
-                return Err(Error::corrupt(CHECK_CONTEXT, detail).on(Object::Table(id)));
+                return reject("wrong reference count for values file", id);
             }
         }
         match referenced.first_key_value() {
             None => Ok(()),
-            Some((&id, _)) => Err(Error::corrupt(
-                CHECK_CONTEXT,
-                "referenced values file is missing",
-            )
-            .on(Object::Table(id))),
+            Some((&id, _)) => reject("referenced values file is missing", id),
         }
     }
 
     fn check_order(&self) -> Result<()> {
         let violation = |level: usize, a: &TableMeta, b: &TableMeta, problem: &str| {
             let detail = format!("SSTables {} and {} in level {level} {problem}", a.id, b.id);
-            Err(Error::corrupt(CHECK_CONTEXT, detail).on(Object::Table(b.id)))
+            Err(corrupt(CHECK_CONTEXT, &detail, b.id))
         };
         for (i, newer) in self.levels[0].iter().enumerate() {
             for older in &self.levels[0][i + 1..] {
@@ -366,7 +351,6 @@ impl Levels {
     }
 }
 
-/// Sorts tables by their smallest keys.
 pub(in crate::lsm) fn sort_by_smallest_key(tables: &mut [Arc<TableMeta>]) {
     sort_cold(tables, |a, b| a.smallest.cmp(&b.smallest));
 }

@@ -74,10 +74,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::levels::{Levels, TableMeta, ValuesFile};
-use crate::codec::{Decoder, put_bytes, put_varint};
-use crate::crc32;
-use crate::storage::Object;
-use crate::{Error, ErrorKind, Result};
+use crate::codec::{Decoder, put_bytes, put_signed, put_varint};
+use crate::{Error, ErrorKind, Object, Result, crc32};
 use tables::{put_levels, put_staged, take_levels, take_staged};
 
 /// The newest supported format version, written for stores whose records may have types.
@@ -216,7 +214,8 @@ impl Manifest {
         let mut manifest = Self::decode_body(&mut input)?;
         manifest.typed = version > UNTYPED_VERSION;
         if !input.is_empty() {
-            return Err(corruption_error(blob, &input, "trailing bytes"));
+            let offset = (blob.len() - input.rest().len()) as u64;
+            return Err(corrupt("trailing bytes").at(offset));
         }
         manifest.check()?;
         Ok(manifest)
@@ -230,35 +229,21 @@ impl Manifest {
     }
 
     fn check(&self) -> Result<()> {
-        if self
-            .ranges
-            .windows(2)
-            .any(|pair| pair[0].range >= pair[1].range)
-        {
-            return Err(Error::corrupt(READ_CONTEXT, "ranges out of order"));
+        if !self.ranges.is_sorted_by(|a, b| a.range < b.range) {
+            return Err(corrupt("ranges out of order"));
         }
         match self.file_ids().find(|&id| id >= self.next_object) {
             None => Ok(()),
-            Some(id) => {
-                Err(Error::corrupt(READ_CONTEXT, "file ID was never allocated")
-                    .on(Object::Table(id)))
-            }
+            Some(id) => Err(corrupt("file ID was never allocated").on(Object::Table(id))),
         }
     }
 
     fn put_store_fields(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.store_id.to_le_bytes());
-        let clean = if self.clean { FLAG_CLEAN } else { 0 };
-        let epoch = if self.host_epoch.is_some() {
-            FLAG_HOST_EPOCH
-        } else {
-            0
-        };
-        let staged = if self.staged.is_empty() {
-            0
-        } else {
-            FLAG_STAGED
-        };
+        let flag = |flag, is_set: bool| if is_set { flag } else { 0 };
+        let clean = flag(FLAG_CLEAN, self.clean);
+        let epoch = flag(FLAG_HOST_EPOCH, self.host_epoch.is_some());
+        let staged = flag(FLAG_STAGED, !self.staged.is_empty());
         out.push(clean | epoch | staged);
         if let Some(epoch) = self.host_epoch {
             out.extend_from_slice(&epoch.to_le_bytes());
@@ -282,7 +267,7 @@ impl Manifest {
         };
         let flags = require(input.u8(), "flags")?;
         if flags & !(FLAG_CLEAN | FLAG_HOST_EPOCH | FLAG_STAGED) != 0 {
-            return Err(Error::corrupt(READ_CONTEXT, "unknown flags"));
+            return Err(corrupt("unknown flags"));
         }
         manifest.clean = flags & FLAG_CLEAN != 0;
         if flags & FLAG_HOST_EPOCH != 0 {
@@ -312,18 +297,16 @@ impl Manifest {
 fn check_envelope(blob: &[u8]) -> Result<(u32, &[u8])> {
     let mut header = Decoder::new(blob);
     if header.take(MAGIC.len()) != Some(MAGIC) {
-        return Err(Error::corrupt(READ_CONTEXT, "bad magic number").at(0));
+        return Err(corrupt("bad magic number").at(0));
     }
     let crc = require(header.u32(), "checksum")?;
     if crc32::hash(header.rest()) != crc {
-        return Err(Error::corrupt(READ_CONTEXT, "checksum mismatch").at(CRC_OFFSET as u64));
+        return Err(corrupt("checksum mismatch").at(CRC_OFFSET as u64));
     }
     // The checksum covers the version and has the same offset in all versions, so a corrupt manifest is never mistaken for
     // a newer one.
     match require(header.u32(), "version")? {
-        0 => {
-            Err(Error::corrupt(READ_CONTEXT, "invalid format version 0").at(VERSION_OFFSET as u64))
-        }
+        0 => Err(corrupt("invalid format version 0").at(VERSION_OFFSET as u64)),
         version if version > FORMAT_VERSION => {
             let detail = format!(
                 "unsupported format version {version} (supported: up to version {FORMAT_VERSION})"
@@ -334,12 +317,12 @@ fn check_envelope(blob: &[u8]) -> Result<(u32, &[u8])> {
     }
 }
 
-fn corruption_error(blob: &[u8], input: &Decoder<'_>, detail: &str) -> Error {
-    Error::corrupt(READ_CONTEXT, detail).at((blob.len() - input.rest().len()) as u64)
+fn corrupt(detail: &str) -> Error {
+    Error::corrupt(READ_CONTEXT, detail)
 }
 
 fn require<T>(value: Option<T>, field: &str) -> Result<T> {
-    value.ok_or_else(|| Error::corrupt(READ_CONTEXT, format!("truncated or invalid {field}")))
+    value.ok_or_else(|| corrupt(&format!("truncated or invalid {field}")))
 }
 
 fn take_u64(input: &mut Decoder<'_>, field: &str) -> Result<u64> {
@@ -347,30 +330,16 @@ fn take_u64(input: &mut Decoder<'_>, field: &str) -> Result<u64> {
 }
 
 fn take_u32(input: &mut Decoder<'_>, field: &str) -> Result<u32> {
-    require(
-        input.varint().and_then(|number| u32::try_from(number).ok()),
-        field,
-    )
+    require(u32::try_from(take_u64(input, field)?).ok(), field)
 }
 
 /// Decodes a delta and returns its sum with `base`.
 fn take_delta(base: u64, input: &mut Decoder<'_>, field: &str) -> Result<u64> {
-    require(
-        input.varint().and_then(|delta| base.checked_add(delta)),
-        field,
-    )
+    require(base.checked_add(take_u64(input, field)?), field)
 }
 
 fn take_bytes(input: &mut Decoder<'_>, field: &str) -> Result<Bytes> {
     Ok(Bytes::copy_from_slice(require(input.bytes(), field)?))
-}
-
-fn zigzag(number: i64) -> u64 {
-    ((number << 1) ^ (number >> 63)) as u64
-}
-
-fn unzigzag(number: u64) -> i64 {
-    (number >> 1) as i64 ^ -((number & 1) as i64)
 }
 
 fn put_range(out: &mut Vec<u8>, range: &RangeRecord) {
@@ -387,7 +356,7 @@ fn put_range(out: &mut Vec<u8>, range: &RangeRecord) {
     put_varint(out, range.log_start_index);
     put_varint(out, (range.incarnation >> 64) as u64);
     put_varint(out, range.incarnation as u64);
-    put_varint(out, zigzag(range.keys));
+    put_signed(out, range.keys);
     put_varint(out, u64::from(range.flags));
 }
 
@@ -398,9 +367,7 @@ fn take_range(input: &mut Decoder<'_>) -> Result<RangeRecord> {
         vote: match require(input.u8(), "vote")? {
             0 => None,
             1 => Some(take_u64(input, "vote")?),
-            _ => {
-                return Err(Error::corrupt(READ_CONTEXT, "invalid vote flag"));
-            }
+            _ => return Err(corrupt("invalid vote flag")),
         },
         configuration: take_bytes(input, "configuration")?,
         applied_index: take_u64(input, "applied index")?,
@@ -409,7 +376,7 @@ fn take_range(input: &mut Decoder<'_>) -> Result<RangeRecord> {
         log_start_index: take_u64(input, "log start index")?,
         incarnation: u128::from(take_u64(input, "incarnation")?) << 64
             | u128::from(take_u64(input, "incarnation")?),
-        keys: unzigzag(take_u64(input, "number of keys")?),
+        keys: require(input.signed(), "number of keys")?,
         flags: take_u32(input, "range flags")?,
     })
 }

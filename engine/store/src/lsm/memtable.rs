@@ -93,29 +93,22 @@ impl Memtable {
         large.len() as u64 - 1
     }
 
-    /// Returns the large value at `index`.
     pub(crate) fn large_value(&self, index: u64) -> Option<Bytes> {
-        self.large_values
-            .read()
-            .get(usize::try_from(index).ok()?)
-            .cloned()
+        let values = self.large_values.read();
+        values.get(usize::try_from(index).ok()?).cloned()
     }
 
     pub(crate) fn push_range_delete(&self, range: RangeDelete) {
         let mut deletes = self.range_deletes.write();
         Arc::make_mut(&mut *deletes).add(&range.start, range.end.as_deref(), range.seq);
-        self.add_to_counters(
-            range.start.len() + range.end.as_ref().map_or(0, |end| end.len()) + 64,
-            1,
-        );
+        let end_len = range.end.as_ref().map_or(0, |end| end.len());
+        self.add_to_counters(range.start.len() + end_len + 64, 1);
     }
 
-    /// Returns the range deletes added so far.
     pub(crate) fn range_deletes(&self) -> Arc<RangeDeletes> {
         Arc::clone(&self.range_deletes.read())
     }
 
-    /// Returns the memtable's memory usage.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
     }
@@ -219,7 +212,6 @@ impl Memtable {
         runs.clone()
     }
 
-    /// Sorts the tail into a new run.
     fn sort_tail(&self, runs: &mut Vec<Arc<[Entry]>>) {
         let tail = std::mem::take(&mut *self.tail.lock());
         if tail.is_empty() {

@@ -13,7 +13,6 @@ use crate::record::Record;
 /// A k-way merge of cursors that have the same direction.
 pub struct MergeCursor<C> {
     children: Vec<C>,
-    /// The position of each child.
     positions: Vec<Position>,
     direction: Direction,
     /// A heap of the children that are positioned on a record, with the next in merge order on top.
@@ -65,12 +64,11 @@ impl<C: Cursor> MergeCursor<C> {
     /// Rebuilds the heap from the children's positions.
     fn rebuild(&mut self) -> Result<Position> {
         self.heap.clear();
-        let positions = self.positions.iter().enumerate();
-        self.heap.extend(
-            positions
-                .filter(|(_, position)| **position == Position::Record)
-                .map(|(child, _)| child),
-        );
+        for (child, position) in self.positions.iter().enumerate() {
+            if *position == Position::Record {
+                self.heap.push(child);
+            }
+        }
         for slot in (0..self.heap.len() / 2).rev() {
             self.sift_down(slot);
         }
@@ -140,11 +138,16 @@ impl<C: Cursor> MergeCursor<C> {
             }
             self.find_second();
         }
-        Ok(if self.heap.is_empty() {
+        Ok(self.position())
+    }
+
+    #[inline]
+    fn position(&self) -> Position {
+        if self.heap.is_empty() {
             Position::End
         } else {
             Position::Record
-        })
+        }
     }
 
     fn step_child(&mut self, child: usize) -> Result<Position> {
@@ -185,11 +188,7 @@ impl<C: Cursor> Cursor for MergeCursor<C> {
         if self.has_duplicates {
             return self.skip_duplicates();
         }
-        Ok(if self.heap.is_empty() {
-            Position::End
-        } else {
-            Position::Record
-        })
+        Ok(self.position())
     }
 
     async fn refill(&mut self) -> Result<Position> {
@@ -218,6 +217,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::vec_cursor::{OwnedRecord, VecCursor, scan_all};
+    use super::Direction::{Backward, Forward};
     use super::*;
     use crate::record::Kind;
 
@@ -236,14 +236,9 @@ mod tests {
 
     #[test]
     fn merging_empty_inputs_yields_nothing() {
-        assert!(scan_all(&mut merge(vec![], Direction::Forward, 0), None).is_empty());
-        assert!(
-            scan_all(
-                &mut merge(vec![vec![], vec![]], Direction::Backward, 1),
-                None
-            )
-            .is_empty()
-        );
+        assert!(scan_all(&mut merge(vec![], Forward, 0), None).is_empty());
+        let mut cursor = merge(vec![vec![], vec![]], Backward, 1);
+        assert!(scan_all(&mut cursor, None).is_empty());
     }
 
     #[test]
@@ -253,36 +248,28 @@ mod tests {
             vec![put("a", 9), put("b", 1)],
         ];
         let expected = [put("a", 9), put("a", 1), put("b", 2), put("b", 1)];
-        assert_eq!(
-            scan_all(&mut merge(parts.clone(), Direction::Forward, 0), None),
-            expected
-        );
-        let mut reversed = scan_all(&mut merge(parts, Direction::Backward, 0), None);
+        let merged = scan_all(&mut merge(parts.clone(), Forward, 0), None);
+        assert_eq!(merged, expected);
+        let mut reversed = scan_all(&mut merge(parts, Backward, 0), None);
         reversed.reverse();
         assert_eq!(reversed, expected);
     }
 
     #[test]
     fn duplicate_records_are_returned_once() {
-        let duplicates = vec![put("a", 1), put("b", 2), put("c", 3)];
+        let part = || vec![put("a", 1), put("b", 2), put("c", 3)];
         for refill_every in 0..4 {
-            let parts = vec![
-                duplicates.clone(),
-                vec![put("b", 9)],
-                duplicates.clone(),
-                duplicates.clone(),
-            ];
-            let merged = scan_all(&mut merge(parts, Direction::Forward, refill_every), None);
+            let parts = vec![part(), vec![put("b", 9)], part(), part()];
+            let merged = scan_all(&mut merge(parts, Forward, refill_every), None);
             assert_eq!(merged, [put("a", 1), put("b", 9), put("b", 2), put("c", 3)]);
         }
     }
 
     #[test]
     fn an_error_is_propagated_and_a_seek_recovers() {
-        let good = VecCursor::new(vec![put("a", 1), put("c", 1)], Direction::Forward, 0);
-        let bad =
-            VecCursor::new(vec![put("b", 1), put("d", 1)], Direction::Forward, 0).failing_at(2);
-        let mut merge = MergeCursor::new(vec![good, bad], Direction::Forward);
+        let good = VecCursor::new(vec![put("a", 1), put("c", 1)], Forward, 0);
+        let bad = VecCursor::new(vec![put("b", 1), put("d", 1)], Forward, 0).failing_at(2);
+        let mut merge = MergeCursor::new(vec![good, bad], Forward);
         assert_eq!(merge.seek(None).unwrap(), Position::Record);
         assert_eq!(merge.step().unwrap(), Position::Record);
         assert!(merge.step().is_err());
@@ -297,7 +284,7 @@ mod tests {
             from in proptest::option::of(0u8..22),
             backward: bool,
         ) {
-            let direction = if backward { Direction::Backward } else { Direction::Forward };
+            let direction = if backward { Backward } else { Forward };
             let to_records = |part: &Vec<(u8, u64)>| {
                 let mut part: Vec<_> = part.iter().map(|(k, seq)| OwnedRecord::new(&[*k], *seq, Kind::PUT)).collect();
                 part.sort_by_key(|r| (r.key.clone(), std::cmp::Reverse(r.seq)));

@@ -32,10 +32,8 @@ impl<R> Default for OpenTables<R> {
 impl<R: Reader> OpenTables<R> {
     /// Returns the set for `levels`, each of whose tables must be in `self` or in `opened`.
     pub(crate) fn updated(&self, levels: &Levels, opened: Vec<Table<R>>) -> Self {
-        let opened: IdMap<_> = opened
-            .into_iter()
-            .map(|table| (table.id(), table))
-            .collect();
+        let opened = opened.into_iter().map(|table| (table.id(), table));
+        let opened: IdMap<_> = opened.collect();
         let mut next = Self::default();
         for (level, meta) in levels.all() {
             let table = opened.get(&meta.id).or_else(|| self.by_id.get(&meta.id));
@@ -64,8 +62,7 @@ impl<R: Reader> OpenTables<R> {
 
     /// Iterates over the range deletes of all tables.
     pub(crate) fn range_deletes(&self) -> impl Iterator<Item = &RangeDelete> {
-        self.with_range_deletes
-            .iter()
-            .flat_map(Table::range_deletes)
+        let tables = self.with_range_deletes.iter();
+        tables.flat_map(Table::range_deletes)
     }
 }

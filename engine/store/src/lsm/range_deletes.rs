@@ -89,14 +89,9 @@ impl RangeDeletes {
         if self.newest_seq == 0 {
             return 0;
         }
-        let hint_matches = self
-            .fragments
-            .get(*hint)
-            .is_some_and(|fragment| *fragment.start <= *key)
-            && self
-                .fragments
-                .get(*hint + 1)
-                .is_none_or(|next| *next.start > *key);
+        let start_of = |at: usize| self.fragments.get(at).map(|fragment| &*fragment.start);
+        let hint_matches = start_of(*hint).is_some_and(|start| start <= key)
+            && start_of(*hint + 1).is_none_or(|next| next > key);
         if !hint_matches {
             match self.find(key) {
                 Some(at) => *hint = at,
@@ -142,14 +137,10 @@ impl RangeDeletes {
             return Skip::Nothing;
         };
         let hidden = |fragment: &&Fragment| fragment.newest_seq(max_seq) > record_seq;
-        let count = self.fragments[..=at]
-            .iter()
-            .rev()
-            .take_while(hidden)
-            .count();
-        match count {
+        let fragments = self.fragments[..=at].iter().rev();
+        match fragments.take_while(hidden).count() {
             0 => Skip::Nothing,
-            _ => Skip::To(&self.fragments[at + 1 - count].start),
+            count => Skip::To(&self.fragments[at + 1 - count].start),
         }
     }
 
@@ -190,7 +181,10 @@ impl RangeDeletes {
             }
         }
         done.append(&mut open);
-        sorted_by_start(done)
+        sort_cold(&mut done, |a, b| {
+            (&a.start, Reverse(a.seq)).cmp(&(&b.start, Reverse(b.seq)))
+        });
+        done
     }
 
     /// Iterates over the non-empty fragments clipped to `start..end`, as (start, end, sequence numbers).
@@ -253,21 +247,11 @@ pub enum Skip<'a> {
     ToEnd,
 }
 
-/// Sorts deletes by start key, then newest first.
-fn sorted_by_start(mut deletes: Vec<RangeDelete>) -> Vec<RangeDelete> {
-    sort_cold(&mut deletes, |a, b| {
-        (&a.start, Reverse(a.seq)).cmp(&(&b.start, Reverse(b.seq)))
-    });
-    deletes
-}
-
 /// Splits the fragment containing `key` so that a fragment starts there, and returns its index.
 fn split_fragment(fragments: &mut Vec<Fragment>, key: &[u8]) -> usize {
     let at = fragments.partition_point(|fragment| *fragment.start < *key);
-    if fragments
-        .get(at)
-        .is_none_or(|fragment| *fragment.start != *key)
-    {
+    let next = fragments.get(at);
+    if next.is_none_or(|fragment| *fragment.start != *key) {
         let previous = at.checked_sub(1).map(|previous| &fragments[previous].seqs);
         let seqs = previous.map_or_else(|| Arc::from([]), Arc::clone);
         let start = key.into();
@@ -293,9 +277,8 @@ mod tests {
     }
 
     fn naive(deletes: &[RangeDelete], key: &[u8], max_seq: u64) -> u64 {
-        let covering = deletes
-            .iter()
-            .filter(|delete| delete.covers(key) && delete.seq <= max_seq);
+        let visible = deletes.iter().filter(|delete| delete.seq <= max_seq);
+        let covering = visible.filter(|delete| delete.covers(key));
         covering.map(|delete| delete.seq).max().unwrap_or(0)
     }
 
@@ -320,7 +303,7 @@ mod tests {
 
     #[test]
     fn a_clone_is_unaffected_by_later_additions() {
-        let mut set: RangeDeletes = [delete(1, Some(5), 7)].into_iter().collect();
+        let mut set = RangeDeletes::from_iter([delete(1, Some(5), 7)]);
         let before = set.clone();
         set.add(&[3], None, 9);
         assert_eq!(before.covering_seq(&[3], u64::MAX), 7);
@@ -331,13 +314,11 @@ mod tests {
 
     #[test]
     fn a_scan_skips_adjacent_ranges() {
-        let set: RangeDeletes = [
+        let set = RangeDeletes::from_iter([
             delete(1, Some(5), 7),
             delete(5, Some(9), 8),
             delete(9, Some(12), 3),
-        ]
-        .into_iter()
-        .collect();
+        ]);
         assert_eq!(set.skip_forward(&[2], u64::MAX, 6), Skip::To(&[9]));
         assert_eq!(set.skip_forward(&[2], u64::MAX, 2), Skip::To(&[12]));
         assert_eq!(set.skip_forward(&[2], 7, 6), Skip::To(&[5]));
@@ -345,37 +326,18 @@ mod tests {
         assert_eq!(set.skip_forward(&[12], u64::MAX, 0), Skip::Nothing);
         assert_eq!(set.skip_backward(&[11], u64::MAX, 2), Skip::To(&[1]));
         assert_eq!(set.skip_backward(&[11], u64::MAX, 3), Skip::Nothing);
-        assert!(set.covers_whole(
-            Span {
-                start: &[1],
-                end: Bound::Excluded(&[9])
-            },
-            u64::MAX,
-            6
-        ));
-        assert!(!set.covers_whole(
-            Span {
-                start: &[1],
-                end: Bound::Included(&[9])
-            },
-            u64::MAX,
-            6
-        ));
+        let covers_upto = |end| set.covers_whole(Span { start: &[1], end }, u64::MAX, 6);
+        assert!(covers_upto(Bound::Excluded(&[9])));
+        assert!(!covers_upto(Bound::Included(&[9])));
     }
 
     #[test]
     fn clipping_coalesces_fragments() {
-        let set: RangeDeletes = [delete(1, Some(9), 7), delete(3, Some(5), 8)]
-            .into_iter()
-            .collect();
-        assert_eq!(
-            set.clip(&[0], None),
-            [delete(1, Some(9), 7), delete(3, Some(5), 8)]
-        );
-        assert_eq!(
-            set.clip(&[2], Some(&[4])),
-            [delete(2, Some(4), 7), delete(3, Some(4), 8)]
-        );
+        let deletes = [delete(1, Some(9), 7), delete(3, Some(5), 8)];
+        let set = RangeDeletes::from_iter(deletes.clone());
+        assert_eq!(set.clip(&[0], None), deletes);
+        let clipped = [delete(2, Some(4), 7), delete(3, Some(4), 8)];
+        assert_eq!(set.clip(&[2], Some(&[4])), clipped);
         assert_eq!(set.clip(&[9], None), []);
     }
 
@@ -386,10 +348,8 @@ mod tests {
         let mut readers = Vec::new();
         for i in 0..5000 {
             let start = key(i);
-            let end = (u32::from_be_bytes(start))
-                .saturating_add(1 << 18)
-                .to_be_bytes();
-            set.add(&start, Some(&end), u64::from(i) + 1);
+            let end = u32::from_be_bytes(start).saturating_add(1 << 18);
+            set.add(&start, Some(&end.to_be_bytes()), u64::from(i) + 1);
             readers.push(set.clone());
         }
         assert!((0..5000).all(|i| set.covering_seq(&key(i), u64::MAX) > u64::from(i)));

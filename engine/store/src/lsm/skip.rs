@@ -48,14 +48,10 @@ impl<C: Cursor> SkipDeleted<C> {
         }
         while position == Position::Record {
             let key = self.inner.record().key;
+            let deletes = &self.deletes;
             let skip = match self.direction {
-                Direction::Forward => self
-                    .deletes
-                    .skip_forward(key, self.max_seq, self.newest_seq),
-                Direction::Backward => {
-                    self.deletes
-                        .skip_backward(key, self.max_seq, self.newest_seq)
-                }
+                Direction::Forward => deletes.skip_forward(key, self.max_seq, self.newest_seq),
+                Direction::Backward => deletes.skip_backward(key, self.max_seq, self.newest_seq),
             };
             match skip {
                 Skip::Nothing => break,
@@ -111,29 +107,20 @@ mod tests {
             .collect()
     }
 
-    fn skipping_cursor(
-        direction: Direction,
-        refill_every: usize,
-        max_seq: u64,
-    ) -> SkipDeleted<VecCursor> {
+    fn cursor(direction: Direction, refill_every: usize, max_seq: u64) -> SkipDeleted<VecCursor> {
         let mut deletes = RangeDeletes::default();
         deletes.add(&[10], Some(&[60]), 20);
         deletes.add(&[60], Some(&[190]), 30);
         deletes.add(&[0], None, 5);
-        SkipDeleted::new(
-            VecCursor::new(records(), direction, refill_every),
-            direction,
-            deletes,
-            max_seq,
-            10,
-        )
+        let inner = VecCursor::new(records(), direction, refill_every);
+        SkipDeleted::new(inner, direction, deletes, max_seq, 10)
     }
 
     #[test]
     fn deleted_ranges_are_skipped_by_seeking() {
         for direction in [Direction::Forward, Direction::Backward] {
             for refill_every in 0..3 {
-                let mut cursor = skipping_cursor(direction, refill_every, u64::MAX);
+                let mut cursor = cursor(direction, refill_every, u64::MAX);
                 let returned = scan_all(&mut cursor, None);
                 assert_eq!(returned.len(), 10 + 11);
                 assert!(returned.iter().all(|r| !(10..190).contains(&r.key[0])));
@@ -144,13 +131,8 @@ mod tests {
 
     #[test]
     fn deletes_newer_than_the_reader_are_ignored() {
-        assert_eq!(
-            scan_all(&mut skipping_cursor(Direction::Forward, 0, 19), None).len(),
-            201
-        );
-        assert_eq!(
-            scan_all(&mut skipping_cursor(Direction::Backward, 0, 29), None).len(),
-            151
-        );
+        let count = |direction, max_seq| scan_all(&mut cursor(direction, 0, max_seq), None).len();
+        assert_eq!(count(Direction::Forward, 19), 201);
+        assert_eq!(count(Direction::Backward, 29), 151);
     }
 }

@@ -72,13 +72,8 @@ fn max_end<'a>(a: Bound<&'a [u8]>, b: Bound<&'a [u8]>) -> Bound<&'a [u8]> {
         Bound::Unbounded => None,
     };
     match (rank(a), rank(b)) {
-        (Some(x), Some(y)) => {
-            if x >= y {
-                a
-            } else {
-                b
-            }
-        }
+        (Some(x), Some(y)) if x >= y => a,
+        (Some(_), Some(_)) => b,
         _ => Bound::Unbounded,
     }
 }

@@ -85,11 +85,7 @@ impl TableMeta {
     pub fn span(&self) -> Span<'_> {
         Span {
             start: &self.smallest,
-            end: match &self.largest {
-                Bound::Included(key) => Bound::Included(key),
-                Bound::Excluded(key) => Bound::Excluded(key),
-                Bound::Unbounded => Bound::Unbounded,
-            },
+            end: self.largest.as_ref().map(|key| &**key),
         }
     }
 

@@ -24,10 +24,9 @@ use super::sstable::frame::{
     Compression, Compressor, STORED_LZ4, STORED_PLAIN, checksum, decompress,
 };
 use crate::codec::{Decoder, put_varint};
-use crate::crc32;
 use crate::record::MAX_VALUE_BYTES;
 use crate::storage::{Durability, MaybeSend, Object, Reader, Writer};
-use crate::{Error, ErrorKind, Result};
+use crate::{Error, ErrorKind, Result, crc32};
 
 const MAGIC: &[u8; 8] = b"TRLVALUE";
 const VERSION: u32 = 1;
@@ -225,16 +224,13 @@ impl<R: Reader> ValuesReader<R> {
 
     /// Reads the referenced value and verifies its checksum.
     pub async fn get(&self, reference: &ValueRef) -> Result<Bytes> {
-        match self.get_now(reference) {
-            Some(value) => value,
-            None => {
-                let len = self.check(reference)?;
-                let stored = self.reader.read_at(reference.offset, len).await;
-                let stored = stored
-                    .map_err(|error| error.on(Object::Table(self.id)).at(reference.offset))?;
-                self.open_value(reference, &stored)
-            }
+        if let Some(value) = self.get_now(reference) {
+            return value;
         }
+        let len = self.check(reference)?;
+        let stored = self.reader.read_at(reference.offset, len).await;
+        let stored = stored.map_err(|error| error.on(Object::Table(self.id)).at(reference.offset));
+        self.open_value(reference, &stored?)
     }
 
     /// A non-blocking [`Self::get`]. Returns `None` if the value would have to be read from disk.
@@ -256,24 +252,21 @@ impl<R: Reader> ValuesReader<R> {
             reference.offset >= HEADER_BYTES as u64 && end.is_some_and(|end| end <= data_end);
         match u32::try_from(reference.stored_len) {
             Ok(len) if in_bounds && reference.file == self.id => Ok(len),
-            _ => Err(corrupt(
-                READ_CONTEXT,
-                "value reference out of bounds",
-                self.id,
-                reference.offset,
-            )),
+            _ => Err(self.read_error("value reference out of bounds", reference)),
         }
     }
 
     fn open_value(&self, reference: &ValueRef, stored: &Bytes) -> Result<Bytes> {
         let value = open_stored(stored, self.id, reference.offset);
-        let value = value.and_then(|value| {
-            let len_matches = value.len() as u64 == reference.len;
-            len_matches
-                .then_some(value)
-                .ok_or(FormatError("value length does not match its reference"))
-        });
-        value.map_err(|error| corrupt(READ_CONTEXT, error.0, self.id, reference.offset))
+        let value = value.map_err(|error| self.read_error(error.0, reference))?;
+        if value.len() as u64 != reference.len {
+            return Err(self.read_error("value length does not match its reference", reference));
+        }
+        Ok(value)
+    }
+
+    fn read_error(&self, detail: &str, reference: &ValueRef) -> Error {
+        corrupt(READ_CONTEXT, detail, self.id, reference.offset)
     }
 
     /// Reads the whole file, and checks every value, the footer's counts, and that there are no gaps. Returns all errors
@@ -315,36 +308,23 @@ impl<R: Reader> ValuesReader<R> {
     /// Verifies the value at offset `at`. Returns its end offset, with its length or its error. Fails if the next value
     /// cannot be located.
     async fn verify_value(&self, at: u64, data_end: u64) -> Result<(u64, Result<u64>)> {
+        let corrupt = |detail| corrupt(VERIFY_CONTEXT, detail, self.id, at);
+        let read = |len| read(&self.reader, self.id, VERIFY_CONTEXT, at, len);
         let remaining = data_end - at;
         if remaining < VALUE_HEADER_BYTES as u64 {
-            return Err(corrupt(VERIFY_CONTEXT, "trailing bytes", self.id, at));
+            return Err(corrupt("trailing bytes"));
         }
-        let header = read(
-            &self.reader,
-            self.id,
-            VERIFY_CONTEXT,
-            at,
-            VALUE_HEADER_BYTES as u32,
-        )
-        .await?;
+        let header = read(VALUE_HEADER_BYTES as u32).await?;
         let body_len = Decoder::new(&header[5..]).u32().map_or(u64::MAX, u64::from);
         let stored_len = body_len.saturating_add(VALUE_HEADER_BYTES as u64);
-        let len = u32::try_from(stored_len)
-            .ok()
-            .filter(|_| stored_len <= remaining);
-        let Some(len) = len else {
-            return Err(corrupt(
-                VERIFY_CONTEXT,
-                "value extends past the end of the file",
-                self.id,
-                at,
-            ));
+        let len = u32::try_from(stored_len).ok();
+        let Some(len) = len.filter(|_| stored_len <= remaining) else {
+            return Err(corrupt("value extends past the end of the file"));
         };
-        let stored = read(&self.reader, self.id, VERIFY_CONTEXT, at, len).await;
-        let value = stored.and_then(|stored| {
+        let value = read(len).await.and_then(|stored| {
             open_stored(&stored, self.id, at)
                 .map(|value| value.len() as u64)
-                .map_err(|error| corrupt(VERIFY_CONTEXT, error.0, self.id, at))
+                .map_err(|error| corrupt(error.0))
         });
         Ok((at + stored_len, value))
     }
@@ -370,22 +350,18 @@ fn open_stored(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, FormatErro
 }
 
 fn check_header(header: &[u8], id: u64) -> Result<()> {
+    let reject = |detail| Err(corrupt(OPEN_CONTEXT, detail, id, 0));
     let (fields, crc) = header.split_at(HEADER_BYTES - 4);
     if !fields.starts_with(MAGIC) {
-        return Err(corrupt(
-            OPEN_CONTEXT,
-            "not a values file: bad magic number",
-            id,
-            0,
-        ));
+        return reject("not a values file: bad magic number");
     }
     if crc32::hash(fields).to_le_bytes() != crc {
-        return Err(corrupt(OPEN_CONTEXT, "header checksum mismatch", id, 0));
+        return reject("header checksum mismatch");
     }
     let mut decoder = Decoder::new(&fields[8..]);
     check_version(decoder.u32(), id)?;
     if decoder.u64() != Some(id) {
-        return Err(corrupt(OPEN_CONTEXT, "wrong file ID in header", id, 0));
+        return reject("wrong file ID in header");
     }
     Ok(())
 }
@@ -451,10 +427,8 @@ mod tests {
     fn write_file(values: &[Vec<u8>], compression: Compression) -> (Vec<u8>, Vec<ValueRef>) {
         let file = MemWriter::default();
         let mut writer = ValuesWriter::new(file.clone(), 7, compression).unwrap();
-        let references = values
-            .iter()
-            .map(|value| writer.add(value).unwrap())
-            .collect();
+        let add = |value: &Vec<u8>| writer.add(value).unwrap();
+        let references = values.iter().map(add).collect();
         block_on(writer.finish()).unwrap();
         (file.bytes(), references)
     }

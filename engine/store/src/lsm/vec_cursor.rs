@@ -1,7 +1,5 @@
 //! A cursor over records in a vector, for tests: it returns `Refill` at regular intervals.
 
-use std::cmp::Reverse;
-
 use super::cursor::{Cursor, Direction, Position};
 use crate::record::{Kind, Record};
 use crate::{Error, ErrorKind, Result};
@@ -24,11 +22,8 @@ impl OwnedRecord {
             seq.to_string().into_bytes()
         };
         Self {
-            key: key.into(),
-            seq,
             kind,
-            deadline_ms: 0,
-            value,
+            ..Record::put(key, seq, &value).into()
         }
     }
 
@@ -60,7 +55,6 @@ pub(crate) struct VecCursor {
     direction: Direction,
     index: usize,
     moves: usize,
-    seeks: usize,
     refill_every: usize,
     fail_at: Option<usize>,
     needs_refill: bool,
@@ -73,7 +67,7 @@ impl VecCursor {
         direction: Direction,
         refill_every: usize,
     ) -> Self {
-        records.sort_by(|a, b| (&a.key, Reverse(a.seq)).cmp(&(&b.key, Reverse(b.seq))));
+        records.sort_by(|a, b| a.record().sort_key().cmp(&b.record().sort_key()));
         if direction == Direction::Backward {
             records.reverse();
         }
@@ -82,7 +76,6 @@ impl VecCursor {
             direction,
             index: usize::MAX,
             moves: 0,
-            seeks: 0,
             refill_every,
             fail_at: None,
             needs_refill: false,
@@ -122,7 +115,6 @@ impl VecCursor {
 
 impl Cursor for VecCursor {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
-        self.seeks += 1;
         self.index = match (key, self.direction) {
             (None, _) => 0,
             (Some(key), Direction::Forward) => self.records.partition_point(|r| &*r.key < key),

@@ -219,12 +219,8 @@ impl<C: Cursor> VisibleCursor<C> {
                 position = self.skip_version()?;
                 continue;
             }
-            if self
-                .view
-                .end
-                .as_ref()
-                .is_some_and(|end| *record.key >= **end)
-            {
+            let end = self.view.end.as_deref();
+            if end.is_some_and(|end| record.key >= end) {
                 self.state = State::End;
                 return Ok(Position::End);
             }
@@ -260,12 +256,8 @@ impl<C: Cursor> VisibleCursor<C> {
             match position {
                 Position::Record => {
                     let record = self.cursor.record();
-                    if self
-                        .view
-                        .start
-                        .as_ref()
-                        .is_some_and(|start| *record.key < **start)
-                    {
+                    let start = self.view.start.as_deref();
+                    if start.is_some_and(|start| record.key < start) {
                         position = Position::End;
                         continue;
                     }
@@ -345,11 +337,8 @@ mod tests {
         view: ReadView,
         refill_every: usize,
     ) -> Vec<OwnedRecord> {
-        collect(&mut VisibleCursor::new(
-            VecCursor::new(records, direction, refill_every),
-            direction,
-            view,
-        ))
+        let cursor = VecCursor::new(records, direction, refill_every);
+        collect(&mut VisibleCursor::new(cursor, direction, view))
     }
 
     fn naive(records: &[OwnedRecord], view: &ReadView) -> Vec<OwnedRecord> {
@@ -445,7 +434,7 @@ mod tests {
             view.start = start.map(|key| [key].into());
             view.end = end.map(|key| [key].into());
             for (start, end, seq) in ranges {
-                view.deletes.add(&[start], end.map(|end| [end]).as_ref().map(|end| &end[..]), seq);
+                view.deletes.add(&[start], end.as_ref().map(std::slice::from_ref), seq);
             }
             let mut expected = naive(&records, &view);
             prop_assert_eq!(&scan(records.clone(), Direction::Forward, view.clone(), refill_every), &expected);

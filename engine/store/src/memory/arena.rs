@@ -19,7 +19,6 @@ const VALUE_WEIGHT: u64 = 1 << 32;
 
 const WRITE_PREFETCH_BYTES: usize = 2048;
 
-/// The metadata of an arena chunk.
 pub(super) struct Chunk {
     /// The id of the owning chunk set; 0 for none. Used only for comparison.
     owner: AtomicU64,
@@ -68,7 +67,6 @@ impl Arena {
         (self.words.as_ptr().cast(), self.words.bytes())
     }
 
-    /// Returns the start address of a chunk.
     pub(super) fn start_of(&self, chunk: u32) -> *const u8 {
         self.pointer(Addr::new((chunk as usize) << self.chunk_shift, 0))
     }
@@ -165,7 +163,6 @@ impl Arena {
         store_all_but_key(&self.words[addr.index()..], header, record);
     }
 
-    /// Whether the record's chunk belongs to `owner`.
     #[inline]
     pub(super) fn is_owned_by(&self, addr: Addr, owner: u64) -> bool {
         self.chunk_of(addr).owner.load(Ordering::Relaxed) == owner
@@ -270,7 +267,6 @@ impl Arena {
         self.words.get(addr.index()..addr.index() + words)
     }
 
-    /// Whether the record's key is `key`.
     #[inline]
     pub(super) fn has_key(&self, addr: Addr, header: Header, key: &[u8]) -> bool {
         if header.key_len() != key.len() {
@@ -296,10 +292,9 @@ impl Arena {
         if other_header.key_len() != header.key_len() {
             return false;
         }
-        let (Some(words), Some(other_words)) = (
-            self.record_words(addr, header),
-            self.record_words(other, other_header),
-        ) else {
+        let words = self.record_words(addr, header);
+        let other_words = self.record_words(other, other_header);
+        let (Some(words), Some(other_words)) = (words, other_words) else {
             return false;
         };
         // Padding is zero, so whole words can be compared.
@@ -359,16 +354,13 @@ impl Arena {
         // its chunk is owned, and the caller guarantees the same for values up to `max_seq`. Atomic words are plain bytes.
         let bytes =
             |at: usize, len: usize| unsafe { std::slice::from_raw_parts(start.add(at * 8), len) };
-        let is_stable = header.seq() <= max_seq;
+        let value_len = usize::from(header.seq() <= max_seq) * header.value_len();
         Record {
             key: bytes(header.key_offset(), header.key_len()),
             seq: header.seq(),
             kind: header.kind().unwrap_or(Kind::Delete),
             deadline_ms: self.deadline_ms(addr, header),
-            value: bytes(
-                header.value_offset(),
-                usize::from(is_stable) * header.value_len(),
-            ),
+            value: bytes(header.value_offset(), value_len),
         }
     }
 }

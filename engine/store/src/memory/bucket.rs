@@ -201,9 +201,8 @@ pub(super) struct BucketGuard<'a> {
 
 impl Drop for BucketGuard<'_> {
     fn drop(&mut self) {
-        self.bucket
-            .overflow
-            .store(self.overflow.0, Ordering::Relaxed);
+        let overflow = self.overflow.0;
+        self.bucket.overflow.store(overflow, Ordering::Relaxed);
         let version = self.version.0.wrapping_add(1);
         self.bucket.version.store(version, Ordering::Release);
     }
@@ -246,13 +245,8 @@ mod tests {
 
     #[test]
     fn a_saturated_overflow_count_is_never_reset() {
-        let mut overflow = Overflow(0);
-        for _ in 0..300 {
-            overflow = overflow.incremented(2);
-        }
-        for _ in 0..300 {
-            overflow = overflow.decremented();
-        }
+        let overflow = (0..300).fold(Overflow(0), |overflow, _| overflow.incremented(2));
+        let overflow = (0..300).fold(overflow, |overflow, _| overflow.decremented());
         assert_eq!(overflow.max_distance(), Some(2));
     }
 

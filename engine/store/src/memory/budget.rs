@@ -40,10 +40,8 @@ pub(super) fn split_table_bytes(table_bytes: usize) -> (usize, usize) {
     let buckets = (table_bytes - doorkeeper_bytes) / 64;
     // Buckets are addressed by 32 bits of the hash.
     let max_buckets = usize::try_from(u32::MAX).unwrap_or(usize::MAX);
-    (
-        buckets.clamp(8, max_buckets),
-        (doorkeeper_bytes / 2).max(16),
-    )
+    let entries = (doorkeeper_bytes / 2).max(16);
+    (buckets.clamp(8, max_buckets), entries)
 }
 
 /// Returns the chunk size: a power of two that gives the arena at least eight chunks, and more if they stay large enough.

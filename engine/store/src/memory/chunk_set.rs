@@ -61,12 +61,10 @@ impl Memory {
         if lists.free.len() <= reserve {
             return None;
         }
-        let chunk = lists.free.pop();
-        lists.first_untouched = lists
-            .first_untouched
-            .max(chunk.map_or(0, |chunk| chunk + 1));
+        let chunk = lists.free.pop()?;
+        lists.first_untouched = lists.first_untouched.max(chunk + 1);
         self.free.store(lists.free.len(), Ordering::Relaxed);
-        chunk
+        Some(chunk)
     }
 
     pub(super) fn push_free(&self, chunk: u32) {
@@ -234,7 +232,7 @@ impl SharedChunks {
 
     /// The total size of the set's chunks.
     pub fn bytes(&self) -> usize {
-        self.allocated.lock().len() * self.memory.arena.chunk_words() * 8
+        self.allocated.lock().len() * self.memory.chunk_bytes()
     }
 
     /// The hash table and arena to which the set belongs.

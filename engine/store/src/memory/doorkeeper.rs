@@ -16,9 +16,8 @@ pub(super) struct Doorkeeper {
 
 impl Doorkeeper {
     pub(super) fn new(entries: usize) -> Result<Self> {
-        Ok(Self {
-            fingerprints: Region::new(entries)?,
-        })
+        let fingerprints = Region::new(entries)?;
+        Ok(Self { fingerprints })
     }
 
     /// Returns a key's entry and fingerprint.

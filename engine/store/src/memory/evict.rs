@@ -92,10 +92,9 @@ impl Memory {
         if !self.arena.is_live(chunk) {
             return;
         }
-        let mut copy_budget = if keep_referenced {
-            self.arena.chunk_words() / 2
-        } else {
-            0
+        let mut copy_budget = match keep_referenced {
+            true => self.arena.chunk_words() / 2,
+            false => 0,
         };
         // A superseded record lost its slot before its memtable released the chunk: its bucket needs no lock.
         let records = self.arena.walk(chunk);
@@ -150,9 +149,8 @@ impl Memory {
 
     /// Returns the filler's chunk, first replacing it with a free one if it has less than `words` free. Never evicts.
     pub(super) fn chunk_for_fill(&self, filler: &mut CacheFiller, words: usize) -> Option<u32> {
-        if let Some(chunk) = filler
-            .chunk
-            .filter(|&chunk| self.arena.free_words(chunk) >= words)
+        if let Some(chunk) = filler.chunk
+            && self.arena.free_words(chunk) >= words
         {
             return Some(chunk);
         }

@@ -47,11 +47,9 @@ impl Memory {
         let addr = self.arena.append(chunk, record, words);
         let mut home = self.table.lock(hash);
         let header = self.arena.header(addr);
-        let is_present = home
-            .find(|other| self.arena.same_key(addr, header, other))
-            .is_some();
+        let found = home.find(|other| self.arena.same_key(addr, header, other));
         // Checked under the lock: any removal from this bucket has already raised `newest_removed_seq`.
-        if is_present || self.is_stale(read_seq) || !home.insert(addr) {
+        if found.is_some() || self.is_stale(read_seq) || !home.insert(addr) {
             self.arena.undo_append(addr, words);
             return None;
         }
@@ -74,14 +72,10 @@ impl Memory {
             return None;
         }
         loop {
-            let fits = filler
-                .chunk
-                .is_some_and(|chunk| self.arena.free_words(chunk) >= words);
+            let has_space = |chunk| self.arena.free_words(chunk) >= words;
+            let fits = filler.chunk.is_some_and(has_space);
             // The second free chunk is for the next eviction's copies.
-            if fits || self.free.load(Ordering::Relaxed) > 1 {
-                return Some(());
-            }
-            if !self.evict_oldest(filler, true) {
+            if fits || self.free.load(Ordering::Relaxed) > 1 || !self.evict_oldest(filler, true) {
                 return Some(());
             }
         }

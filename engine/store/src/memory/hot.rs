@@ -45,11 +45,8 @@ impl Memory {
             self.prefetch_hot(index + PREFETCH_DISTANCE_BUCKETS);
             let bucket = self.table.bucket(index);
             for slot in 0..SLOTS {
-                let Some(addr) = bucket
-                    .slot(slot)
-                    .addr()
-                    .filter(|_| bucket.is_referenced(slot))
-                else {
+                let addr = bucket.slot(slot).addr();
+                let Some(addr) = addr.filter(|_| bucket.is_referenced(slot)) else {
                     continue;
                 };
                 fence(Ordering::Acquire);

@@ -57,7 +57,6 @@ impl Addr {
     }
 }
 
-/// Words in a cache line.
 const LINE_WORDS: usize = 8;
 /// An address stores the line count in four bits.
 const MAX_PREFETCHED_LINES: usize = 15;
@@ -78,11 +77,8 @@ pub(super) struct Header {
 
 impl Header {
     pub(super) fn of(record: &Record<'_>) -> Self {
-        let flags = if record.deadline_ms == 0 {
-            0
-        } else {
-            HAS_DEADLINE
-        };
+        let has_deadline = record.deadline_ms != 0;
+        let flags = if has_deadline { HAS_DEADLINE } else { 0 };
         Self {
             seq_and_kind: record.seq << 8 | u64::from(record.kind.to_u8()),
             lengths: record.value.len() as u64 | (record.key.len() as u64) << 32 | flags,
@@ -205,10 +201,8 @@ pub(super) fn load_bytes(words: &[AtomicU64], len: usize, out: &mut Vec<u8>) {
         }
         if rest != 0 && full_words != 0 {
             // The last eight bytes span two words. One store writes them, whereas a copy would be a function call.
-            let (low, high) = (
-                u64::from_le(load(full_words - 1)),
-                u64::from_le(load(full_words)),
-            );
+            let low = u64::from_le(load(full_words - 1));
+            let high = u64::from_le(load(full_words));
             let word = low >> (8 * rest) | high << (64 - 8 * rest);
             to.add(len - 8).cast::<u64>().write_unaligned(word.to_le());
         } else if rest != 0 {

@@ -48,7 +48,6 @@ impl Memory {
         self.lists.lock().released.pop()
     }
 
-    /// The limit on the number of chunks in use.
     pub(super) fn max_chunks(&self) -> usize {
         self.max_chunks.load(Ordering::Relaxed)
     }

@@ -255,7 +255,7 @@ impl Memory {
         let lists = self.lists.lock();
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         MemoryStats {
-            chunk_bytes: self.arena.chunk_words() * 8,
+            chunk_bytes: self.chunk_bytes(),
             chunks: self.arena.chunk_count() as usize - lists.released.len(),
             free_chunks: lists.free.len(),
             clean_chunks: lists.clean.len(),

@@ -159,13 +159,8 @@ impl Memory {
         target: &ProbeTarget<'_>,
         value: &mut impl ValueSink,
     ) -> BucketSearch {
-        let other_buckets = self.table.bucket_count() - 1;
         let overflow = self.table.bucket(index).overflow();
-        let max_distance = overflow
-            .max_distance()
-            .unwrap_or(other_buckets)
-            .min(other_buckets);
-        for distance in 1..=max_distance {
+        for distance in 1..=self.table.probe_distance(overflow) {
             let bucket = self.table.bucket(self.table.index_after(index, distance));
             match self.search_bucket(bucket, target, value) {
                 BucketSearch::Absent => (),

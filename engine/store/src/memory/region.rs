@@ -23,7 +23,6 @@ unsafe impl Zeroable for AtomicU64 {}
 // SAFETY: as above.
 unsafe impl Zeroable for AtomicU16 {}
 
-/// A zero-initialised slice of `T`.
 pub(super) struct Region<T> {
     start: NonNull<T>,
     len: usize,
@@ -45,10 +44,8 @@ impl<T: Zeroable> Region<T> {
             );
             Error::new(ErrorKind::Invalid, "allocating memory", detail)
         };
-        let bytes = len
-            .max(1)
-            .checked_mul(size_of::<T>())
-            .ok_or_else(alloc_error)?;
+        let bytes = len.max(1).checked_mul(size_of::<T>());
+        let bytes = bytes.ok_or_else(alloc_error)?;
         let align = if bytes >= HUGE_PAGE_BYTES {
             HUGE_PAGE_BYTES
         } else {
@@ -97,25 +94,21 @@ impl<T> Drop for Region<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering::Relaxed;
+
     use super::*;
 
     #[test]
     fn a_large_region_starts_on_a_huge_page_and_is_zero() {
         let region = Region::<AtomicU64>::new((4 << 20) / 8).unwrap();
         assert_eq!(region.as_ptr() as usize % HUGE_PAGE_BYTES, 0);
-        assert!(
-            region
-                .iter()
-                .all(|word| word.load(std::sync::atomic::Ordering::Relaxed) == 0)
-        );
+        assert!(region.iter().all(|word| word.load(Relaxed) == 0));
     }
 
     #[test]
     fn an_impossible_size_is_an_error() {
-        let error = Region::<AtomicU64>::new(usize::MAX / 16)
-            .err()
-            .map(|error| error.kind());
-        assert_eq!(error, Some(ErrorKind::Invalid));
+        let error = Region::<AtomicU64>::new(usize::MAX / 16).err().unwrap();
+        assert_eq!(error.kind(), ErrorKind::Invalid);
         assert!(Region::<AtomicU64>::new(usize::MAX / 2).is_err());
     }
 }

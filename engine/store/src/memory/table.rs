@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 
-use super::bucket::{Bucket, BucketGuard, SLOTS, Slot};
+use super::bucket::{Bucket, BucketGuard, Overflow, SLOTS, Slot};
 use super::layout::Addr;
 use super::region::Region;
 use crate::Result;
@@ -83,6 +83,13 @@ impl Table {
         }
     }
 
+    /// Returns the number of buckets to search after a home bucket with this `overflow`.
+    #[inline]
+    pub(super) fn probe_distance(&self, overflow: Overflow) -> usize {
+        let others = self.buckets.len() - 1;
+        overflow.max_distance().unwrap_or(others).min(others)
+    }
+
     #[inline]
     pub(super) fn lock(&self, hash: u64) -> HomeBucket<'_> {
         let index = self.home_index(hash);
@@ -102,14 +109,7 @@ impl HomeBucket<'_> {
     /// resemble this key. Checking afterwards that the slot is unchanged rules out such false matches.
     #[inline]
     pub(super) fn find(&self, is_match: impl Fn(Addr) -> bool) -> Option<SlotMatch> {
-        let other_buckets = self.table.buckets.len() - 1;
-        let max_distance = self
-            .guard
-            .overflow
-            .max_distance()
-            .unwrap_or(other_buckets)
-            .min(other_buckets);
-        for distance in 0..=max_distance {
+        for distance in 0..=self.table.probe_distance(self.guard.overflow) {
             let index = self.table.index_after(self.index, distance);
             let bucket = self.table.bucket(index);
             let mut bits = bucket.matches(self.tag);
@@ -141,18 +141,15 @@ impl HomeBucket<'_> {
         self.table.bucket(found.bucket).set(found.slot, Some(slot));
     }
 
-    /// Whether the slot was read recently.
     pub(super) fn is_referenced(&self, found: SlotMatch) -> bool {
         self.table.bucket(found.bucket).is_referenced(found.slot)
     }
 
     pub(super) fn clear_referenced(&self, found: SlotMatch) {
-        self.table
-            .bucket(found.bucket)
-            .set_referenced(found.slot, false);
+        let bucket = self.table.bucket(found.bucket);
+        bucket.set_referenced(found.slot, false);
     }
 
-    /// Empties a slot.
     pub(super) fn remove(&mut self, found: SlotMatch) {
         self.table.bucket(found.bucket).set(found.slot, None);
         if found.bucket != self.index {

@@ -1,6 +1,7 @@
 //! Tests of the hash table and arena, including a comparison with a model.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::*;
@@ -20,20 +21,27 @@ fn small_memory() -> Arc<Memory> {
 }
 
 fn put<'a>(key: &'a [u8], seq: u64, value: &'a [u8]) -> Record<'a> {
+    Record::put(key, seq, value)
+}
+
+fn delete(key: &[u8], seq: u64) -> Record<'_> {
     Record {
-        key,
-        seq,
-        kind: Kind::PUT,
-        deadline_ms: 0,
-        value,
+        kind: Kind::Delete,
+        ..put(key, seq, &[])
     }
 }
 
 /// Writes and publishes a record, as a memtable does.
-fn apply(memory: &Memory, set: &mut ChunkSet, record: &Record<'_>) -> PreviousVersion {
+fn apply(set: &mut ChunkSet, record: &Record<'_>) -> PreviousVersion {
     let addr = set.write(record).unwrap();
     assert_eq!(set.chunks().record(addr, MAX_SEQ), *record);
+    let memory = set.chunks().memory();
     memory.publish(hash_key(record.key), addr).unwrap()
+}
+
+fn overwrite(set: &mut ChunkSet, record: &Record<'_>, floor: u64) -> Overwrite {
+    // SAFETY: the tests that call this have one thread, and borrow no record across the call.
+    unsafe { set.overwrite(hash_key(record.key), record, floor) }
 }
 
 fn get(memory: &Memory, key: &[u8]) -> Option<(u64, Kind, Vec<u8>)> {
@@ -45,15 +53,17 @@ fn get(memory: &Memory, key: &[u8]) -> Option<(u64, Kind, Vec<u8>)> {
     }
 }
 
-/// A small random number generator.
+fn count_cached(memory: &Memory, keys: Range<u64>) -> usize {
+    let found = keys.filter_map(|key| get(memory, &key.to_be_bytes()));
+    found.count()
+}
+
 struct Rng(u64);
 
 impl Rng {
     fn below(&mut self, n: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        let product = self.0.wrapping_mul(6_364_136_223_846_793_005);
+        self.0 = product.wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % n
     }
 }
@@ -73,7 +83,7 @@ fn published_records_of_any_key_and_value_length_are_found() {
                 deadline_ms: value_len as u64 % 3,
                 value: &bytes[..value_len],
             };
-            apply(&memory, &mut set, &record);
+            apply(&mut set, &record);
             let mut value = b"before".to_vec();
             let probe = memory.probe(hash_key(record.key), record.key, MAX_SEQ, &mut value);
             let Probe::Hit {
@@ -96,30 +106,19 @@ fn published_records_of_any_key_and_value_length_are_found() {
 fn publish_returns_the_previous_version() {
     let memory = small_memory();
     let mut set = memory.chunk_set();
-    assert_eq!(
-        apply(&memory, &mut set, &put(b"k", 1, b"one")),
-        PreviousVersion::Unknown
-    );
+    let before = apply(&mut set, &put(b"k", 1, b"one"));
+    assert_eq!(before, PreviousVersion::Unknown);
     let expiring = Record {
         deadline_ms: 77,
         ..put(b"k", 2, b"two")
     };
-    let before = PreviousVersion::Known {
-        seq: 1,
+    let known = |seq, deadline_ms| PreviousVersion::Known {
+        seq,
         kind: Kind::PUT,
-        deadline_ms: 0,
+        deadline_ms,
     };
-    assert_eq!(apply(&memory, &mut set, &expiring), before);
-    let tombstone = Record {
-        kind: Kind::Delete,
-        ..put(b"k", 3, b"")
-    };
-    let before = PreviousVersion::Known {
-        seq: 2,
-        kind: Kind::PUT,
-        deadline_ms: 77,
-    };
-    assert_eq!(apply(&memory, &mut set, &tombstone), before);
+    assert_eq!(apply(&mut set, &expiring), known(1, 0));
+    assert_eq!(apply(&mut set, &delete(b"k", 3)), known(2, 77));
     assert_eq!(get(&memory, b"k"), Some((3, Kind::Delete, Vec::new())));
     assert_eq!(memory.stats().slots_used, 1);
     assert_eq!(memory.dirty_slots(), 1);
@@ -129,17 +128,13 @@ fn publish_returns_the_previous_version() {
 fn a_probe_at_an_older_snapshot_returns_newer() {
     let memory = small_memory();
     let mut set = memory.chunk_set();
-    apply(&memory, &mut set, &put(b"k", 5, b"v"));
+    apply(&mut set, &put(b"k", 5, b"v"));
     let mut value = Vec::new();
-    assert_eq!(
-        memory.probe(hash_key(b"k"), b"k", 4, &mut value),
-        Probe::Newer
-    );
+    let probe = memory.probe(hash_key(b"k"), b"k", 4, &mut value);
+    assert_eq!(probe, Probe::Newer);
     assert!(value.is_empty());
-    assert!(matches!(
-        memory.probe(hash_key(b"k"), b"k", 5, &mut value),
-        Probe::Hit { seq: 5, .. }
-    ));
+    let probe = memory.probe(hash_key(b"k"), b"k", 5, &mut value);
+    assert!(matches!(probe, Probe::Hit { seq: 5, .. }));
 }
 
 #[test]
@@ -148,36 +143,20 @@ fn clean_records_are_evicted_on_demand_unless_recently_read() {
     let mut set = memory.chunk_set();
     let key = |i: u64| i.to_be_bytes();
     for i in 0..1000 {
-        apply(&memory, &mut set, &put(&key(i), i + 1, &[7; 100]));
+        apply(&mut set, &put(&key(i), i + 1, &[7; 100]));
     }
     drop(set);
     assert_eq!(memory.dirty_slots(), 0);
-    for i in 0..100 {
-        assert!(get(&memory, &key(i)).is_some());
-    }
+    assert_eq!(count_cached(&memory, 0..100), 100);
     let mut set = memory.chunk_set();
-    for i in 0..6_500 {
-        apply(
-            &memory,
-            &mut set,
-            &put(&key(10_000 + i), 10_000 + i, &[8; 100]),
-        );
+    for i in 10_000..16_500 {
+        apply(&mut set, &put(&key(i), i, &[8; 100]));
     }
-    assert_eq!(
-        (0..100)
-            .filter(|&i| get(&memory, &key(i)).is_some())
-            .count(),
-        100
-    );
-    assert_eq!(
-        (100..1000)
-            .filter(|&i| get(&memory, &key(i)).is_some())
-            .count(),
-        0
-    );
+    assert_eq!(count_cached(&memory, 0..100), 100);
+    assert_eq!(count_cached(&memory, 100..1000), 0);
     assert_eq!(memory.stats().kept, 100);
     assert_eq!(memory.stats().evicted, 900);
-    assert!((0..6_500).all(|i| get(&memory, &key(10_000 + i)).is_some()));
+    assert_eq!(count_cached(&memory, 10_000..16_500), 6_500);
 }
 
 #[test]
@@ -185,23 +164,18 @@ fn a_record_gets_only_one_second_chance_per_read() {
     let memory = small_memory();
     let mut seq = 0;
     // Cycles through the whole arena repeatedly, in sets of about one chunk.
-    let mut write_keys = |keys: std::ops::Range<u64>| {
+    let mut write_keys = |keys: Range<u64>| {
         let mut set = memory.chunk_set();
         for (i, key) in keys.enumerate() {
             if i % 1000 == 999 {
                 set = memory.chunk_set();
             }
             seq += 1;
-            apply(&memory, &mut set, &put(&key.to_be_bytes(), seq, &[7; 100]));
+            apply(&mut set, &put(&key.to_be_bytes(), seq, &[7; 100]));
         }
     };
     write_keys(0..3_000);
-    assert_eq!(
-        (0..3_000u64)
-            .filter(|i| get(&memory, &i.to_be_bytes()).is_some())
-            .count(),
-        3_000
-    );
+    assert_eq!(count_cached(&memory, 0..3_000), 3_000);
     write_keys(10_000..60_000);
     // Half of each chunk is spared once, but not twice.
     let kept = memory.stats().kept;
@@ -212,11 +186,11 @@ fn a_record_gets_only_one_second_chance_per_read() {
 fn a_fill_that_evicts_a_newer_version_of_its_own_key_is_rejected() {
     let memory = small_memory();
     let mut set = memory.chunk_set();
-    apply(&memory, &mut set, &put(b"k", 10, b"new"));
+    apply(&mut set, &put(b"k", 10, b"new"));
     let mut i = 0u64;
     while memory.stats().free_chunks > 1 {
         i += 1;
-        apply(&memory, &mut set, &put(&i.to_be_bytes(), 1, &[7; 100]));
+        apply(&mut set, &put(&i.to_be_bytes(), 1, &[7; 100]));
     }
     drop(set);
     let hash = hash_key(b"k");
@@ -240,20 +214,15 @@ fn dirty_records_are_never_evicted_and_writes_fail_when_memory_is_full() {
         }
         assert!(written > 500);
         for i in 0..written {
-            assert_eq!(
-                get(&memory, &i.to_be_bytes()),
-                Some((i, Kind::PUT, value.clone()))
-            );
+            let found = get(&memory, &i.to_be_bytes());
+            assert_eq!(found, Some((i, Kind::PUT, value.clone())));
         }
         assert_eq!(memory.dirty_slots() as u64, written);
         let shared = Arc::clone(set.chunks());
         assert_eq!(shared.records().count() as u64, written);
         drop(set);
-        assert_eq!(
-            memory.dirty_slots() as u64,
-            written,
-            "a reader still holds the chunks"
-        );
+        let dirty = memory.dirty_slots() as u64;
+        assert_eq!(dirty, written, "a reader still holds the chunks");
         drop(shared);
         assert_eq!(memory.dirty_slots(), 0);
     }
@@ -279,30 +248,18 @@ fn a_record_too_large_for_a_chunk_is_rejected() {
 fn a_stale_fill_is_rejected_even_after_the_newer_version_is_evicted() {
     let memory = small_memory();
     let hash = hash_key(b"k");
+    let (old, new) = (put(b"k", 5, b"old"), put(b"k", 10, b"new"));
     let mut set = memory.chunk_set();
-    apply(&memory, &mut set, &put(b"k", 10, b"new"));
-    assert!(
-        !memory.fill(hash, &put(b"k", 5, b"old"), 9),
-        "the entry is newer"
-    );
+    apply(&mut set, &new);
+    assert!(!memory.fill(hash, &old, 9), "the entry is newer");
     drop(set);
     memory.evict_all_clean();
     assert_eq!(get(&memory, b"k"), None);
-    assert!(
-        !memory.fill(hash, &put(b"k", 5, b"old"), 9),
-        "a newer entry was evicted"
-    );
-    assert!(memory.fill(hash, &put(b"k", 10, b"new"), 10));
-    assert!(
-        !memory.fill(hash, &put(b"k", 10, b"new"), 10),
-        "the key is already cached"
-    );
+    assert!(!memory.fill(hash, &old, 9), "a newer entry was evicted");
+    assert!(memory.fill(hash, &new, 10));
+    assert!(!memory.fill(hash, &new, 10), "the key is already cached");
     assert_eq!(get(&memory, b"k"), Some((10, Kind::PUT, b"new".to_vec())));
-    let tombstone = Record {
-        kind: Kind::Delete,
-        ..put(b"j", 11, b"")
-    };
-    assert!(!memory.fill(hash_key(b"j"), &tombstone, 11));
+    assert!(!memory.fill(hash_key(b"j"), &delete(b"j", 11), 11));
 }
 
 #[test]
@@ -330,7 +287,7 @@ fn a_sweep_removes_covered_keys_and_rejects_stale_fills() {
     let memory = small_memory();
     let mut set = memory.chunk_set();
     for i in 0..2000u64 {
-        apply(&memory, &mut set, &put(&i.to_be_bytes(), i + 1, b"v"));
+        apply(&mut set, &put(&i.to_be_bytes(), i + 1, b"v"));
     }
     let end = 1000u64.to_be_bytes();
     let covered = |key: &[u8], seq| key < &end[..] && seq < 3000;
@@ -365,11 +322,7 @@ fn batched_probes_match_single_probes() {
     let memory = small_memory();
     let mut set = memory.chunk_set();
     for i in (0..100u64).step_by(2) {
-        apply(
-            &memory,
-            &mut set,
-            &put(&i.to_be_bytes(), i + 1, &i.to_be_bytes()),
-        );
+        apply(&mut set, &put(&i.to_be_bytes(), i + 1, &i.to_be_bytes()));
     }
     let keys: Vec<_> = (0..100u64).map(u64::to_be_bytes).collect();
     let hashed: Vec<_> = keys.iter().map(|key| (hash_key(key), &key[..])).collect();
@@ -391,21 +344,18 @@ fn an_arena_releases_and_reacquires_chunks() {
     let memory = Memory::new(TABLE_BYTES * 8, ARENA_BYTES * 8, |_, _| ()).unwrap();
     let total = memory.stats().chunks;
     assert_eq!(total, 32);
-    let write = |set: &mut ChunkSet, keys: std::ops::Range<u64>| {
+    let write = |set: &mut ChunkSet, keys: Range<u64>| {
         for key in keys {
-            apply(&memory, set, &put(&key.to_be_bytes(), key + 1, &[7; 1000]));
+            apply(set, &put(&key.to_be_bytes(), key + 1, &[7; 1000]));
         }
     };
-    let count_cached = |keys: std::ops::Range<u64>| {
-        let found = keys.filter(|key| get(&memory, &key.to_be_bytes()).is_some());
-        found.count()
-    };
+    let cached = |keys| count_cached(&memory, keys);
     let mut flushed = memory.chunk_set();
     write(&mut flushed, 0..6_000);
     drop(flushed);
     let mut active = memory.chunk_set();
     write(&mut active, 10_000..11_000);
-    assert_eq!(count_cached(5_900..6_000), 100);
+    assert_eq!(cached(5_900..6_000), 100);
 
     let released = std::cell::Cell::new(0);
     let release_excess =
@@ -414,17 +364,9 @@ fn an_arena_releases_and_reacquires_chunks() {
     release_excess();
     assert_eq!(memory.stats().chunks, 16);
     assert_eq!(released.get(), 16 * memory.chunk_bytes());
-    assert_eq!(
-        count_cached(10_000..11_000),
-        1_000,
-        "dirty records are kept"
-    );
-    assert_eq!(
-        count_cached(5_900..6_000),
-        100,
-        "recently read records are kept"
-    );
-    assert!(count_cached(0..5_900) < 3_000);
+    assert_eq!(cached(10_000..11_000), 1_000, "dirty records are kept");
+    assert_eq!(cached(5_900..6_000), 100, "recently read records are kept");
+    assert!(cached(0..5_900) < 3_000);
 
     // Writes that cannot wait reacquire the released chunks.
     write(&mut active, 20_000..25_000);
@@ -472,15 +414,8 @@ impl Model {
         };
         let before = self.memory.publish(hash_key(&key), addr).unwrap();
         match (self.newest.get(&key), before) {
-            (
-                Some(&(seq, kind, ..)),
-                PreviousVersion::Known {
-                    seq: before_seq,
-                    kind: before_kind,
-                    ..
-                },
-            ) => {
-                assert_eq!((seq, kind), (before_seq, before_kind));
+            (Some(newest), PreviousVersion::Known { seq, kind, .. }) => {
+                assert_eq!((newest.0, newest.1), (seq, kind));
             }
             (Some(&(.., flushed)), PreviousVersion::Unknown) => assert!(flushed),
             (None, before) => assert_eq!(before, PreviousVersion::Unknown),
@@ -529,20 +464,18 @@ fn the_hash_table_matches_a_model_under_eviction_and_overflow() {
     for (seed, keys, max_value_len) in [(1, 3_000, 900), (2, 40_000, 9), (3, 400, 9_000)] {
         let mut rng = Rng(seed);
         let mut model = Model::new();
-        for iteration in 0..150_000u64 {
+        for round in 0..150_000u64 {
             let skewed = rng.below(keys).min(rng.below(keys));
             let key = format!("key{skewed}").into_bytes();
             match rng.below(100) {
                 0..40 => {
-                    let value = vec![iteration as u8; rng.below(max_value_len) as usize];
+                    let value = vec![round as u8; rng.below(max_value_len) as usize];
                     model.write(key, Kind::PUT, value);
                 }
                 40..45 => model.write(key, Kind::Delete, Vec::new()),
-                99 if iteration % 50 == 0 => {
-                    model.delete_range(&key, &[key.as_slice(), b"9"].concat())
-                }
-                98 if iteration % 200 == 0 => model.flush(),
-                97 if iteration % 2000 == 0 => model.memory.evict_all_clean(),
+                99 if round % 50 == 0 => model.delete_range(&key, &[key.as_slice(), b"9"].concat()),
+                98 if round % 200 == 0 => model.flush(),
+                97 if round % 2000 == 0 => model.memory.evict_all_clean(),
                 _ => model.read(&key),
             }
         }

@@ -1,5 +1,4 @@
-//! A deterministic, single-threaded runtime for tests: virtual time, seeded random numbers, a seeded
-//! scheduler.
+//! A deterministic, single-threaded runtime for tests: virtual time, seeded random numbers, a seeded scheduler.
 //!
 //! Virtual time does not advance while any task is ready, and jumps to the next timer when none is. The seed selects the
 //! next ready task, so the same seed reproduces the same schedule. The runtime panics when a test hangs: when no task is
@@ -179,16 +178,14 @@ impl TestRuntime {
     /// Whether this process has [expedited](Runtime::expedite) `work`. Expediting does not affect the schedule.
     pub fn is_expedited(&self, work: Work) -> bool {
         let urgencies = self.inner.urgencies.lock();
-        (urgencies.get(&(self.process, work))).is_some_and(Urgency::is_raised)
+        let urgency = urgencies.get(&(self.process, work));
+        urgency.is_some_and(Urgency::is_raised)
     }
 
     /// Resumes starved tasks.
     pub fn unstarve(&self, work: Work) {
-        self.inner
-            .state
-            .lock()
-            .starved
-            .remove(&(self.process, work));
+        let mut state = self.inner.state.lock();
+        state.starved.remove(&(self.process, work));
     }
 
     /// Drops every task of every process.
@@ -398,10 +395,9 @@ impl Drop for BlockOnGuard<'_> {
 impl fmt::Debug for TestRuntime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.inner.state.lock();
-        let waiting: Vec<_> = state
-            .tasks
-            .iter()
-            .map(|(id, spawned)| (id, spawned.process, spawned.work))
+        let tasks = state.tasks.iter();
+        let waiting: Vec<_> = tasks
+            .map(|(id, task)| (id, task.process, task.work))
             .collect();
         f.debug_struct("TestRuntime")
             .field("now", &state.now)
@@ -484,9 +480,8 @@ impl Future for Sleep {
             return Poll::Ready(());
         }
         let timer = *self.timer.get_or_insert_with(|| state.next_id());
-        state
-            .timers
-            .insert((self.due, timer), context.waker().clone());
+        let waker = context.waker().clone();
+        state.timers.insert((self.due, timer), waker);
         Poll::Pending
     }
 }

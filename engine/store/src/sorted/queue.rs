@@ -69,9 +69,8 @@ impl<V> Queue<V> {
         self.compact();
         let SortedMap { keys, values } = &mut self.slots;
         let at = keys.search(&number).unwrap_or_else(|at| at);
-        let len = keys
-            .get(at)
-            .map_or(1, |next| (next - number).min(keys.len() as u64));
+        let next = keys.get(at);
+        let len = next.map_or(1, |next| (next - number).min(keys.len() as u64));
         let (mut later_keys, mut later_values) = (keys.0.split_off(at), values.split_off(at));
         for offset in 0..len {
             keys.0.push(number + offset);

@@ -86,11 +86,8 @@ fn sorted_set_matches_btree_set() {
             assert!(set.iter().eq(&model), "seed {seed}: {set:?}, not {model:?}");
         }
     }
-    let values = [9, 3, 9, 1];
-    assert_eq!(
-        SortedSet::from_vec(values.to_vec()),
-        SortedSet::from(values)
-    );
+    let set = SortedSet::from_vec(vec![9, 3, 9, 1]);
+    assert_eq!(set, SortedSet::from([9, 3, 9, 1]));
 }
 
 /// Applies one random operation to the queue and the model: usually an append, or a removal near the front.
@@ -99,10 +96,8 @@ fn apply_random_queue_op(rng: &mut Random, queue: &mut Queue<u64>, model: &mut B
     let (target, value) = (first + rng.below(30), rng.next());
     match rng.below(20) {
         0..=8 => {
-            let next = model
-                .keys()
-                .next_back()
-                .map_or(0, |last| last + 1 + rng.below(2));
+            let last = model.keys().next_back();
+            let next = last.map_or(0, |last| last + 1 + rng.below(2));
             queue.insert(next, value);
             model.insert(next, value);
         }
@@ -120,12 +115,8 @@ fn apply_random_queue_op(rng: &mut Random, queue: &mut Queue<u64>, model: &mut B
             assert_eq!(queue.extract_if(|value| value % 8 == 0), extracted);
         }
         12 => {
-            queue
-                .iter_mut()
-                .for_each(|(number, value)| *value ^= number);
-            model
-                .iter_mut()
-                .for_each(|(number, value)| *value ^= number);
+            queue.iter_mut().for_each(|(key, value)| *value ^= key);
+            model.iter_mut().for_each(|(key, value)| *value ^= key);
         }
         13 => {
             assert_eq!(queue.get(target), model.get(&target));
@@ -143,10 +134,8 @@ fn queue_matches_btree_map() {
         for _ in 0..500 {
             apply_random_queue_op(&mut rng, &mut queue, &mut model);
             let expected = || model.iter().map(|(&number, value)| (number, value));
-            assert!(
-                queue.iter().eq(expected()),
-                "seed {seed}: {queue:?}, not {model:?}"
-            );
+            let matches = queue.iter().eq(expected());
+            assert!(matches, "seed {seed}: {queue:?}, not {model:?}");
             assert!(queue.iter().rev().eq(expected().rev()));
             assert_eq!(queue.is_empty(), model.is_empty());
         }
@@ -171,10 +160,8 @@ fn serialised_form_matches_btree_map_and_set() {
     let (map, model) = (SortedMap::from(pairs.clone()), BTreeMap::from(pairs));
     let bytes = postcard::to_allocvec(&model).unwrap();
     assert_eq!(postcard::to_allocvec(&map).unwrap(), bytes);
-    assert_eq!(
-        postcard::from_bytes::<SortedMap<String, u64>>(&bytes).unwrap(),
-        map
-    );
+    let decoded: SortedMap<String, u64> = postcard::from_bytes(&bytes).unwrap();
+    assert_eq!(decoded, map);
     let (set, model) = (SortedSet::from([700u32, 5]), BTreeSet::from([700u32, 5]));
     let bytes = postcard::to_allocvec(&model).unwrap();
     assert_eq!(postcard::to_allocvec(&set).unwrap(), bytes);

@@ -5,7 +5,7 @@
 //! reopen the store once they are dropped.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
@@ -20,26 +20,19 @@ pub(super) struct StorageLock {
 
 impl StorageLock {
     fn acquire(&self) -> Result<Arc<LockGuard>> {
-        let token = self.last_token.fetch_add(1, Ordering::Relaxed) + 1;
-        let result = self
-            .holder
-            .compare_exchange(0, token, Ordering::Relaxed, Ordering::Relaxed);
-        match result {
-            Ok(_) => Ok(Arc::new(LockGuard {
-                holder: self.holder.clone(),
-                token,
-            })),
-            Err(_) => Err(Error::new(
-                ErrorKind::Locked,
-                "loading the store",
-                "the store is already open",
-            )),
+        let token = self.last_token.fetch_add(1, Relaxed) + 1;
+        let locked = self.holder.compare_exchange(0, token, Relaxed, Relaxed);
+        if locked.is_err() {
+            let detail = "the store is already open";
+            return Err(Error::new(ErrorKind::Locked, "loading the store", detail));
         }
+        let holder = self.holder.clone();
+        Ok(Arc::new(LockGuard { holder, token }))
     }
 
     /// Releases the lock even if a handle holds it.
     pub(super) fn force_unlock(&self) {
-        self.holder.store(0, Ordering::Relaxed);
+        self.holder.store(0, Relaxed);
     }
 }
 
@@ -54,7 +47,7 @@ impl Drop for LockGuard {
         // After `force_unlock`, the lock may have another holder.
         let _ = self
             .holder
-            .compare_exchange(self.token, 0, Ordering::Relaxed, Ordering::Relaxed);
+            .compare_exchange(self.token, 0, Relaxed, Relaxed);
     }
 }
 

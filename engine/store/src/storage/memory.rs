@@ -76,7 +76,7 @@ impl MemoryStorage {
     }
 }
 
-fn missing_error(operation: &'static str, object: &Object) -> Error {
+pub(super) fn missing_error(operation: &'static str, object: &Object) -> Error {
     Error::new(ErrorKind::Missing, operation, "no such object").on(object.clone())
 }
 
@@ -107,11 +107,8 @@ impl Storage for MemoryStorage {
     async fn create(&self, object: Object) -> Result<MemoryWriter> {
         object.check_name()?;
         let data = Data::default();
-        self.store
-            .state
-            .lock()
-            .objects
-            .insert(object.clone(), data.clone());
+        let mut state = self.store.state.lock();
+        state.objects.insert(object.clone(), data.clone());
         Ok(MemoryWriter { object, data })
     }
 
@@ -122,11 +119,8 @@ impl Storage for MemoryStorage {
             let len = bytes.len() as u64;
             if cut_at > len {
                 let detail = format!("object has only {len} bytes");
-                return Err(
-                    Error::new(ErrorKind::Invalid, "reopening an object", detail)
-                        .on(object)
-                        .at(cut_at),
-                );
+                let error = Error::new(ErrorKind::Invalid, "reopening an object", detail);
+                return Err(error.on(object).at(cut_at));
             }
             bytes.truncate(cut_at as usize);
         }
@@ -176,11 +170,8 @@ impl Storage for MemoryStorage {
         }
         let mut destination = to.store.state.lock();
         if destination.meta.is_some() || !destination.objects.is_empty() {
-            return Err(Error::new(
-                ErrorKind::Invalid,
-                OPERATION,
-                "destination is not empty",
-            ));
+            let detail = "destination is not empty";
+            return Err(Error::new(ErrorKind::Invalid, OPERATION, detail));
         }
         destination.objects = copies;
         destination.meta = Some(meta);
@@ -216,9 +207,8 @@ impl Writer for MemoryWriter {
             Ok(())
         } else {
             let detail = format!("only {len} bytes were appended");
-            Err(Error::new(ErrorKind::Invalid, "flushing", detail)
-                .on(self.object.clone())
-                .at(upto))
+            let error = Error::new(ErrorKind::Invalid, "flushing", detail);
+            Err(error.on(self.object.clone()).at(upto))
         };
         std::future::ready(result)
     }
@@ -247,7 +237,6 @@ pub(super) fn slice(bytes: &[u8], offset: u64, len: u32) -> Option<&[u8]> {
     bytes.get(start..start.checked_add(len as usize)?)
 }
 
-/// Returns the error for a read past the end of an object.
 pub(super) fn past_end_error(object: &Object, offset: u64, len: u32, object_len: usize) -> Error {
     let detail = format!("cannot read {len} bytes: object ends at {object_len}");
     Error::corrupt("reading", detail)
@@ -283,10 +272,7 @@ mod tests {
     }
 
     fn error_kind<T>(result: Result<T>) -> ErrorKind {
-        match result {
-            Ok(_) => panic!("expected an error"),
-            Err(error) => error.kind(),
-        }
+        result.err().expect("expected an error").kind()
     }
 
     #[test]
@@ -343,10 +329,8 @@ mod tests {
             let old = storage.open(Object::Segment(1)).await.unwrap();
             let mut writer = storage.create(Object::Segment(2)).await.unwrap();
             writer.append(b"new").unwrap();
-            storage
-                .replace(Object::Segment(2), Object::Segment(1))
-                .await
-                .unwrap();
+            let replace = storage.replace(Object::Segment(2), Object::Segment(1));
+            replace.await.unwrap();
             let new = storage.open(Object::Segment(1)).await.unwrap();
             let removed = vec![Object::Segment(1), Object::Table(5)];
             storage.remove(removed).await.unwrap();

@@ -50,10 +50,8 @@ impl Object {
             return Ok(());
         };
         let is_valid_component = |part: &str| {
-            !part.is_empty()
-                && part.len() <= 200
-                && part != "."
-                && part != ".."
+            (1..=200).contains(&part.len())
+                && !matches!(part, "." | "..")
                 && !part.contains(['\\', ':', '\0'])
         };
         if name.split('/').count() <= Self::ARCHIVE_DEPTH_MAX

@@ -25,9 +25,8 @@ impl TablesBelow {
                 |table: &Arc<TableMeta>| merge.inputs.iter().any(|(_, input)| input.id == table.id);
             let tables = levels.tables(0);
             let last = tables.iter().rposition(is_input).map_or(0, |at| at + 1);
-            let older = tables[last..]
-                .iter()
-                .filter(|table| table.span().overlaps(span));
+            let older = tables[last..].iter();
+            let older = older.filter(|table| table.span().overlaps(span));
             below.extend(older.map(|table| (vec![Arc::clone(table)], 0)));
         }
         for level in merge.to + 1..LEVELS {
@@ -43,9 +42,8 @@ impl TablesBelow {
     #[inline]
     pub fn may_contain(&mut self, key: &[u8]) -> bool {
         self.levels.iter_mut().any(|(tables, at)| {
-            while tables
-                .get(*at)
-                .is_some_and(|table| table.span().ends_before(key))
+            while let Some(table) = tables.get(*at)
+                && table.span().ends_before(key)
             {
                 *at += 1;
             }
@@ -57,9 +55,8 @@ impl TablesBelow {
     pub fn may_overlap(&self, span: Span<'_>) -> bool {
         self.levels.iter().any(|(tables, _)| {
             let at = tables.partition_point(|table| table.span().ends_before(span.start));
-            tables
-                .get(at)
-                .is_some_and(|table| !span.ends_before(&table.smallest))
+            let table = tables.get(at);
+            table.is_some_and(|table| !span.ends_before(&table.smallest))
         })
     }
 }
@@ -92,18 +89,17 @@ mod tests {
             (3, table(5, "m", "q", 50..=59)),
         ]);
         let mut below = TablesBelow::new(&levels, &merge(&levels, 2, 0));
-        let may_contain = |below: &mut TablesBelow, key: &str| below.may_contain(key.as_bytes());
         assert!(
-            !may_contain(&mut below, "b"),
+            !below.may_contain(b"b"),
             "a newer table of level 0 is not below"
         );
-        assert!(may_contain(&mut below, "e"));
-        assert!(may_contain(&mut below, "k"));
-        assert!(may_contain(&mut below, "n"));
-        assert!(!may_contain(&mut below, "x"));
+        assert!(below.may_contain(b"e"));
+        assert!(below.may_contain(b"k"));
+        assert!(below.may_contain(b"n"));
+        assert!(!below.may_contain(b"x"));
         let mut below = TablesBelow::new(&levels, &merge(&levels, 2, 1));
-        assert!(!may_contain(&mut below, "k"));
-        assert!(may_contain(&mut below, "m"));
+        assert!(!below.may_contain(b"k"));
+        assert!(below.may_contain(b"m"));
         assert!(below.may_overlap(Span::between(b"a", Some(b"n"))));
         assert!(!below.may_overlap(Span::between(b"a", Some(b"m"))));
     }

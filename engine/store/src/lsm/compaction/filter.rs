@@ -92,27 +92,17 @@ impl RecordFilter {
             return Decision::Drop;
         }
         let expired = record.deadline_ms != 0 && record.deadline_ms <= self.expire_at_ms;
+        let in_oldest_stripe = stripe == 0;
+        let is_dead = record.kind == Kind::Delete || expired;
+        // A record with a zeroed sequence number would be hidden by an older range delete that covers its key.
+        let can_zero = self.zero_seqs && in_oldest_stripe && covering_seq == 0 && record.seq != 0;
         match record.kind {
             // Tombstones in newer stripes must stay: a snapshot may still need an older version that follows.
-            Kind::Delete if stripe == 0 && !exists_below(record.key) => Decision::Drop,
+            _ if is_dead && in_oldest_stripe && !exists_below(record.key) => Decision::Drop,
             Kind::Delete => Decision::Keep,
-            Kind::Put(_) | Kind::PutSeparated(_) if expired => {
-                if stripe == 0 && !exists_below(record.key) {
-                    Decision::Drop
-                } else {
-                    Decision::Tombstone
-                }
-            }
-            // A record with a zeroed sequence number would be hidden by an older range delete that covers its key.
-            Kind::Put(_) | Kind::PutSeparated(_) => {
-                let can_zero =
-                    self.zero_seqs && stripe == 0 && covering_seq == 0 && record.seq != 0;
-                if can_zero && !exists_below(record.key) {
-                    Decision::KeepZeroed
-                } else {
-                    Decision::Keep
-                }
-            }
+            _ if expired => Decision::Tombstone,
+            _ if can_zero && !exists_below(record.key) => Decision::KeepZeroed,
+            _ => Decision::Keep,
         }
     }
 
@@ -152,6 +142,7 @@ mod tests {
 
     use proptest::prelude::*;
 
+    use super::Decision::{Drop, Keep, KeepZeroed, Tombstone};
     use super::*;
     use crate::lsm::vec_cursor::OwnedRecord;
 
@@ -166,56 +157,36 @@ mod tests {
 
     /// Returns the value of `key` that a reader at `seq` and `now_ms` sees across `parts`.
     fn read(parts: &[&Part], key: &[u8], seq: u64, now_ms: u64) -> Option<Vec<u8>> {
-        let versions = parts
-            .iter()
-            .flat_map(|part| &part.records)
-            .filter(|r| r.key == key && r.seq <= seq);
+        let records = parts.iter().flat_map(|part| &part.records);
+        let versions = records.filter(|r| r.key == key && r.seq <= seq);
         let newest = versions.max_by_key(|r| r.seq)?;
-        let covering_seq = parts
-            .iter()
-            .map(|part| part.deletes.covering_seq(key, seq))
-            .max()
-            .unwrap_or(0);
-        (covering_seq <= newest.seq && newest.record().is_alive(now_ms))
-            .then(|| newest.value.clone())
+        let covering = parts.iter().map(|part| part.deletes.covering_seq(key, seq));
+        let is_deleted = covering.max().unwrap_or(0) > newest.seq;
+        (!is_deleted && newest.record().is_alive(now_ms)).then(|| newest.value.clone())
     }
 
-    fn filter(
-        part: &Part,
-        rules: FilterRules,
-        below: impl Fn(&[u8]) -> bool,
-        split_key: u8,
-    ) -> Part {
+    fn compact(part: &Part, rules: FilterRules, below: impl Fn(&[u8]) -> bool, split: u8) -> Part {
         let mut records = part.records.clone();
         records.sort_by_key(|r| (r.key.clone(), Reverse(r.seq)));
-        let mut record_filter = RecordFilter::new(rules);
+        let mut filter = RecordFilter::new(rules);
         let mut out = Part::default();
         for mut record in records {
-            match record_filter.decide(record.record(), &below) {
-                Decision::Drop => continue,
-                Decision::Keep => {}
-                Decision::KeepZeroed => record.seq = 0,
-                Decision::Tombstone => {
-                    record = OwnedRecord::new(&record.key, record.seq, Kind::Delete)
-                }
+            match filter.decide(record.record(), &below) {
+                Drop => continue,
+                Keep => {}
+                KeepZeroed => record.seq = 0,
+                Tombstone => record = OwnedRecord::new(&record.key, record.seq, Kind::Delete),
             }
             out.records.push(record);
         }
         // A fragment never covers part of a one-byte key here, so checking the one-byte keys is enough.
         let any_below =
             |span: Span<'_>| (0..=u8::MAX).any(|key| span.contains(&[key]) && below(&[key]));
-        out.deletes.extend(record_filter.range_deletes(
-            &part.deletes,
-            b"",
-            Some(&[split_key]),
-            any_below,
-        ));
-        out.deletes.extend(record_filter.range_deletes(
-            &part.deletes,
-            &[split_key],
-            None,
-            any_below,
-        ));
+        let split: &[u8] = &[split];
+        for (start, end) in [(&b""[..], Some(split)), (split, None)] {
+            let kept = filter.range_deletes(&part.deletes, start, end, any_below);
+            out.deletes.extend(kept);
+        }
         out
     }
 
@@ -232,55 +203,36 @@ mod tests {
         }
     }
 
-    fn decide_all(
-        records: &[OwnedRecord],
-        rules: FilterRules,
-        exists_below: bool,
-    ) -> Vec<Decision> {
-        let mut record_filter = RecordFilter::new(rules);
-        records
-            .iter()
-            .map(|r| record_filter.decide(r.record(), |_| exists_below))
-            .collect()
+    fn decide(records: &[OwnedRecord], rules: FilterRules, exists_below: bool) -> Vec<Decision> {
+        let mut filter = RecordFilter::new(rules);
+        let decide = |record: &OwnedRecord| filter.decide(record.record(), |_| exists_below);
+        records.iter().map(decide).collect()
     }
 
     #[test]
     fn without_snapshots_only_the_newest_version_is_kept() {
         let records = [put(b"a", 9), put(b"a", 5), put(b"b", 7)];
-        use Decision::{Drop, Keep, KeepZeroed};
-        assert_eq!(decide_all(&records, rules(&[]), true), [Keep, Drop, Keep]);
-        assert_eq!(
-            decide_all(&records, rules(&[]), false),
-            [KeepZeroed, Drop, KeepZeroed]
-        );
+        assert_eq!(decide(&records, rules(&[]), true), [Keep, Drop, Keep]);
+        let at_bottom = decide(&records, rules(&[]), false);
+        assert_eq!(at_bottom, [KeepZeroed, Drop, KeepZeroed]);
     }
 
     #[test]
     fn versions_visible_to_a_snapshot_are_kept() {
         let records = [put(b"a", 9), put(b"a", 5), put(b"a", 3)];
-        use Decision::{Drop, Keep, KeepZeroed};
-        assert_eq!(
-            decide_all(&records, rules(&[6]), false),
-            [Keep, KeepZeroed, Drop]
-        );
-        assert_eq!(
-            decide_all(&records, rules(&[4]), false),
-            [Keep, Drop, KeepZeroed]
-        );
-        assert_eq!(
-            decide_all(&records, rules(&[9, 5, 3]), true),
-            [Keep, Keep, Keep]
-        );
+        let decisions = |snapshots: &[u64], below| decide(&records, rules(snapshots), below);
+        assert_eq!(decisions(&[6], false), [Keep, KeepZeroed, Drop]);
+        assert_eq!(decisions(&[4], false), [Keep, Drop, KeepZeroed]);
+        assert_eq!(decisions(&[9, 5, 3], true), [Keep, Keep, Keep]);
     }
 
     #[test]
     fn a_tombstone_is_dropped_when_it_hides_nothing() {
         let tombstone = [OwnedRecord::new(b"a", 5, Kind::Delete)];
-        use Decision::{Drop, Keep};
-        assert_eq!(decide_all(&tombstone, rules(&[]), false), [Drop]);
-        assert_eq!(decide_all(&tombstone, rules(&[]), true), [Keep]);
-        assert_eq!(decide_all(&tombstone, rules(&[4]), false), [Keep]);
-        assert_eq!(decide_all(&tombstone, rules(&[5]), false), [Drop]);
+        assert_eq!(decide(&tombstone, rules(&[]), false), [Drop]);
+        assert_eq!(decide(&tombstone, rules(&[]), true), [Keep]);
+        assert_eq!(decide(&tombstone, rules(&[4]), false), [Keep]);
+        assert_eq!(decide(&tombstone, rules(&[5]), false), [Drop]);
     }
 
     #[test]
@@ -290,51 +242,35 @@ mod tests {
         let mut alive = put(b"b", 5);
         alive.deadline_ms = NOW_MS + 1;
         let records = [expired, alive];
-        assert_eq!(
-            decide_all(&records, rules(&[]), true),
-            [Decision::Tombstone, Decision::Keep]
-        );
-        assert_eq!(
-            decide_all(&records, rules(&[]), false),
-            [Decision::Drop, Decision::KeepZeroed]
-        );
+        assert_eq!(decide(&records, rules(&[]), true), [Tombstone, Keep]);
+        assert_eq!(decide(&records, rules(&[]), false), [Drop, KeepZeroed]);
         let mut no_expiry = rules(&[]);
         no_expiry.expire_at_ms = 0;
-        assert_eq!(
-            decide_all(&records, no_expiry, true),
-            [Decision::Keep, Decision::Keep]
-        );
+        assert_eq!(decide(&records, no_expiry, true), [Keep, Keep]);
     }
 
     #[test]
     fn a_record_above_an_older_range_delete_keeps_its_seq() {
         let mut rules = rules(&[]);
         rules.deletes.add(b"a", Some(b"b"), 3);
-        assert_eq!(
-            decide_all(&[put(b"a", 5), put(b"c", 5)], rules, false),
-            [Decision::Keep, Decision::KeepZeroed]
-        );
+        let records = [put(b"a", 5), put(b"c", 5)];
+        assert_eq!(decide(&records, rules, false), [Keep, KeepZeroed]);
     }
 
     fn part(versions: &[(u8, u8, u64)], ranges: &[(u8, Option<u8>)], first_seq: u64) -> Part {
         let mut part = Part::default();
         let mut seq = first_seq;
         for (i, &(key, kind, deadline)) in versions.iter().enumerate() {
-            let mut record = OwnedRecord::new(
-                &[key],
-                seq,
-                if kind == 0 { Kind::Delete } else { Kind::PUT },
-            );
-            record.deadline_ms = if kind == 0 { 0 } else { deadline * 900 };
+            let is_put = kind != 0;
+            let kind = if is_put { Kind::PUT } else { Kind::Delete };
+            let mut record = OwnedRecord::new(&[key], seq, kind);
+            record.deadline_ms = if is_put { deadline * 900 } else { 0 };
             part.records.push(record);
             seq += 1;
             // Interleave the range deletes with the writes.
             if let Some(&(start, end)) = ranges.get(i / 3).filter(|_| i % 3 == 2) {
-                part.deletes.add(
-                    &[start],
-                    end.map(|end| [end]).as_ref().map(|end| &end[..]),
-                    seq,
-                );
+                let end = end.as_ref().map(std::slice::from_ref);
+                part.deletes.add(&[start], end, seq);
                 seq += 1;
             }
         }
@@ -367,8 +303,7 @@ mod tests {
             let merged = part(&merged.0, &merged.1, 50);
             let mut upper = Part::default();
             for (i, (start, end)) in above.into_iter().enumerate() {
-                let end = end.map(|end| [end]);
-                upper.deletes.add(&[start], end.as_ref().map(|end| &end[..]), 100 + i as u64);
+                upper.deletes.add(&[start], end.as_ref().map(std::slice::from_ref), 100 + i as u64);
             }
             let below = |key: &[u8]| {
                 always_below
@@ -380,7 +315,7 @@ mod tests {
                 deletes.extend(upper.deletes.clip(b"", None));
             }
             let rules = FilterRules { snapshots: snapshots.clone(), expire_at_ms: NOW_MS, zero_seqs, deletes };
-            let out = filter(&merged, rules, below, split_key);
+            let out = compact(&merged, rules, below, split_key);
 
             for &seq in snapshots.iter().chain(&[u64::MAX]) {
                 for key in 0..7 {

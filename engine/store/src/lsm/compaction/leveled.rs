@@ -8,6 +8,7 @@
 mod level_0;
 pub mod reclaim;
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::{
@@ -78,11 +79,9 @@ impl<'a> Picker<'a> {
         let hidden = |table: &TableMeta| {
             deletes.covers_whole(table.span(), self.state.oldest_snapshot, table.largest_seq)
         };
-        let all = self
-            .levels
-            .all()
-            .filter(|(_, table)| !self.is_busy(table) && hidden(table));
+        let all = self.levels.all();
         let tables: Vec<_> = all
+            .filter(|(_, table)| !self.is_busy(table) && hidden(table))
             .map(|(level, table)| (level, Arc::clone(table)))
             .collect();
         (!tables.is_empty()).then_some(Choice::Drop { tables })
@@ -97,9 +96,7 @@ impl<'a> Picker<'a> {
             .map(|level| (self.score(level), level))
             .filter(|&(score, _)| score >= DUE_SCORE)
             .collect();
-        sort_short(&mut due, |&(score, level)| {
-            (std::cmp::Reverse(score), level)
-        });
+        sort_short(&mut due, |&(score, level)| (Reverse(score), level));
         let mut level_0_is_waiting = false;
         for (_, level) in due {
             let choice = match level {
@@ -140,6 +137,15 @@ impl<'a> Picker<'a> {
                 <= self.options.grandparent_bytes_max
     }
 
+    /// Moves `table` to the next level, if that needs no rewrite.
+    fn move_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Choice> {
+        let to = level + 1;
+        self.is_trivial_move(table, to).then(|| Choice::Move {
+            tables: vec![(level, Arc::clone(table))],
+            to,
+        })
+    }
+
     /// Picks a compaction for the table in `level` with the least overlap in the next level.
     fn pick_table(&self, level: usize) -> Option<Choice> {
         let mut best: Option<(Rank, &Arc<TableMeta>)> = None;
@@ -148,7 +154,7 @@ impl<'a> Picker<'a> {
             if self.is_busy(table) || self.any_busy(below) {
                 continue;
             }
-            let overlap: u64 = below.iter().map(|table| table.bytes).sum();
+            let overlap = total_bytes(below);
             // Compacting dead records frees space in lower levels, so they weigh up to four times their size.
             let dead_percent = self.dead_percent(table);
             let weight = u128::from(table.bytes.max(1)) * (100 + 3 * u128::from(dead_percent));
@@ -159,12 +165,8 @@ impl<'a> Picker<'a> {
             }
         }
         let (_, table) = best?;
-        if self.is_trivial_move(table, level + 1) {
-            let tables = vec![(level, Arc::clone(table))];
-            return Some(Choice::Move {
-                tables,
-                to: level + 1,
-            });
+        if let Some(choice) = self.move_down(level, table) {
+            return Some(choice);
         }
         let upper = self.expand_inputs(level, table);
         self.merge(level, upper, level + 1, Reason::Size)
@@ -219,6 +221,11 @@ impl<'a> Picker<'a> {
         Some(Choice::Merge(merge))
     }
 
+    /// Builds a merge that rewrites `table` in place.
+    fn rewrite(&self, level: usize, table: &Arc<TableMeta>, reason: Reason) -> Option<Choice> {
+        self.merge(level, vec![Arc::clone(table)], level, reason)
+    }
+
     /// Picks a table that consists mostly of tombstones or expired records, and pushes it down, or rewrites it in place if
     /// nothing is below it. Skips tables that are newer than the oldest snapshot, since neither would free any space.
     fn pick_by_dead_records(&self) -> Option<Choice> {
@@ -232,7 +239,7 @@ impl<'a> Picker<'a> {
             let choice = if deeper.any(|lower| !self.levels.run(lower, table.span()).is_empty()) {
                 self.push_down(level, table)
             } else {
-                self.merge(level, vec![Arc::clone(table)], level, Reason::DeadRecords)
+                self.rewrite(level, table, Reason::DeadRecords)
             };
             if choice.is_some() {
                 return choice;
@@ -242,22 +249,13 @@ impl<'a> Picker<'a> {
     }
 
     fn push_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Choice> {
-        if self.is_trivial_move(table, level + 1) {
-            let tables = vec![(level, Arc::clone(table))];
-            return Some(Choice::Move {
-                tables,
-                to: level + 1,
-            });
+        if let Some(choice) = self.move_down(level, table) {
+            return Some(choice);
         }
-        self.merge(
-            level,
-            vec![Arc::clone(table)],
-            level + 1,
-            Reason::DeadRecords,
-        )
+        let upper = vec![Arc::clone(table)];
+        self.merge(level, upper, level + 1, Reason::DeadRecords)
     }
 
-    /// Returns the percentage of the table's records that are dead.
     fn dead_percent(&self, table: &TableMeta) -> u64 {
         let expired = match self.options.expire {
             true => table.deadlines.expired(self.state.now_ms),
@@ -267,9 +265,7 @@ impl<'a> Picker<'a> {
         let dead =
             u128::from(table.deletes) + u128::from(expired) + u128::from(table.range_deletes);
         let total = u128::from(table.entries) + u128::from(table.range_deletes);
-        u64::try_from(dead * 100 / total.max(1))
-            .unwrap_or(100)
-            .min(100)
+        (dead * 100 / total.max(1)).min(100) as u64
     }
 
     /// Picks a table that references a values file above the garbage threshold, and rewrites the table in place.
@@ -278,14 +274,11 @@ impl<'a> Picker<'a> {
         if files.is_empty() {
             return None;
         }
-        let references_garbage =
+        let has_garbage =
             |table: &TableMeta| table.values.iter().any(|used| files.contains(&used.id));
-        let mut referrers = self
-            .levels
-            .all()
-            .filter(|(_, table)| !self.is_busy(table) && references_garbage(table));
-        let (level, table) = referrers.next()?;
-        self.merge(level, vec![Arc::clone(table)], level, Reason::ValuesGarbage)
+        let mut all = self.levels.all();
+        let (level, table) = all.find(|(_, table)| !self.is_busy(table) && has_garbage(table))?;
+        self.rewrite(level, table, Reason::ValuesGarbage)
     }
 }
 
@@ -298,15 +291,9 @@ pub(super) fn build_merge(
     reason: Reason,
 ) -> Merge {
     // Level 0 groups are in key order, but the worker needs them newest first.
-    sort_cold_by_key(&mut inputs, |(level, table)| {
-        (
-            *level,
-            if *level == 0 {
-                std::cmp::Reverse((table.largest_seq, table.id))
-            } else {
-                std::cmp::Reverse((0, 0))
-            },
-        )
+    sort_cold_by_key(&mut inputs, |(level, table)| match level {
+        0 => (0, Reverse((table.largest_seq, table.id))),
+        _ => (*level, Reverse((0, 0))),
     });
     let mut merge = Merge {
         inputs,
@@ -352,27 +339,10 @@ pub(crate) mod tests {
         options
     }
 
-    pub(super) fn choose_with(
-        levels: &Levels,
-        busy: &[u64],
-        oldest_snapshot: u64,
-        deletes: &RangeDeletes,
-    ) -> Choice {
-        let state = StoreState {
-            oldest_snapshot,
-            now_ms: 1000,
-            deletes,
-            complete_upto: u64::MAX,
-        };
-        choose(levels, &options(), &busy.iter().copied().collect(), &state)
-    }
+    /// The kind of a compaction, the ids of its input tables and its output level.
+    pub(crate) type Summary = (&'static str, Vec<u64>, usize);
 
-    pub(super) fn choice(levels: &Levels) -> Choice {
-        choose_with(levels, &[], u64::MAX, &RangeDeletes::default())
-    }
-
-    /// Returns the kind of compaction, the ids of its input tables and its output level.
-    pub(super) fn summary(choice: &Choice) -> (&'static str, Vec<u64>, usize) {
+    pub(crate) fn summary(choice: &Choice) -> Summary {
         let ids = choice.tables().iter().map(|(_, table)| table.id).collect();
         match choice {
             Choice::Nothing => ("nothing", ids, 0),
@@ -380,6 +350,17 @@ pub(crate) mod tests {
             Choice::Merge(merge) => ("merge", ids, merge.to),
             Choice::Drop { .. } => ("drop", ids, 0),
         }
+    }
+
+    fn choose_with(levels: &Levels, busy: &[u64], snapshot: u64, deletes: &RangeDeletes) -> Choice {
+        let mut state = StoreState::idle(1000, deletes);
+        state.oldest_snapshot = snapshot;
+        choose(levels, &options(), &busy.iter().copied().collect(), &state)
+    }
+
+    pub(super) fn pick(levels: &Levels) -> Summary {
+        let choice = choose_with(levels, &[], u64::MAX, &RangeDeletes::default());
+        summary(&choice)
     }
 
     pub(super) fn level_0(count: u64) -> Vec<(usize, TableMeta)> {
@@ -391,36 +372,26 @@ pub(crate) mod tests {
     /// Builds a sorted run of `count` tables in `level`, starting at the keys "k00", "k01" and so on.
     pub(crate) fn run(level: usize, first_id: u64, count: u64) -> Vec<(usize, TableMeta)> {
         let nth_table = |i| {
-            table(
-                first_id + i,
-                &format!("k{i:02}"),
-                &format!("k{i:02}z"),
-                1..=9,
-            )
+            let (start, end) = (format!("k{i:02}"), format!("k{i:02}z"));
+            table(first_id + i, &start, &end, 1..=9)
         };
         (0..count).map(|i| (level, nth_table(i))).collect()
     }
 
     #[test]
     fn an_empty_tree_needs_no_compaction() {
-        assert_eq!(summary(&choice(&Levels::default())).0, "nothing");
+        assert_eq!(pick(&Levels::default()).0, "nothing");
         assert_eq!(debt(&Levels::default(), &options()), Debt::default());
     }
 
     #[test]
     fn four_level_0_tables_are_merged_into_the_base_together() {
-        assert_eq!(summary(&choice(&tree(level_0(3)))).0, "nothing");
+        assert_eq!(pick(&tree(level_0(3))).0, "nothing");
         let mut tables = level_0(4);
-        assert_eq!(
-            summary(&choice(&tree(tables.clone()))),
-            ("merge", vec![4, 3, 2, 1], 6)
-        );
+        assert_eq!(pick(&tree(tables.clone())), ("merge", vec![4, 3, 2, 1], 6));
         tables.extend(run(6, 50, 2));
         let levels = tree(tables);
-        assert_eq!(
-            summary(&choice(&levels)),
-            ("merge", vec![4, 3, 2, 1, 50, 51], 6)
-        );
+        assert_eq!(pick(&levels), ("merge", vec![4, 3, 2, 1, 50, 51], 6));
         assert_eq!(debt(&levels, &options()).bytes, 600);
         let blocked = choose_with(&levels, &[51], u64::MAX, &RangeDeletes::default());
         assert_eq!(summary(&blocked).0, "nothing");
@@ -432,10 +403,7 @@ pub(crate) mod tests {
         for (i, (_, table)) in tables.iter_mut().enumerate() {
             (table.smallest_seq, table.largest_seq) = (i as u64 * 10, i as u64 * 10 + 9);
         }
-        assert_eq!(
-            summary(&choice(&tree(tables))),
-            ("move", vec![1, 2, 3, 4, 5], 6)
-        );
+        assert_eq!(pick(&tree(tables)), ("move", vec![1, 2, 3, 4, 5], 6));
     }
 
     #[test]
@@ -449,10 +417,7 @@ pub(crate) mod tests {
             (6, table(5, "d", "f", 1..=9)),
             (6, table(6, "x", "z", 1..=9)),
         ];
-        assert_eq!(
-            summary(&choice(&tree(tables))),
-            ("merge", vec![7, 4, 2, 1, 5], 6)
-        );
+        assert_eq!(pick(&tree(tables)), ("merge", vec![7, 4, 2, 1, 5], 6));
     }
 
     #[test]
@@ -463,7 +428,7 @@ pub(crate) mod tests {
         tables.push((5, table(42, "k13", "k29", 20..=29)));
         tables.push((5, table(43, "k30", "k31", 20..=29)));
         let levels = tree(tables);
-        assert_eq!(summary(&choice(&levels)), ("move", vec![43], 6));
+        assert_eq!(pick(&levels), ("move", vec![43], 6));
         let next = choose_with(&levels, &[43], u64::MAX, &RangeDeletes::default());
         assert_eq!(
             summary(&next).0,
@@ -475,52 +440,36 @@ pub(crate) mod tests {
             .map(|(level, table)| (level, (**table).clone()))
             .collect();
         tables.last_mut().unwrap().1.id = 99;
-        tables
-            .iter_mut()
-            .find(|(_, t)| t.id == 43)
-            .unwrap()
-            .1
-            .largest = std::ops::Bound::Unbounded;
+        let (_, last) = tables.iter_mut().find(|(_, t)| t.id == 43).unwrap();
+        last.largest = std::ops::Bound::Unbounded;
         tables.push((6, table(98, "k31", "k33", 1..=9)));
         tables.push((6, table(97, "k34", "k35", 1..=9)));
-        let levels = tree(tables);
-        assert_eq!(summary(&choice(&levels)), ("merge", vec![43, 98, 97], 6));
+        assert_eq!(pick(&tree(tables)), ("merge", vec![43, 98, 97], 6));
     }
 
     #[test]
     fn inputs_expand_to_neighbours_that_add_no_overlap() {
         let mut tables = run(6, 1, 30);
         tables.push((6, table(60, "m", "p", 1..=9)));
-        for (id, start, end) in [
-            (40, "k00", "k14"),
-            (41, "k15", "k29"),
-            (42, "m", "n"),
-            (43, "n1", "n2"),
-        ] {
-            tables.push((5, table(id, start, end, 20..=29)));
-        }
-        assert_eq!(
-            summary(&choice(&tree(tables))),
-            ("merge", vec![42, 43, 60], 6)
-        );
+        tables.push((5, table(40, "k00", "k14", 20..=29)));
+        tables.push((5, table(41, "k15", "k29", 20..=29)));
+        tables.push((5, table(42, "m", "n", 20..=29)));
+        tables.push((5, table(43, "n1", "n2", 20..=29)));
+        assert_eq!(pick(&tree(tables)), ("merge", vec![42, 43, 60], 6));
     }
 
     #[test]
     fn tombstones_are_pushed_down_or_dropped_in_place_at_the_bottom() {
         let mut dense = table(1, "a", "c", 10..=19);
         dense.deletes = 6;
-        let bottommost = tree(vec![(6, dense.clone())]);
-        assert_eq!(summary(&choice(&bottommost)), ("merge", vec![1], 6));
-        let with_snapshot = choose_with(&bottommost, &[], 15, &RangeDeletes::default());
-        assert_eq!(
-            summary(&with_snapshot).0,
-            "nothing",
-            "a snapshot still needs the tombstones"
-        );
+        let bottom = tree(vec![(6, dense.clone())]);
+        assert_eq!(pick(&bottom), ("merge", vec![1], 6));
+        let (next, ..) = summary(&choose_with(&bottom, &[], 15, &RangeDeletes::default()));
+        assert_eq!(next, "nothing", "a snapshot still needs the tombstones");
         let levels = tree(vec![(4, dense.clone()), (6, table(2, "b", "d", 1..=9))]);
-        assert_eq!(summary(&choice(&levels)), ("move", vec![1], 5));
+        assert_eq!(pick(&levels), ("move", vec![1], 5));
         let levels = tree(vec![(5, dense), (6, table(2, "b", "d", 1..=9))]);
-        assert_eq!(summary(&choice(&levels)), ("merge", vec![1, 2], 6));
+        assert_eq!(pick(&levels), ("merge", vec![1, 2], 6));
     }
 
     #[test]
@@ -531,12 +480,10 @@ pub(crate) mod tests {
             min_ms: 1,
             max_ms: 900,
         };
-        assert_eq!(
-            summary(&choice(&tree(vec![(6, expired.clone())]))),
-            ("merge", vec![1], 6)
-        );
+        let levels = tree(vec![(6, expired.clone())]);
+        assert_eq!(pick(&levels), ("merge", vec![1], 6));
         expired.deadlines.max_ms = 100_000;
-        assert_eq!(summary(&choice(&tree(vec![(6, expired)]))).0, "nothing");
+        assert_eq!(pick(&tree(vec![(6, expired)])).0, "nothing");
     }
 
     #[test]
@@ -569,14 +516,12 @@ pub(crate) mod tests {
             ..Edit::default()
         };
         let EditResult { levels, .. } = Levels::default().apply(&edit).unwrap();
-        let found = choice(&levels);
+        let found = choose_with(&levels, &[], u64::MAX, &RangeDeletes::default());
         assert_eq!(summary(&found), ("merge", vec![1], 6));
         let Choice::Merge(merge) = found else {
             unreachable!()
         };
-        assert_eq!(
-            (merge.reason, merge.rewrite_values),
-            (Reason::ValuesGarbage, SortedSet::from([9]))
-        );
+        assert_eq!(merge.reason, Reason::ValuesGarbage);
+        assert_eq!(merge.rewrite_values, SortedSet::from([9]));
     }
 }

@@ -27,42 +27,24 @@ pub fn manual(
     sort_cold(&mut seeds, |a, b| {
         (&a.smallest, a.id).cmp(&(&b.smallest, b.id))
     });
-    let idle = |inputs: &[(usize, Arc<TableMeta>)]| {
-        !inputs.iter().any(|(_, table)| busy.contains(&table.id))
-    };
+    let merge = |inputs| build_merge(levels, options, inputs, LAST_LEVEL, Reason::Manual);
+    let needs_rewrite = |table: &TableMeta| has_dead_records(table, options, state);
     for seed in seeds {
         let inputs = overlap_closure(levels, seed.span(), upto_seq);
-        if !idle(&inputs) {
+        if inputs.iter().any(|(_, table)| busy.contains(&table.id)) {
             continue;
         }
         return match &inputs[..] {
-            [(_, table)] if !has_droppable_records(table, options, state) => Choice::Move {
+            [(_, table)] if !needs_rewrite(table) => Choice::Move {
                 tables: inputs,
                 to: LAST_LEVEL,
             },
-            _ => Choice::Merge(build_merge(
-                levels,
-                options,
-                inputs,
-                LAST_LEVEL,
-                Reason::Manual,
-            )),
+            _ => Choice::Merge(merge(inputs)),
         };
     }
-    let needs_rewrite = |table: &&Arc<TableMeta>| {
-        !busy.contains(&table.id) && has_droppable_records(table, options, state)
-    };
-    match levels.tables(LAST_LEVEL).iter().find(needs_rewrite) {
-        Some(table) => {
-            let inputs = vec![(LAST_LEVEL, Arc::clone(table))];
-            Choice::Merge(build_merge(
-                levels,
-                options,
-                inputs,
-                LAST_LEVEL,
-                Reason::Manual,
-            ))
-        }
+    let mut tables = levels.tables(LAST_LEVEL).iter();
+    match tables.find(|table| !busy.contains(&table.id) && needs_rewrite(table)) {
+        Some(table) => Choice::Merge(merge(vec![(LAST_LEVEL, Arc::clone(table))])),
         None => Choice::Nothing,
     }
 }
@@ -73,21 +55,13 @@ fn overlap_closure(levels: &Levels, span: Span<'_>, upto_seq: u64) -> Vec<(usize
     loop {
         let spans = inputs.iter().map(|(_, table)| table.span());
         let joined = Span::join_all(spans).map_or(span, |inputs| inputs.join(span));
-        let mut next = Vec::new();
         // Newer level 0 tables may be left out, but older ones, with lower sequence numbers, must be included.
         let level_0 = levels.overlapping(0, joined).into_iter();
-        next.extend(
-            level_0
-                .filter(|table| table.smallest_seq <= upto_seq)
-                .map(|table| (0, table)),
-        );
+        let older = level_0.filter(|table| table.smallest_seq <= upto_seq);
+        let mut next: Vec<_> = older.map(|table| (0, table)).collect();
         for level in 1..LEVELS {
-            next.extend(
-                levels
-                    .run(level, joined)
-                    .iter()
-                    .map(|table| (level, Arc::clone(table))),
-            );
+            let run = levels.run(level, joined).iter();
+            next.extend(run.map(|table| (level, Arc::clone(table))));
         }
         if next.len() == inputs.len() {
             return inputs;
@@ -97,7 +71,7 @@ fn overlap_closure(levels: &Levels, span: Span<'_>, upto_seq: u64) -> Vec<(usize
 }
 
 /// Whether rewriting a table of the last level would remove dead records from it.
-fn has_droppable_records(
+fn has_dead_records(
     table: &TableMeta,
     options: &CompactionOptions,
     state: &StoreState<'_>,
@@ -110,36 +84,17 @@ fn has_droppable_records(
 
 #[cfg(test)]
 mod tests {
+    use super::super::leveled::tests::{Summary, summary};
     use super::*;
     use crate::lsm::levels::tests::{table, tree};
     use crate::lsm::range_deletes::RangeDeletes;
 
-    fn pick(levels: &Levels, busy: &[u64], upto_seq: u64) -> (usize, Vec<u64>) {
+    fn pick(levels: &Levels, busy: &[u64], upto_seq: u64) -> Summary {
         let deletes = RangeDeletes::default();
-        let state = StoreState {
-            oldest_snapshot: u64::MAX,
-            now_ms: 0,
-            deletes: &deletes,
-            complete_upto: u64::MAX,
-        };
+        let state = StoreState::idle(0, &deletes);
+        let options = CompactionOptions::default();
         let busy = busy.iter().copied().collect();
-        let choice = manual(
-            levels,
-            &CompactionOptions::default(),
-            &busy,
-            &state,
-            upto_seq,
-        );
-        let kind = match choice {
-            Choice::Nothing => 0,
-            Choice::Move { .. } => 1,
-            Choice::Merge(_) => 2,
-            Choice::Drop { .. } => 3,
-        };
-        (
-            kind,
-            choice.tables().iter().map(|(_, table)| table.id).collect(),
-        )
+        summary(&manual(levels, &options, &busy, &state, upto_seq))
     }
 
     #[test]
@@ -154,11 +109,11 @@ mod tests {
             (6, table(5, "f", "g", 1..=9)),
             (6, dead),
         ]);
-        assert_eq!(pick(&levels, &[], 60), (2, vec![1, 3, 5]));
-        assert_eq!(pick(&levels, &[], 99), (2, vec![2, 1, 3, 5]));
-        assert_eq!(pick(&levels, &[5], 99), (1, vec![4]));
-        assert_eq!(pick(&levels, &[5, 4], 99), (2, vec![6]));
-        assert_eq!(pick(&levels, &[5, 4, 6], 99), (0, vec![]));
-        assert_eq!(pick(&Levels::default(), &[], 99), (0, vec![]));
+        assert_eq!(pick(&levels, &[], 60), ("merge", vec![1, 3, 5], 6));
+        assert_eq!(pick(&levels, &[], 99), ("merge", vec![2, 1, 3, 5], 6));
+        assert_eq!(pick(&levels, &[5], 99), ("move", vec![4], 6));
+        assert_eq!(pick(&levels, &[5, 4], 99), ("merge", vec![6], 6));
+        assert_eq!(pick(&levels, &[5, 4, 6], 99), ("nothing", vec![], 0));
+        assert_eq!(pick(&Levels::default(), &[], 99), ("nothing", vec![], 0));
     }
 }

@@ -129,6 +129,19 @@ pub struct StoreState<'a> {
     pub complete_upto: u64,
 }
 
+#[cfg(test)]
+impl<'a> StoreState<'a> {
+    /// The state of a store with no readers and no ingestion in progress.
+    fn idle(now_ms: u64, deletes: &'a RangeDeletes) -> Self {
+        Self {
+            oldest_snapshot: u64::MAX,
+            now_ms,
+            deletes,
+            complete_upto: u64::MAX,
+        }
+    }
+}
+
 /// The trigger of a merge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {

@@ -102,12 +102,7 @@ impl Tree {
     }
 
     fn choice(&self) -> Choice {
-        let state = StoreState {
-            oldest_snapshot: u64::MAX,
-            now_ms: 0,
-            deletes: &self.deletes,
-            complete_upto: u64::MAX,
-        };
+        let state = StoreState::idle(0, &self.deletes);
         choose(&self.levels, &self.options, &SortedSet::new(), &state)
     }
 
@@ -124,29 +119,25 @@ impl Tree {
 
     fn execute(&mut self, choice: Choice) {
         let mut edit = Edit::default();
-        let tables = choice.tables().to_vec();
-        edit.remove.extend(tables.iter().map(|(_, table)| table.id));
+        let inputs = choice.tables().iter();
+        edit.remove.extend(inputs.map(|(_, table)| table.id));
         match choice {
             Choice::Nothing => return,
             Choice::Move { tables, to } => {
-                edit.add
-                    .extend(tables.into_iter().map(|(_, table)| (to, table)));
+                edit.add = tables.into_iter().map(|(_, table)| (to, table)).collect();
             }
             Choice::Merge(merge) => self.merge(&merge, &mut edit),
             Choice::Drop { .. } => {}
         }
-        let applied = self.levels.apply(&edit).unwrap();
-        self.levels = applied.levels;
+        self.levels = self.levels.apply(&edit).unwrap().levels;
         let live_ids: SortedSet<u64> = self.levels.all().map(|(_, table)| table.id).collect();
         self.contents.retain(|id, _| live_ids.contains(id));
     }
 
     fn merge(&mut self, merge: &Merge, edit: &mut Edit) {
-        let inputs = merge
-            .inputs
-            .iter()
-            .map(|(_, table)| &self.contents[&table.id]);
-        let mut entries: Vec<Entry> = inputs.flatten().copied().collect();
+        let inputs = merge.inputs.iter();
+        let entries = inputs.flat_map(|(_, table)| &self.contents[&table.id]);
+        let mut entries: Vec<Entry> = entries.copied().collect();
         entries.sort_by_key(|&(key, seq, _)| (key, std::cmp::Reverse(seq)));
         let mut below = TablesBelow::new(&self.levels, merge);
         let mut splitter = OutputSplitter::new(merge, &self.options);
@@ -158,11 +149,8 @@ impl Tree {
         for (key, seq, put) in entries {
             let bytes = key.to_be_bytes();
             let record = Record {
-                key: &bytes,
-                seq,
                 kind: if put { Kind::PUT } else { Kind::Delete },
-                deadline_ms: 0,
-                value: b"",
+                ..Record::put(&bytes, seq, b"")
             };
             let seq = match filter.decide(record, |key| below.may_contain(key)) {
                 Decision::Drop => continue,
@@ -186,10 +174,8 @@ impl Tree {
         let bytes = key.to_be_bytes();
         let mut versions = self.levels.covering(&bytes).filter_map(|(_, table)| {
             let entries = &self.contents[&table.id];
-            entries
-                .binary_search_by_key(&key, |entry| entry.0)
-                .ok()
-                .map(|at| entries[at].2)
+            let at = entries.binary_search_by_key(&key, |entry| entry.0).ok()?;
+            Some(entries[at].2)
         });
         versions.next().unwrap_or(false)
     }
@@ -251,11 +237,8 @@ fn write_amplification_is_no_higher_than_with_rocksdb_sizes() {
         );
         assert!(tree.max_l0_tables <= 4);
         let total: u64 = (0..LEVELS).map(|level| tree.levels.bytes(level)).sum();
-        assert!(
-            total < u64::from(keys) * 5 / 4 + 1000,
-            "space: {:?}",
-            tree.shape()
-        );
+        let max_bytes = u64::from(keys) * 5 / 4 + 1000;
+        assert!(total < max_bytes, "space: {:?}", tree.shape());
         let (_, baseline, _) = run_random_writes(rocksdb_sizes(), keys);
         assert!(overwrite <= baseline, "{overwrite} against {baseline}");
     }
@@ -313,18 +296,13 @@ fn debt_estimates_the_backlog_and_drops_to_zero() {
         }
         tree.flush();
     }
-    let initial_debt = debt(&tree.levels, &tree.options);
-    assert!(
-        initial_debt.l0_runs == 40 && initial_debt.bytes >= tree.levels.bytes(0),
-        "{initial_debt:?}"
-    );
+    let backlog = debt(&tree.levels, &tree.options);
+    assert_eq!(backlog.l0_runs, 40, "{backlog:?}");
+    assert!(backlog.bytes >= tree.levels.bytes(0), "{backlog:?}");
     let before = tree.table_bytes_written;
     tree.quiesce();
-    assert!(
-        tree.table_bytes_written - before <= 2 * initial_debt.bytes,
-        "{} of {initial_debt:?}",
-        tree.table_bytes_written - before
-    );
+    let written = tree.table_bytes_written - before;
+    assert!(written <= 2 * backlog.bytes, "{written} of {backlog:?}");
     assert_eq!(debt(&tree.levels, &tree.options).bytes, 0);
 }
 
@@ -336,21 +314,11 @@ fn manual_compaction_moves_all_data_to_the_last_level() {
     }
     let upto_seq = tree.seq;
     let deletes = RangeDeletes::default();
-    let state = StoreState {
-        oldest_snapshot: u64::MAX,
-        now_ms: 0,
-        deletes: &deletes,
-        complete_upto: u64::MAX,
-    };
+    let state = StoreState::idle(0, &deletes);
+    let busy = SortedSet::new();
     let mut compactions = 0;
     loop {
-        let choice = manual(
-            &tree.levels,
-            &tree.options,
-            &SortedSet::new(),
-            &state,
-            upto_seq,
-        );
+        let choice = manual(&tree.levels, &tree.options, &busy, &state, upto_seq);
         if matches!(choice, Choice::Nothing) {
             break;
         }
@@ -363,17 +331,11 @@ fn manual_compaction_moves_all_data_to_the_last_level() {
         compactions += 1;
         assert!(compactions < 50);
     }
-    let old = tree
-        .levels
-        .all()
-        .filter(|(level, table)| *level < LAST_LEVEL && table.smallest_seq <= upto_seq);
+    let all = tree.levels.all();
+    let old = all.filter(|(level, table)| *level < LAST_LEVEL && table.smallest_seq <= upto_seq);
     assert_eq!(old.count(), 0);
-    assert!(
-        tree.levels
-            .tables(LAST_LEVEL)
-            .iter()
-            .all(|table| table.deletes == 0)
-    );
+    let last = tree.levels.tables(LAST_LEVEL);
+    assert!(last.iter().all(|table| table.deletes == 0));
 }
 
 #[test]
@@ -382,11 +344,11 @@ fn parameter_sweep() {
     for memtables in [10u32, 60, 200, 600] {
         for base in [4, 8, 16, 32] {
             for tables_per_memtable in [1, 2, 4] {
-                let mut options = CompactionOptions::for_memtables_of(MEMTABLE_RECORDS as u64);
+                let mut options = options();
                 options.table_bytes = MEMTABLE_RECORDS as u64 / tables_per_memtable;
                 options.base_bytes = base * MEMTABLE_RECORDS as u64;
-                let (fill, overwrite, tree) =
-                    run_random_writes(options, memtables * MEMTABLE_RECORDS as u32);
+                let keys = memtables * MEMTABLE_RECORDS as u32;
+                let (fill, overwrite, tree) = run_random_writes(options, keys);
                 println!(
                     "{memtables:4} memtables, base {base:2}, tables 1/{tables_per_memtable}: \
                      fill {fill:5.2}, overwrite {overwrite:5.2} {:?}",

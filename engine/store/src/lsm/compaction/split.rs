@@ -38,10 +38,9 @@ impl OutputSplitter {
     #[inline]
     pub fn should_split_before(&mut self, key: &[u8], written: u64) -> bool {
         let mut crossed = false;
-        while let Some(table) = self.grandparents.get(self.next_grandparent) {
-            if !table.span().ends_before(key) {
-                break;
-            }
+        while let Some(table) = self.grandparents.get(self.next_grandparent)
+            && table.span().ends_before(key)
+        {
             self.overlap_bytes += table.bytes;
             self.next_grandparent += 1;
             crossed = true;

@@ -16,13 +16,10 @@ pub struct Targets {
 pub fn targets(levels: &Levels, options: &CompactionOptions) -> Targets {
     let ratio = options.level_ratio.max(2);
     let max_base_bytes = options.base_bytes.max(1);
-    let first = (1..LEVELS)
-        .find(|&level| levels.bytes(level) > 0)
-        .unwrap_or(LAST_LEVEL);
-    let largest = (1..LEVELS)
-        .map(|level| levels.bytes(level))
-        .max()
-        .unwrap_or(0);
+    let first = (1..LEVELS).find(|&level| levels.bytes(level) > 0);
+    let first = first.unwrap_or(LAST_LEVEL);
+    let sizes = (1..LEVELS).map(|level| levels.bytes(level));
+    let largest = sizes.max().unwrap_or(0);
     // The target of the first non-empty level, assuming that the largest level is the last.
     let mut size = (first..LAST_LEVEL).fold(largest, |size, _| size / ratio);
     let mut base = first;
@@ -79,22 +76,11 @@ mod tests {
     #[test]
     fn targets_are_sized_from_the_bottom_up() {
         let targets_for = |tables| targets(&tree(run(6, 1, tables)), &options());
-        assert_eq!((targets_for(4).base, targets_for(4).bytes[6]), (6, 400));
-        assert_eq!(
-            (
-                targets_for(30).base,
-                targets_for(30).bytes[5],
-                targets_for(30).bytes[6]
-            ),
-            (5, 300, 3000)
-        );
-        assert_eq!(
-            (
-                targets_for(50).base,
-                targets_for(50).bytes[4],
-                targets_for(50).bytes[5]
-            ),
-            (4, 50, 500)
-        );
+        let Targets { base, bytes } = targets_for(4);
+        assert_eq!((base, bytes[6]), (6, 400));
+        let Targets { base, bytes } = targets_for(30);
+        assert_eq!((base, bytes[5], bytes[6]), (5, 300, 3000));
+        let Targets { base, bytes } = targets_for(50);
+        assert_eq!((base, bytes[4], bytes[5]), (4, 50, 500));
     }
 }

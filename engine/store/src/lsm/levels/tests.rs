@@ -1,17 +1,12 @@
 //! Tests of `Levels`, and tree builders that are shared with the compaction tests.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 
 use super::*;
 use crate::ErrorKind;
 
 /// Builds a table covering `start..=end` with the sequence numbers `seqs`.
-pub(crate) fn table(
-    id: u64,
-    start: &str,
-    end: &str,
-    seqs: std::ops::RangeInclusive<u64>,
-) -> TableMeta {
+pub(crate) fn table(id: u64, start: &str, end: &str, seqs: RangeInclusive<u64>) -> TableMeta {
     TableMeta {
         id,
         bytes: 100,
@@ -33,14 +28,10 @@ pub(crate) fn tree(tables: Vec<(usize, TableMeta)>) -> Levels {
 }
 
 fn try_tree(tables: Vec<(usize, TableMeta)>) -> Result<Levels> {
-    let add = tables
-        .into_iter()
-        .map(|(level, table)| (level, Arc::new(table)))
-        .collect();
-    let edit = Edit {
-        add,
-        ..Edit::default()
-    };
+    let mut edit = Edit::default();
+    for (level, table) in tables {
+        edit.add.push((level, Arc::new(table)));
+    }
     Ok(Levels::default().apply(&edit)?.levels)
 }
 
@@ -71,24 +62,14 @@ fn lookups_check_the_newest_table_first() {
 #[test]
 fn overlap_search_respects_every_kind_of_bound() {
     let levels = sample();
-    let run = |start: &str, end| {
-        ids(levels.run(
-            1,
-            Span {
-                start: start.as_bytes(),
-                end,
-            },
-        ))
-    };
-    assert_eq!(run("c", Bound::Included(b"d")), [3, 4]);
-    assert_eq!(run("c", Bound::Excluded(b"d")), [3]);
-    assert_eq!(run("ca", Bound::Excluded(b"d")), [] as [u64; 0]);
-    assert_eq!(run("", Bound::Unbounded), [3, 4]);
-    assert_eq!(run("x", Bound::Excluded(b"b")), [] as [u64; 0]);
-    assert_eq!(
-        ids(&levels.overlapping(0, Span::between(b"l", None))),
-        [2, 1]
-    );
+    let run = |start: &'static [u8], end| ids(levels.run(1, Span { start, end }));
+    assert_eq!(run(b"c", Bound::Included(b"d")), [3, 4]);
+    assert_eq!(run(b"c", Bound::Excluded(b"d")), [3]);
+    assert_eq!(run(b"ca", Bound::Excluded(b"d")), [] as [u64; 0]);
+    assert_eq!(run(b"", Bound::Unbounded), [3, 4]);
+    assert_eq!(run(b"x", Bound::Excluded(b"b")), [] as [u64; 0]);
+    let level_0 = levels.overlapping(0, Span::between(b"l", None));
+    assert_eq!(ids(&level_0), [2, 1]);
 }
 
 #[test]
@@ -125,9 +106,8 @@ fn overlapping_tables_below_level_0_are_rejected() {
 fn disjoint_level_0_tables_count_as_one_run() {
     let wide = (0, table(1, "a", "z", 1..=5));
     let disjoint = |from: u64| {
-        let key_for = move |n| format!("k{n:02}");
         (from..from + 9).map(move |n| {
-            let key = key_for(n);
+            let key = format!("k{n:02}");
             (0, table(n, &key, &key, 10..=10))
         })
     };
@@ -150,18 +130,9 @@ fn disjoint_level_0_tables_count_as_one_run() {
 
 #[test]
 fn overlapping_level_0_tables_need_disjoint_sequence_numbers() {
-    assert!(
-        try_tree(vec![
-            (0, table(1, "a", "c", 1..=5)),
-            (0, table(2, "b", "d", 5..=9))
-        ])
-        .is_err()
-    );
-    try_tree(vec![
-        (0, table(1, "a", "c", 1..=5)),
-        (0, table(2, "d", "e", 5..=9)),
-    ])
-    .unwrap();
+    let with_second = |second| try_tree(vec![(0, table(1, "a", "c", 1..=5)), (0, second)]);
+    assert!(with_second(table(2, "b", "d", 5..=9)).is_err());
+    with_second(table(2, "d", "e", 5..=9)).unwrap();
 }
 
 #[test]
@@ -214,8 +185,6 @@ fn a_values_file_lives_as_long_as_a_table_refers_to_it() {
     assert_eq!(applied.levels.apply(&edit).unwrap().dead_values, [100]);
 
     first.values[0].id = 7;
-    assert!(
-        try_tree(vec![(0, first)]).is_err(),
-        "references a missing values file"
-    );
+    let dangling = try_tree(vec![(0, first)]);
+    assert!(dangling.is_err(), "references a missing values file");
 }

@@ -3,11 +3,10 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::{READ_CONTEXT, StagedSnapshot, require, take_bytes, take_delta, take_u32, take_u64};
+use super::{StagedSnapshot, corrupt, require, take_bytes, take_delta, take_u32, take_u64};
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::lsm::levels::{Deadlines, Edit, LEVELS, Levels, TableMeta, ValuesFile, ValuesRef};
-use crate::storage::Object;
-use crate::{Error, Result};
+use crate::{Object, Result};
 
 pub(super) fn put_levels(out: &mut Vec<u8>, levels: &Levels) {
     put_varint(out, levels.values().len() as u64);
@@ -30,8 +29,7 @@ pub(super) fn take_levels(input: &mut Decoder<'_>) -> Result<Levels> {
         ..Edit::default()
     };
     if take_u64(input, "number of levels")? != LEVELS as u64 {
-        let detail = format!("expected {LEVELS} levels");
-        return Err(Error::corrupt(READ_CONTEXT, detail));
+        return Err(corrupt(&format!("expected {LEVELS} levels")));
     }
     for level in 0..LEVELS {
         for _ in 0..take_u64(input, "number of tables")? {
@@ -41,9 +39,7 @@ pub(super) fn take_levels(input: &mut Decoder<'_>) -> Result<Levels> {
     let applied = Levels::default().apply(&edit)?;
     match applied.dead_values.first() {
         None => Ok(applied.levels),
-        Some(&id) => {
-            Err(Error::corrupt(READ_CONTEXT, "unreferenced values file").on(Object::Table(id)))
-        }
+        Some(&id) => Err(corrupt("unreferenced values file").on(Object::Table(id))),
     }
 }
 
@@ -117,9 +113,9 @@ fn put_table(out: &mut Vec<u8>, table: &TableMeta) {
         put_varint(out, deadlines.max_ms.saturating_sub(deadlines.min_ms));
     }
     put_varint(out, table.values.len() as u64);
-    for values_ref in &table.values {
-        put_varint(out, values_ref.id);
-        put_varint(out, values_ref.bytes);
+    for used in &table.values {
+        put_varint(out, used.id);
+        put_varint(out, used.bytes);
     }
 }
 
@@ -131,7 +127,7 @@ fn take_table(input: &mut Decoder<'_>) -> Result<TableMeta> {
         0 => Bound::Included(require(input.bytes(), "largest key")?.into()),
         1 => Bound::Excluded(require(input.bytes(), "end of keys")?.into()),
         2 => Bound::Unbounded,
-        _ => return Err(Error::corrupt(READ_CONTEXT, "invalid kind of largest key")),
+        _ => return Err(corrupt("invalid kind of largest key")),
     };
     let smallest_seq = take_u64(input, "smallest sequence number")?;
     let largest_seq = take_delta(smallest_seq, input, "largest sequence number")?;

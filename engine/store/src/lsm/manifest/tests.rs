@@ -4,10 +4,9 @@ use std::ops::Bound;
 
 use proptest::prelude::*;
 
-use super::super::levels::tests::table;
-use super::super::levels::{Deadlines, Edit, LEVELS, ValuesRef};
 use super::*;
-use crate::crc32;
+use crate::lsm::levels::tests::{table, tree};
+use crate::lsm::levels::{Deadlines, Edit, LEVELS, ValuesRef};
 
 fn staged(number: u64) -> StagedSnapshot {
     StagedSnapshot {
@@ -56,18 +55,13 @@ fn levels(tables: Vec<(u8, u8, u64, u64)>) -> Levels {
     for (i, (level, shape, bytes, deadline)) in tables.into_iter().enumerate() {
         let id = i as u64 + 1;
         // Keys and sequence numbers are disjoint, so the table is valid in any level.
-        let mut table = table(
-            id,
-            &format!("k{i:03}"),
-            &format!("k{i:03}x"),
-            id * 10..=id * 10 + 9,
-        );
+        let (start, end) = (format!("k{i:03}"), format!("k{i:03}x"));
+        let mut table = table(id, &start, &end, id * 10..=id * 10 + 9);
         table.bytes = bytes;
         table.range_deletes = u64::from(shape % 3);
-        table.largest = match shape % 3 {
-            0 => table.largest,
-            _ => Bound::Excluded(format!("k{i:03}y").into_bytes().into()),
-        };
+        if shape % 3 != 0 {
+            table.largest = Bound::Excluded(format!("k{i:03}y").into_bytes().into());
+        }
         if shape % 2 == 0 {
             table.deadlines = Deadlines {
                 count: 3,
@@ -85,18 +79,11 @@ fn levels(tables: Vec<(u8, u8, u64, u64)>) -> Levels {
 }
 
 fn manifest() -> impl Strategy<Value = Manifest> {
-    let tables = proptest::collection::vec(
-        (any::<u8>(), any::<u8>(), 0..u64::MAX >> 8, any::<u64>()),
-        0..12,
-    );
+    let table = (any::<u8>(), any::<u8>(), 0..u64::MAX >> 8, any::<u64>());
+    let tables = proptest::collection::vec(table, 0..12);
     let ranges = (0u32..6)
         .prop_flat_map(|count| (0..count).map(|n| range_record(n * 7)).collect::<Vec<_>>());
-    let ids = (
-        any::<u128>(),
-        any::<Option<u128>>(),
-        any::<bool>(),
-        any::<bool>(),
-    );
+    let ids = any::<(u128, Option<u128>, bool, bool)>();
     let numbers = proptest::array::uniform5(any::<u64>());
     let settings = proptest::collection::vec(any::<u8>(), 0..40);
     (tables, ranges, ids, numbers, settings).prop_map(|(tables, ranges, ids, n, settings)| {
@@ -139,10 +126,8 @@ fn only_typed_stores_use_the_newest_format_version() {
             typed,
             ..Manifest::default()
         };
-        assert_eq!(
-            manifest.encode()[VERSION_OFFSET..BODY_OFFSET],
-            [version, 0, 0, 0]
-        );
+        let blob = manifest.encode();
+        assert_eq!(blob[VERSION_OFFSET..BODY_OFFSET], [version, 0, 0, 0]);
     }
 }
 
@@ -152,7 +137,7 @@ fn an_unbounded_table_round_trips() {
     unbounded.largest = Bound::Unbounded;
     let manifest = Manifest {
         next_object: 4,
-        levels: super::super::levels::tests::tree(vec![(6, unbounded)]),
+        levels: tree(vec![(6, unbounded)]),
         ..Manifest::default()
     };
     assert_eq!(Manifest::decode(&manifest.encode()).unwrap(), manifest);
@@ -162,10 +147,8 @@ fn an_unbounded_table_round_trips() {
 fn a_newer_version_is_distinguished_from_corruption_and_reported() {
     let mut blob = Manifest::default().encode().to_vec();
     blob[VERSION_OFFSET] = 9;
-    assert_eq!(
-        Manifest::decode(&blob).unwrap_err().kind(),
-        ErrorKind::Corrupt
-    );
+    let error = Manifest::decode(&blob).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Corrupt);
     let error = Manifest::decode(&with_checksum(blob)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Newer);
     assert!(error.to_string().contains("version 9") && error.to_string().contains("version 4"));
@@ -175,13 +158,11 @@ fn a_newer_version_is_distinguished_from_corruption_and_reported() {
 fn unallocated_file_ids_are_rejected() {
     let manifest = Manifest {
         next_object: 3,
-        levels: super::super::levels::tests::tree(vec![(1, table(3, "a", "b", 1..=5))]),
+        levels: tree(vec![(1, table(3, "a", "b", 1..=5))]),
         ..Manifest::default()
     };
-    assert_eq!(
-        Manifest::decode(&manifest.encode()).unwrap_err().kind(),
-        ErrorKind::Corrupt
-    );
+    let error = Manifest::decode(&manifest.encode()).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Corrupt);
 }
 
 proptest! {

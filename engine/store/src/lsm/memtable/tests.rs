@@ -1,7 +1,7 @@
 use super::*;
 use crate::memory::{ChunkSet, Memory};
 use crate::random::Random;
-use crate::record::{Kind, hash_key};
+use crate::record::hash_key;
 
 type Version = (Vec<u8>, Reverse<u64>);
 
@@ -18,14 +18,7 @@ impl Writer {
     }
 
     fn put(&mut self, key: &[u8], seq: u64) {
-        let record = Record {
-            key,
-            seq,
-            kind: Kind::PUT,
-            deadline_ms: 0,
-            value: b"value",
-        };
-        let addr = self.chunks.write(&record).unwrap();
+        let addr = self.chunks.write(&Record::put(key, seq, b"value")).unwrap();
         self.chunks.chunks().memory().publish(hash_key(key), addr);
         self.memtable.push(addr, key.len());
     }
@@ -85,10 +78,7 @@ fn flush_keeps_snapshot_versions_and_the_memtables_newest_version() {
     let mut writer = Writer::new(&memory);
     (1..=5).for_each(|seq| writer.put(b"key", seq));
     Writer::new(&memory).put(b"key", 6);
-    let seqs: Vec<u64> = writer
-        .flushed_versions(2)
-        .iter()
-        .map(|(_, seq)| seq.0)
-        .collect();
+    let versions = writer.flushed_versions(2);
+    let seqs: Vec<u64> = versions.iter().map(|(_, seq)| seq.0).collect();
     assert_eq!(seqs, [5, 2, 1]);
 }

@@ -299,9 +299,8 @@ impl Block {
     }
 
     #[inline(always)]
-    fn try_entry(&self, at: usize) -> Option<Entry> {
+    fn try_entry(&self, mut at: usize) -> Option<Entry> {
         let entries = self.bytes.get(..self.entries_end)?;
-        let mut at = at;
         let shared = usize::try_from(varint_at(entries, &mut at)?).ok()?;
         let unshared = usize::try_from(varint_at(entries, &mut at)?).ok()?;
         let flags = *entries.get(at)?;
@@ -340,10 +339,8 @@ impl Block {
         while low < high {
             let middle = low + (high - low) / 2;
             let entry = self.entry(self.restart(middle)?)?;
-            let order = self.bytes[entry.suffix()]
-                .cmp(key)
-                .then(seq.cmp(&entry.seq));
-            if order == Ordering::Less {
+            let order = self.bytes[entry.suffix()].cmp(key);
+            if order.then(seq.cmp(&entry.seq)) == Ordering::Less {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -370,11 +367,9 @@ impl Block {
             // An entry that shares more than `matched` bytes has the same mismatch, so it also precedes the target.
             if entry.shared <= matched {
                 let suffix = &self.bytes[entry.suffix()];
-                let target_suffix = &key[entry.shared..];
-                let common = common_prefix(suffix, target_suffix);
-                let order = suffix[common..]
-                    .first()
-                    .cmp(&target_suffix[common..].first());
+                let wanted = &key[entry.shared..];
+                let common = common_prefix(suffix, wanted);
+                let order = suffix[common..].first().cmp(&wanted[common..].first());
                 if order.then(seq.cmp(&entry.seq)) != Ordering::Less {
                     let same_key = order == Ordering::Equal;
                     return Ok(Some(Hit { entry, same_key }));
@@ -393,26 +388,13 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn put<'a>(key: &'a [u8], seq: u64) -> Record<'a> {
-        let (kind, value) = (Kind::PUT, &key[..key.len().min(2)]);
-        Record {
-            key,
-            seq,
-            kind,
-            deadline_ms: seq % 3,
-            value,
-        }
-    }
-
     fn build_block(records: &[(Vec<u8>, u64)], interval: u32) -> Block {
         let mut builder = BlockBuilder::new(interval);
         for (key, seq) in records {
-            let common = if builder.is_empty() {
-                0
-            } else {
-                common_prefix(builder.last_key(), key)
-            };
-            builder.push(&put(key, *seq), common);
+            let common = common_prefix(builder.last_key(), key);
+            let mut record = Record::put(key, *seq, &key[..key.len().min(2)]);
+            record.deadline_ms = seq % 3;
+            builder.push(&record, common);
         }
         Block::new(std::mem::take(builder.finish()).into()).unwrap()
     }
@@ -479,11 +461,10 @@ mod tests {
 
         #[test]
         fn arbitrary_bytes_are_rejected_or_searched_without_panic(
-            bytes in prop::collection::vec(any::<u8>(), 0..200),
+            mut bytes in prop::collection::vec(any::<u8>(), 0..200),
             restarts in 0u32..6,
             key in prop::collection::vec(any::<u8>(), 0..4),
         ) {
-            let mut bytes = bytes;
             bytes.extend_from_slice(&restarts.to_le_bytes());
             if let Ok(block) = Block::new(bytes.into()) {
                 let _ = block.search(&key, 3);

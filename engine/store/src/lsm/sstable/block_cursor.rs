@@ -122,10 +122,8 @@ impl BlockCursor {
         self.load_interval(restart)?;
         let wanted = (key, Reverse(seq));
         let first_after = self.interval.iter().position(|(start, entry)| {
-            (
-                &self.keys[*start..*start + entry.key_len()],
-                Reverse(entry.seq),
-            ) >= wanted
+            let key = &self.keys[*start..*start + entry.key_len()];
+            (key, Reverse(entry.seq)) >= wanted
         });
         match first_after {
             Some(index) => self.interval.truncate(index + 1),
@@ -181,10 +179,7 @@ impl BlockCursor {
         self.keys.clear();
         self.key_start = 0;
         match &self.block {
-            Some(block) => {
-                let at = block.restart(restart)?;
-                self.decode(at)
-            }
+            Some(block) => self.decode(block.restart(restart)?),
             None => Ok(false),
         }
     }
@@ -260,7 +255,6 @@ impl BlockCursor {
 mod tests {
     use super::*;
     use crate::lsm::sstable::block::{BlockBuilder, common_prefix};
-    use crate::record::Kind;
     use proptest::prelude::*;
 
     type Position = (Vec<u8>, Reverse<u64>);
@@ -269,17 +263,7 @@ mod tests {
         let mut builder = BlockBuilder::new(interval);
         for (key, seq) in positions {
             let common = common_prefix(builder.last_key(), key);
-            let (kind, deadline_ms) = (Kind::PUT, 0);
-            builder.push(
-                &Record {
-                    key,
-                    seq: seq.0,
-                    kind,
-                    deadline_ms,
-                    value: key,
-                },
-                common,
-            );
+            builder.push(&Record::put(key, seq.0, key), common);
         }
         Block::new(std::mem::take(builder.finish()).into()).unwrap()
     }

@@ -6,11 +6,12 @@
 
 use bytes::Bytes;
 
+use super::FormatError;
+use super::block::Block;
 use super::block_cursor::BlockCursor;
 use super::index::BlockHandle;
 use super::read_ahead::ReadAhead;
 use super::reader::{Table, TableInner};
-use super::{FormatError, block::Block};
 use crate::Result;
 use crate::lsm::cache::CachedBlock;
 use crate::lsm::cursor::{Cursor, Direction, Position};
@@ -104,10 +105,8 @@ impl<R: Reader> TableCursor<R> {
     }
 
     fn set_target(&mut self, key: Option<&[u8]>) {
-        let mut buffer = self
-            .target
-            .take()
-            .unwrap_or_else(|| std::mem::take(&mut self.spare_buffer));
+        let buffer = self.target.take();
+        let mut buffer = buffer.unwrap_or_else(|| std::mem::take(&mut self.spare_buffer));
         match key {
             Some(key) => {
                 buffer.clear();
@@ -168,7 +167,6 @@ impl<R: Reader> TableCursor<R> {
         }
     }
 
-    /// Advances to the next data block.
     fn next_data_block(&mut self) -> Result<()> {
         let found = self.index.advance();
         let found = self.with_offset(found, self.index_offset)?;
@@ -213,13 +211,7 @@ impl<R: Reader> TableCursor<R> {
         if kind == BlockKind::Data
             && let Some(stored) = self.read_ahead.get(handle)
         {
-            return Some(open_buffered_block(
-                table,
-                kind,
-                handle,
-                &stored,
-                self.fill_cache,
-            ));
+            return Some(self.open_buffered(kind, handle, &stored));
         }
         if kind == BlockKind::Index
             && let Some(block) = table.pins.index(handle.offset)
@@ -240,9 +232,10 @@ impl<R: Reader> TableCursor<R> {
 
     fn plan_read(&self, kind: BlockKind, handle: BlockHandle) -> BlockHandle {
         match kind {
-            BlockKind::Data => self
-                .read_ahead
-                .plan(handle, &self.table.inner().footer.data()),
+            BlockKind::Data => {
+                let data = self.table.inner().footer.data();
+                self.read_ahead.plan(handle, &data)
+            }
             BlockKind::Index | BlockKind::Filter => handle,
         }
     }
@@ -265,36 +258,30 @@ impl<R: Reader> TableCursor<R> {
             return as_entries(table, handle, block?);
         }
         self.read_ahead.fill(plan, bytes);
-        let stored = self
-            .read_ahead
-            .get(handle)
-            .ok_or_else(|| table.corrupt(FormatError("short read"), handle.offset))?;
-        open_buffered_block(table, kind, handle, &stored, self.fill_cache)
+        match self.read_ahead.get(handle) {
+            Some(stored) => self.open_buffered(kind, handle, &stored),
+            None => Err(table.corrupt(FormatError("short read"), handle.offset)),
+        }
     }
-}
 
-/// Decodes a block that is part of a read-ahead buffer, and caches it if `fill_cache` is set.
-fn open_buffered_block<R: Reader>(
-    table: &TableInner<R>,
-    kind: BlockKind,
-    handle: BlockHandle,
-    stored: &Bytes,
-    fill_cache: bool,
-) -> Result<Block> {
-    if !fill_cache {
-        return as_entries(table, handle, table.open_block(kind, handle, stored)?);
+    /// Decodes a block that is part of a read-ahead buffer, and caches it if `fill_cache` is set.
+    fn open_buffered(&self, kind: BlockKind, handle: BlockHandle, stored: &Bytes) -> Result<Block> {
+        let table = self.table.inner();
+        if !self.fill_cache {
+            return as_entries(table, handle, table.open_block(kind, handle, stored)?);
+        }
+        if let Some(block) = table.cache.get(table.id, handle.offset) {
+            return as_entries(table, handle, block);
+        }
+        // The cache charges only for the block, so it must not keep the whole read-ahead buffer alive.
+        let mut block = as_entries(table, handle, table.open_block(kind, handle, stored)?)?;
+        if !block.bytes().is_unique() {
+            block = block.deep_copy();
+        }
+        let cached = CachedBlock::Entries(block.clone());
+        table.cache.insert(table.id, handle.offset, cached);
+        Ok(block)
     }
-    if let Some(block) = table.cache.get(table.id, handle.offset) {
-        return as_entries(table, handle, block);
-    }
-    // The cache charges only for the block, so it must not keep the whole read-ahead buffer alive.
-    let mut block = as_entries(table, handle, table.open_block(kind, handle, stored)?)?;
-    if !block.bytes().is_unique() {
-        block = block.deep_copy();
-    }
-    let cached = CachedBlock::Entries(block.clone());
-    table.cache.insert(table.id, handle.offset, cached);
-    Ok(block)
 }
 
 fn as_entries<R>(table: &TableInner<R>, handle: BlockHandle, block: CachedBlock) -> Result<Block> {

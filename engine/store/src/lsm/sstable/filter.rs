@@ -30,15 +30,10 @@ pub(crate) struct FilterShape {
 }
 
 impl FilterShape {
-    /// Computes the shape for a given number of keys.
     fn for_keys(keys: usize, bits_per_key: u32) -> Self {
         let lines = (keys as u64 * u64::from(bits_per_key)).div_ceil(LINE_BITS);
         let blocks = lines.div_ceil(MAX_LINES_PER_BLOCK);
-        let lines = if blocks == 0 {
-            0
-        } else {
-            lines.div_ceil(blocks)
-        };
+        let lines = lines.div_ceil(blocks.max(1));
         Self {
             blocks: blocks as u32,
             lines: lines as u32,
@@ -153,10 +148,8 @@ mod tests {
             assert!(bytes.len() * 8 >= keys * 10);
             assert!(bytes.len() * 8 <= keys * 11 + 512 + shape.blocks as usize * 512);
             for i in 0..keys as u64 {
-                assert!(
-                    probe(shape, &bytes, hash_key(&i.to_le_bytes())),
-                    "key {i} of {keys}"
-                );
+                let hash = hash_key(&i.to_le_bytes());
+                assert!(probe(shape, &bytes, hash), "key {i} of {keys}");
             }
             let absent_keys = 200_000u64;
             let false_positives = (0..absent_keys)
@@ -170,16 +163,8 @@ mod tests {
 
     #[test]
     fn an_empty_filter_has_no_blocks() {
-        assert_eq!(
-            FilterBuilder::new(10).build(),
-            (
-                FilterShape {
-                    blocks: 0,
-                    lines: 0
-                },
-                vec![]
-            )
-        );
+        let (shape, bytes) = FilterBuilder::new(10).build();
+        assert_eq!((shape.blocks, shape.lines, bytes.len()), (0, 0, 0));
     }
 
     #[test]

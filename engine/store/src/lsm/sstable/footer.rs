@@ -25,8 +25,7 @@ use super::filter::FilterShape;
 use super::frame::TRAILER_BYTES;
 use super::index::BlockHandle;
 use crate::codec::Decoder;
-use crate::crc32;
-use crate::{Error, ErrorKind, Object, Result};
+use crate::{Error, ErrorKind, Object, Result, crc32};
 
 /// The footer's size in the current format version.
 pub(crate) const FOOTER_BYTES: usize = 88;
@@ -36,7 +35,6 @@ const VERSION: u32 = 1;
 const SUFFIX_BYTES: usize = 20;
 const READ_CONTEXT: &str = "reading the footer";
 
-/// The locations of an SSTable's sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Footer {
     pub(crate) table: u64,
@@ -72,9 +70,8 @@ impl Footer {
     pub(crate) fn decode(tail: &[u8], file_bytes: u64, id: u64) -> Result<Self> {
         let corrupt = |detail: &str| {
             let at = file_bytes.saturating_sub(FOOTER_BYTES as u64);
-            Error::corrupt(READ_CONTEXT, detail)
-                .on(Object::Table(id))
-                .at(at)
+            let error = Error::corrupt(READ_CONTEXT, detail);
+            error.on(Object::Table(id)).at(at)
         };
         let bytes = verify_footer(tail).map_err(|error| corrupt(error.0))?;
         let version = Decoder::new(&bytes[bytes.len() - 16..]).u32().unwrap_or(0);
@@ -88,10 +85,8 @@ impl Footer {
         }
         let footer = Self::decode_fields(bytes).ok_or_else(|| corrupt("malformed"))?;
         if footer.table != id {
-            return Err(corrupt(&format!(
-                "found the footer of table {}",
-                footer.table
-            )));
+            let detail = format!("found the footer of table {}", footer.table);
+            return Err(corrupt(&detail));
         }
         if !footer.is_consistent(file_bytes) {
             return Err(corrupt("block offsets do not match the file size"));
@@ -104,12 +99,7 @@ impl Footer {
         let (table, filter_offset) = (decoder.u64()?, decoder.u64()?);
         let filter = FilterShape::new(decoder.u32()?, decoder.u32()?).ok()?;
         let index_offset = decoder.u64()?;
-        let mut handle = || {
-            Some(BlockHandle {
-                offset: decoder.u64()?,
-                len: decoder.u32()?,
-            })
-        };
+        let mut handle = || Some(BlockHandle::new(decoder.u64()?, decoder.u32()?));
         let (top_index, range_deletes, properties) = (handle()?, handle()?, handle()?);
         Some(Self {
             table,
@@ -138,18 +128,13 @@ impl Footer {
     /// Returns the location of filter block `index`.
     pub(crate) fn filter_block(&self, index: u32) -> BlockHandle {
         let len = self.stored_filter_block_bytes();
-        BlockHandle {
-            offset: self.filter_offset + u64::from(index) * len,
-            len: len as u32,
-        }
+        BlockHandle::new(self.filter_offset + u64::from(index) * len, len as u32)
     }
 
-    /// Returns the byte range of the data blocks.
     pub(crate) fn data(&self) -> Range<u64> {
         0..self.filter_offset
     }
 
-    /// Returns the byte range of the index blocks.
     pub(crate) fn index(&self) -> Range<u64> {
         self.index_offset..self.top_index.offset
     }
@@ -157,10 +142,8 @@ impl Footer {
 
 /// Verifies the magic number and checksum of a footer of any version, and returns its bytes.
 fn verify_footer(tail: &[u8]) -> Result<&[u8], FormatError> {
-    let start = tail
-        .len()
-        .checked_sub(SUFFIX_BYTES)
-        .ok_or(FormatError("file too short for an SSTable"))?;
+    let start = tail.len().checked_sub(SUFFIX_BYTES);
+    let start = start.ok_or(FormatError("file too short for an SSTable"))?;
     let mut suffix = Decoder::new(&tail[start..]);
     let (len, _version, crc) = (suffix.u32(), suffix.u32(), suffix.u32());
     if suffix.rest() != MAGIC {
@@ -186,25 +169,14 @@ mod tests {
         Footer {
             table: 7,
             filter_offset: 1000,
-            filter: FilterShape {
-                blocks: 2,
-                lines: 3,
-            },
+            filter: FilterShape::new(2, 3).unwrap(),
             index_offset: 1000 + 2 * 197,
-            top_index: BlockHandle {
-                offset: 1400,
-                len: 100,
-            },
-            range_deletes: BlockHandle {
-                offset: 1500,
-                len: 0,
-            },
-            properties: BlockHandle {
-                offset: 1500,
-                len: 80,
-            },
+            top_index: BlockHandle::new(1400, 100),
+            range_deletes: BlockHandle::new(1500, 0),
+            properties: BlockHandle::new(1500, 80),
         }
     }
+
     const FILE_BYTES: u64 = 1580 + FOOTER_BYTES as u64;
 
     fn with_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
@@ -221,13 +193,7 @@ mod tests {
         assert_eq!(Footer::decode(&bytes, FILE_BYTES, 7).unwrap(), footer());
         assert!(Footer::decode(&bytes, FILE_BYTES + 1, 7).is_err());
         assert!(Footer::decode(&bytes, FILE_BYTES, 8).is_err());
-        assert_eq!(
-            footer().filter_block(1),
-            BlockHandle {
-                offset: 1197,
-                len: 197
-            }
-        );
+        assert_eq!(footer().filter_block(1), BlockHandle::new(1197, 197));
     }
 
     #[test]

@@ -72,7 +72,6 @@ impl Compressor {
     }
 }
 
-/// Encodes blocks into their stored form.
 pub(crate) struct BlockFramer(Compressor);
 
 impl BlockFramer {
@@ -91,15 +90,11 @@ impl BlockFramer {
             Some(compressed) => (compressed, STORED_LZ4),
             None => (block, STORED_PLAIN),
         };
-        push_trailer(body, compression, id, offset);
+        let crc = checksum(body, compression, id, offset);
+        body.push(compression);
+        body.extend_from_slice(&crc.to_le_bytes());
         body
     }
-}
-
-fn push_trailer(body: &mut Vec<u8>, compression: u8, id: u64, offset: u64) {
-    let crc = checksum(body, compression, id, offset);
-    body.push(compression);
-    body.extend_from_slice(&crc.to_le_bytes());
 }
 
 pub(crate) fn checksum(body: &[u8], compression: u8, id: u64, offset: u64) -> u32 {
@@ -116,17 +111,14 @@ pub(crate) fn checksum(body: &[u8], compression: u8, id: u64, offset: u64) -> u3
 /// Verifies and decodes the output of [`BlockFramer::frame`]. A compressed block is returned in its own buffer of exact
 /// size, and an uncompressed one as a slice of `stored`.
 pub(crate) fn unframe(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, FormatError> {
-    let body_len = stored
-        .len()
-        .checked_sub(TRAILER_BYTES)
+    let (body, [compression, crc @ ..]) = stored
+        .split_last_chunk::<TRAILER_BYTES>()
         .ok_or(FormatError("truncated block"))?;
-    let (body, trailer) = stored.split_at(body_len);
-    let (compression, crc) = (trailer[0], &trailer[1..]);
-    if checksum(body, compression, id, offset).to_le_bytes() != crc {
+    if checksum(body, *compression, id, offset).to_le_bytes() != *crc {
         return Err(FormatError("checksum mismatch"));
     }
-    match compression {
-        STORED_PLAIN => Ok(stored.slice(..body_len)),
+    match *compression {
+        STORED_PLAIN => Ok(stored.slice(..body.len())),
         STORED_LZ4 => decompress(body, MAX_BLOCK_BYTES),
         _ => Err(FormatError("unknown compression")),
     }
@@ -169,10 +161,8 @@ mod tests {
             }
         }
         assert!(framed(&[9; 4096], Compression::Lz4).len() < 200);
-        assert_eq!(
-            framed(&noise, Compression::Lz4).len(),
-            noise.len() + TRAILER_BYTES
-        );
+        let incompressible = framed(&noise, Compression::Lz4);
+        assert_eq!(incompressible.len(), noise.len() + TRAILER_BYTES);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use std::ops::Range;
 use super::FormatError;
 use super::block::{BlockBuilder, BlockSize, common_prefix};
 use crate::codec::{Decoder, put_varint};
-use crate::record::{Kind, Record};
+use crate::record::Record;
 
 pub(crate) const INDEX_RESTART_INTERVAL: u32 = 8;
 
@@ -32,6 +32,11 @@ pub(crate) struct BlockHandle {
 }
 
 impl BlockHandle {
+    #[inline]
+    pub(crate) fn new(offset: u64, len: u32) -> Self {
+        Self { offset, len }
+    }
+
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         put_varint(out, self.offset);
         put_varint(out, u64::from(self.len));
@@ -75,11 +80,10 @@ pub(crate) fn shorten_separator(key: &mut Vec<u8>, next: &[u8]) -> bool {
 /// Builds the index blocks from the data blocks' separators.
 pub(crate) struct IndexBuilder {
     size: BlockSize,
-    current: BlockBuilder,
+    current: IndexBlockBuilder,
     last_seq: u64,
     finished: Vec<IndexBlock>,
     finished_bytes: usize,
-    scratch: Vec<u8>,
 }
 
 /// A finished index block, with its separator for the top index.
@@ -93,31 +97,30 @@ impl IndexBuilder {
     pub(crate) fn new(size: BlockSize) -> Self {
         Self {
             size,
-            current: BlockBuilder::new(INDEX_RESTART_INTERVAL),
+            current: IndexBlockBuilder::new(),
             last_seq: 0,
             finished: Vec::new(),
             finished_bytes: 0,
-            scratch: Vec::new(),
         }
     }
 
     pub(crate) fn add(&mut self, separator: &[u8], seq: u64, handle: BlockHandle) {
-        push(&mut self.current, &mut self.scratch, separator, seq, handle);
+        self.current.add(separator, seq, handle);
         self.last_seq = seq;
-        if self.current.len() >= self.size.target(&self.current) {
+        if self.current.block.len() >= self.size.target(&self.current.block) {
             self.finish_block();
         }
     }
 
     /// Returns the uncompressed size of the index blocks so far.
     pub(crate) fn bytes(&self) -> usize {
-        self.finished_bytes + self.current.len()
+        self.finished_bytes + self.current.block.len()
     }
 
     fn finish_block(&mut self) {
-        let separator = self.current.last_key().to_vec();
+        let separator = self.current.block.last_key().to_vec();
         let bytes = self.current.finish().clone();
-        self.current.clear();
+        self.current.block.clear();
         self.finished_bytes += bytes.len();
         self.finished.push(IndexBlock {
             separator,
@@ -126,60 +129,40 @@ impl IndexBuilder {
         });
     }
 
-    /// Returns all index blocks. The caller writes them, and builds the top index with a [`TopIndexBuilder`].
+    /// Returns all index blocks. The caller writes them, and builds the top index with an [`IndexBlockBuilder`].
     pub(crate) fn finish(mut self) -> Vec<IndexBlock> {
-        if !self.current.is_empty() {
+        if !self.current.block.is_empty() {
             self.finish_block();
         }
         self.finished
     }
 }
 
-/// Builds the top index block.
-pub(crate) struct TopIndexBuilder {
+/// Builds one block of either index level.
+pub(crate) struct IndexBlockBuilder {
     block: BlockBuilder,
     scratch: Vec<u8>,
 }
 
-impl TopIndexBuilder {
+impl IndexBlockBuilder {
     pub(crate) fn new() -> Self {
-        let block = BlockBuilder::new(INDEX_RESTART_INTERVAL);
         Self {
-            block,
+            block: BlockBuilder::new(INDEX_RESTART_INTERVAL),
             scratch: Vec::new(),
         }
     }
 
     pub(crate) fn add(&mut self, separator: &[u8], seq: u64, handle: BlockHandle) {
-        push(&mut self.block, &mut self.scratch, separator, seq, handle);
+        self.scratch.clear();
+        handle.encode(&mut self.scratch);
+        let common = common_prefix(self.block.last_key(), separator);
+        let entry = Record::put(separator, seq, &self.scratch);
+        self.block.push(&entry, common);
     }
 
     pub(crate) fn finish(&mut self) -> &mut Vec<u8> {
         self.block.finish()
     }
-}
-
-fn push(
-    block: &mut BlockBuilder,
-    scratch: &mut Vec<u8>,
-    key: &[u8],
-    seq: u64,
-    handle: BlockHandle,
-) {
-    scratch.clear();
-    handle.encode(scratch);
-    let common = common_prefix(block.last_key(), key);
-    let (kind, deadline_ms) = (Kind::PUT, 0);
-    block.push(
-        &Record {
-            key,
-            seq,
-            kind,
-            deadline_ms,
-            value: scratch,
-        },
-        common,
-    );
 }
 
 #[cfg(test)]

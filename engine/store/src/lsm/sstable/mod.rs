@@ -44,6 +44,8 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
+use crate::{Error, Object};
+
 pub use cursor::{CursorOptions, TableCursor};
 pub use frame::Compression;
 pub use properties::{Properties, RangeDeleteSpan, ValueRefTotals};
@@ -58,14 +60,8 @@ pub const MAX_INLINE_VALUE_BYTES: usize = 32 << 20;
 pub(crate) struct FormatError(pub(crate) &'static str);
 
 impl FormatError {
-    pub(crate) fn into_error(
-        self,
-        operation: &'static str,
-        table: u64,
-        offset: u64,
-    ) -> crate::Error {
-        crate::Error::corrupt(operation, self.0)
-            .on(crate::Object::Table(table))
-            .at(offset)
+    pub(crate) fn into_error(self, operation: &'static str, table: u64, offset: u64) -> Error {
+        let error = Error::corrupt(operation, self.0);
+        error.on(Object::Table(table)).at(offset)
     }
 }

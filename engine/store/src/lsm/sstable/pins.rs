@@ -77,10 +77,8 @@ impl PinnedBlocks {
     pub(crate) fn try_pin(&self, handle: BlockHandle, block: &CachedBlock) -> bool {
         match block {
             CachedBlock::Filter(bytes) => {
-                let number = handle
-                    .offset
-                    .checked_sub(self.filter_offset)
-                    .and_then(|at| at.checked_div(self.stored_filter_bytes));
+                let at = handle.offset.checked_sub(self.filter_offset);
+                let number = at.and_then(|at| at.checked_div(self.stored_filter_bytes));
                 let slot = number.and_then(|number| self.filters.get(number as usize));
                 self.fill(slot, bytes, bytes)
             }

@@ -136,9 +136,8 @@ impl Properties {
         }
         for _ in 0..files {
             let (file, bytes, count) = (decoder.varint()?, decoder.varint()?, decoder.varint()?);
-            properties
-                .values_files
-                .push(ValueRefTotals { file, bytes, count });
+            let totals = ValueRefTotals { file, bytes, count };
+            properties.values_files.push(totals);
         }
         decoder.is_empty().then_some(properties)
     }
@@ -154,21 +153,14 @@ pub struct RangeDeleteSpan {
 }
 
 impl RangeDeleteSpan {
-    /// Returns the span of `range_deletes`, or `None` if the slice is empty.
-    pub fn of(range_deletes: &[RangeDelete]) -> Option<Self> {
-        let start = range_deletes
-            .iter()
-            .map(|delete| &delete.start)
-            .min()?
-            .clone();
+    /// Returns the span of `deletes`, or `None` if the slice is empty.
+    pub fn of(deletes: &[RangeDelete]) -> Option<Self> {
+        let start = deletes.iter().map(|delete| &delete.start).min()?.clone();
         // An unbounded end is greater than any key.
-        let end = if range_deletes.iter().any(|delete| delete.end.is_none()) {
+        let end = if deletes.iter().any(|delete| delete.end.is_none()) {
             None
         } else {
-            range_deletes
-                .iter()
-                .filter_map(|delete| delete.end.clone())
-                .max()
+            deletes.iter().filter_map(|delete| delete.end.clone()).max()
         };
         Some(Self { start, end })
     }
@@ -262,22 +254,12 @@ mod tests {
 
     #[test]
     fn the_span_covers_all_range_deletes() {
-        let delete = |start: &str, end: Option<&str>| RangeDelete {
-            start: start.as_bytes().into(),
-            end: end.map(|end| end.as_bytes().into()),
-            seq: 1,
-        };
+        let delete = |start, end| RangeDelete::of_text(start, end, 1);
         assert_eq!(RangeDeleteSpan::of(&[]), None);
         let span = RangeDeleteSpan::of(&[delete("c", Some("d")), delete("b", Some("x"))]).unwrap();
-        assert_eq!(
-            (&*span.start, span.end.as_deref()),
-            (&b"b"[..], Some(&b"x"[..]))
-        );
-        assert_eq!(
-            RangeDeleteSpan::of(&[delete("c", Some("d")), delete("a", None)])
-                .unwrap()
-                .end,
-            None
-        );
+        assert_eq!(&*span.start, b"b");
+        assert_eq!(span.end.as_deref(), Some(&b"x"[..]));
+        let span = RangeDeleteSpan::of(&[delete("c", Some("d")), delete("a", None)]).unwrap();
+        assert_eq!(span.end, None);
     }
 }

@@ -60,12 +60,10 @@ fn try_decode(bytes: &[u8]) -> Option<Vec<RangeDelete>> {
 
 /// Whether a range delete is within the size limits and covers at least one key.
 pub(crate) fn is_valid(delete: &RangeDelete) -> bool {
+    let is_valid_end = |end: &[u8]| end.len() <= MAX_KEY_BYTES && *end > *delete.start;
     delete.seq <= MAX_SEQ
         && delete.start.len() <= MAX_KEY_BYTES
-        && delete
-            .end
-            .as_ref()
-            .is_none_or(|end| end.len() <= MAX_KEY_BYTES && *end > delete.start)
+        && delete.end.as_deref().is_none_or(is_valid_end)
 }
 
 #[cfg(test)]
@@ -75,16 +73,8 @@ mod tests {
     #[test]
     fn range_deletes_round_trip_and_truncation_is_rejected() {
         let range_deletes = vec![
-            RangeDelete {
-                start: b"a".as_slice().into(),
-                end: Some(b"b".as_slice().into()),
-                seq: 300,
-            },
-            RangeDelete {
-                start: b"".as_slice().into(),
-                end: None,
-                seq: 1,
-            },
+            RangeDelete::of_text("a", Some("b"), 300),
+            RangeDelete::of_text("", None, 1),
         ];
         let bytes = encode(&range_deletes);
         assert_eq!(decode(&bytes).unwrap(), range_deletes);

@@ -75,10 +75,7 @@ impl ReadAhead {
             Direction::Backward => (handle.offset.saturating_sub(extra), handle.end()),
         };
         let (start, end) = (start.max(within.start), end.min(within.end));
-        BlockHandle {
-            offset: start,
-            len: (end - start) as u32,
-        }
+        BlockHandle::new(start, (end - start) as u32)
     }
 
     /// Buffers the result of a planned read, and doubles the window for the next one.
@@ -96,10 +93,7 @@ mod tests {
     use super::*;
 
     fn handle(block: u64) -> BlockHandle {
-        BlockHandle {
-            offset: block * 4000,
-            len: 4000,
-        }
+        BlockHandle::new(block * 4000, 4000)
     }
 
     #[test]
@@ -115,10 +109,8 @@ mod tests {
         assert_eq!((plan.offset, plan.len), (44_000, 16 << 10));
         read_ahead.fill(plan, vec![0; 16 << 10].into());
         assert!(read_ahead.get(handle(14)).is_some());
-        assert!(
-            read_ahead.get(handle(15)).is_none(),
-            "the block is only partly buffered"
-        );
+        let partial = read_ahead.get(handle(15));
+        assert!(partial.is_none(), "the block is only partly buffered");
         read_ahead.visit(handle(12));
         assert_eq!(read_ahead.plan(handle(12), &within).len, 32 << 10);
         read_ahead.visit(handle(100));
@@ -127,21 +119,8 @@ mod tests {
 
     #[test]
     fn read_ahead_stays_within_the_file_section() {
-        let forward = ReadAhead::new(Direction::Forward, 1 << 20);
-        assert_eq!(
-            forward.plan(handle(1), &(0..9000)),
-            BlockHandle {
-                offset: 4000,
-                len: 5000
-            }
-        );
-        let backward = ReadAhead::new(Direction::Backward, 1 << 20);
-        assert_eq!(
-            backward.plan(handle(1), &(0..9000)),
-            BlockHandle {
-                offset: 0,
-                len: 8000
-            }
-        );
+        let plan = |direction| ReadAhead::new(direction, 1 << 20).plan(handle(1), &(0..9000));
+        assert_eq!(plan(Direction::Forward), BlockHandle::new(4000, 5000));
+        assert_eq!(plan(Direction::Backward), BlockHandle::new(0, 8000));
     }
 }

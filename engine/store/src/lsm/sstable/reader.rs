@@ -72,7 +72,6 @@ pub(crate) struct TableInner<R> {
     pub(crate) seq_offset: u64,
 }
 
-/// The parameters of a point lookup.
 struct Lookup<'a> {
     hash: u64,
     key: &'a [u8],
@@ -163,11 +162,7 @@ impl<R: Reader> Table<R> {
             };
             let block = match table.read_block_now(request.kind, request.handle, trace) {
                 Some(block) => block?,
-                None => {
-                    table
-                        .read_block(request.kind, request.handle, trace)
-                        .await?
-                }
+                None => table.read_block(request, trace).await?,
             };
             next = table.process_block(&lookup, request, &block, trace)?;
         }
@@ -209,12 +204,8 @@ impl<R: Reader> Table<R> {
     #[inline]
     pub(crate) fn prefetch_filter(&self, hash: u64) {
         let (number, line) = self.0.footer.filter.locate(hash);
-        if let Some(line) = self
-            .0
-            .pins
-            .filter(number)
-            .and_then(|block| block.as_chunks::<LINE_BYTES>().0.get(line))
-        {
+        let block = self.0.pins.filter(number);
+        if let Some(line) = block.and_then(|block| block.as_chunks::<LINE_BYTES>().0.get(line)) {
             // Blocks are not aligned, so the filter line may span two cache lines.
             crate::prefetch::prefetch(&line[0]);
             crate::prefetch::prefetch(&line[LINE_BYTES - 1]);
@@ -260,18 +251,11 @@ impl<R: Reader> TableInner<R> {
             return self.search_index(lookup, trace);
         }
         let (number, line) = self.footer.filter.locate(lookup.hash);
-        let request = BlockRequest {
-            kind: BlockKind::Filter,
-            handle: self.footer.filter_block(number),
-            line,
-        };
+        let (kind, handle) = (BlockKind::Filter, self.footer.filter_block(number));
+        let request = BlockRequest { kind, handle, line };
         match self.pins.filter(number) {
             Some(block) => {
-                trace.on_block_read(self.read_event(
-                    request.kind,
-                    request.handle,
-                    BlockSource::Pinned,
-                ));
+                trace.on_block_read(self.read_event(kind, handle, BlockSource::Pinned));
                 self.check_filter(lookup, request, block, trace)
             }
             None => Ok(LookupState::NeedsBlock(request)),
@@ -320,12 +304,8 @@ impl<R: Reader> TableInner<R> {
     }
 
     fn search_index<T: Trace>(&self, lookup: &Lookup<'_>, trace: &mut T) -> Result<LookupState> {
-        let next = self.follow_index(
-            lookup,
-            &self.top_index,
-            self.footer.top_index.offset,
-            BlockKind::Index,
-        )?;
+        let offset = self.footer.top_index.offset;
+        let next = self.follow_index(lookup, &self.top_index, offset, BlockKind::Index)?;
         if let LookupState::NeedsBlock(BlockRequest { kind, handle, .. }) = next
             && let Some(block) = self.pins.index(handle.offset)
         {
@@ -344,10 +324,8 @@ impl<R: Reader> TableInner<R> {
         kind: BlockKind,
     ) -> Result<LookupState> {
         block.prefetch();
-        let hit = block
-            .search(lookup.key, lookup.max_seq)
-            .map_err(|error| self.corrupt(error, offset))?;
-        let Some(hit) = hit else {
+        let hit = block.search(lookup.key, lookup.max_seq);
+        let Some(hit) = hit.map_err(|error| self.corrupt(error, offset))? else {
             return Ok(LookupState::Done(None));
         };
         let handle = self.decode_handle(&block.bytes()[hit.entry.value()], kind, offset)?;
@@ -407,19 +385,17 @@ impl<R: Reader> TableInner<R> {
         trace_read(BlockSource::Storage);
         let stored = stored.map_err(|error| self.read_error(error, handle.offset));
         Some(stored.and_then(|stored| {
-            match kind {
-                BlockKind::Data => self
-                    .open_block(kind, handle, &stored)
-                    .inspect(|block| self.cache.offer(self.id, handle.offset, block)),
-                _ => self.open_and_cache(kind, handle, &stored),
+            if kind != BlockKind::Data {
+                return self.open_and_cache(kind, handle, &stored);
             }
+            let block = self.open_block(kind, handle, &stored);
+            block.inspect(|block| self.cache.offer(self.id, handle.offset, block))
         }))
     }
 
     async fn read_block<T: Trace>(
         &self,
-        kind: BlockKind,
-        handle: BlockHandle,
+        BlockRequest { kind, handle, .. }: BlockRequest,
         trace: &mut T,
     ) -> Result<CachedBlock> {
         let stored = self.reader.read_at(handle.offset, handle.len).await;
@@ -475,8 +451,7 @@ pub(super) async fn read<R: Reader>(reader: &R, id: u64, offset: u64, len: u32) 
     };
     let bytes = bytes.map_err(|error| with_location(error, id, offset))?;
     if bytes.len() != len as usize {
-        let error = FormatError("short read");
-        return Err(error.into_error(OPEN_CONTEXT, id, offset));
+        return Err(FormatError("short read").into_error(OPEN_CONTEXT, id, offset));
     }
     Ok(bytes)
 }

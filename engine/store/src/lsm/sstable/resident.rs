@@ -34,16 +34,15 @@ impl ResidentBlocks {
         let start = file_bytes.saturating_sub(TAIL_BYTES);
         let tail = read(reader, id, start, (file_bytes - start) as u32).await?;
         let footer = Footer::decode(&tail, file_bytes, id)?;
+        let corrupt_at = |handle: BlockHandle| {
+            move |error: FormatError| error.into_error(OPEN_CONTEXT, id, handle.offset)
+        };
         let load = async |handle: BlockHandle| -> Result<Bytes> {
             let stored = match handle.offset.checked_sub(start) {
                 Some(from) => tail.slice(from as usize..from as usize + handle.len as usize),
                 None => read(reader, id, handle.offset, handle.len).await?,
             };
-            unframe(&stored, id, handle.offset)
-                .map_err(|error| error.into_error(OPEN_CONTEXT, id, handle.offset))
-        };
-        let corrupt_at = |handle: BlockHandle| {
-            move |error: FormatError| error.into_error(OPEN_CONTEXT, id, handle.offset)
+            unframe(&stored, id, handle.offset).map_err(corrupt_at(handle))
         };
         let properties = Properties::decode(&load(footer.properties).await?)
             .map_err(corrupt_at(footer.properties))?;

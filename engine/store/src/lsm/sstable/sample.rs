@@ -44,18 +44,11 @@ impl<R: Reader> Table<R> {
     ) -> Result<Vec<Sample>> {
         let table = self.inner();
         let spacing = (table.footer.data().end + values_bytes.unwrap_or(0)) / count + 1;
-        let (mut points, mut samples) = (
-            SamplePoints {
-                next: seed % spacing,
-                spacing,
-            },
-            Vec::new(),
-        );
-        for index in self.handles_in(
-            table.top_index.clone(),
-            table.footer.top_index,
-            BlockKind::Index,
-        )? {
+        let next = seed % spacing;
+        let mut points = SamplePoints { next, spacing };
+        let mut samples = Vec::new();
+        let top = table.top_index.clone();
+        for index in self.handles_in(top, table.footer.top_index, BlockKind::Index)? {
             let block = self.read_uncached(index).await?;
             for data in self.handles_in(block, index, BlockKind::Data)? {
                 let stored_bytes = u64::from(data.len);
@@ -73,9 +66,8 @@ impl<R: Reader> Table<R> {
                 self.for_each(block, data, |record| {
                     let mut bytes = (size(record) * stored_bytes).div_ceil(total);
                     if record.kind.is_separated() && values_bytes.is_some() {
-                        bytes += ValueRef::decode_in(record.value, table.id)?
-                            .stored_len
-                            .min(spacing * count);
+                        let reference = ValueRef::decode_in(record.value, table.id)?;
+                        bytes += reference.stored_len.min(spacing * count);
                     }
                     let sample = |_| Sample {
                         key: record.key.into(),

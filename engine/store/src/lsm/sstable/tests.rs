@@ -11,52 +11,28 @@ use crate::lsm::cache::BlockCache;
 use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::trace::{BlockKind, BlockRead, BlockSource, Trace};
 use crate::lsm::values::ValueRef;
-use crate::record::{Kind, RangeDelete, Record, hash_key};
+use crate::lsm::vec_cursor::OwnedRecord;
+use crate::record::{Kind, MAX_KEY_BYTES, MAX_SEQ, RangeDelete, Record, ValueType, hash_key};
 use crate::{ErrorKind, Result};
 
 mod reads;
 
 const ID: u64 = 7;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct OwnedRecord {
-    key: Vec<u8>,
-    seq: u64,
-    kind: Kind,
-    deadline_ms: u64,
-    value: Vec<u8>,
-}
-
-impl OwnedRecord {
-    fn record(&self) -> Record<'_> {
-        Record {
-            key: &self.key,
-            seq: self.seq,
-            kind: self.kind,
-            deadline_ms: self.deadline_ms,
-            value: &self.value,
-        }
-    }
-
-    fn of(record: Record<'_>) -> Self {
-        Self {
-            key: record.key.to_vec(),
-            seq: record.seq,
-            kind: record.kind,
-            deadline_ms: record.deadline_ms,
-            value: record.value.to_vec(),
-        }
-    }
-}
-
 fn put(key: impl AsRef<[u8]>, seq: u64, value: impl AsRef<[u8]>) -> OwnedRecord {
-    OwnedRecord {
-        key: key.as_ref().to_vec(),
-        seq,
-        kind: Kind::PUT,
-        deadline_ms: 0,
-        value: value.as_ref().to_vec(),
-    }
+    Record::put(key.as_ref(), seq, value.as_ref()).into()
+}
+
+fn encode_reference(file: u64, offset: u64, stored_len: u64, len: u64) -> Vec<u8> {
+    let reference = ValueRef {
+        file,
+        offset,
+        stored_len,
+        len,
+    };
+    let mut bytes = Vec::new();
+    reference.encode(&mut bytes);
+    bytes
 }
 
 fn small_blocks() -> TableOptions {
@@ -85,11 +61,8 @@ fn write(
 }
 
 fn open_with(reader: MemReader, cache_bytes: u64) -> Result<Table<MemReader>> {
-    block_on(Table::open(
-        reader,
-        ID,
-        Arc::new(BlockCache::new(cache_bytes)),
-    ))
+    let cache = Arc::new(BlockCache::new(cache_bytes));
+    block_on(Table::open(reader, ID, cache))
 }
 
 fn open(bytes: &[u8]) -> Result<Table<MemReader>> {
@@ -111,7 +84,7 @@ fn scan(
         position = match position {
             Position::Record => {
                 assert_eq!(cursor.value(), cursor.record().value);
-                records.push(OwnedRecord::of(cursor.record()));
+                records.push(cursor.record().into());
                 cursor.step()?
             }
             Position::Refill => {
@@ -132,45 +105,29 @@ fn any_record() -> impl Strategy<Value = OwnedRecord> {
         prop::collection::vec(any::<u8>(), 0..30),
         prop::collection::vec(0u8..2, 0..400),
     ];
-    (
+    let deadline_ms = prop_oneof![Just(0u64), 1u64..1 << 45];
+    let parts = (
         key,
         0u64..1 << 50,
         0u64..3,
-        prop_oneof![Just(0u64), 1u64..1 << 45],
+        deadline_ms,
         value,
         any::<u64>(),
-    )
-        .prop_map(|(key, seq, kind, deadline_ms, mut value, bits)| {
-            let seq = seq >> (bits % 50);
-            let value_type = crate::record::ValueType::new((bits % 16) as u8).unwrap();
-            let kind = [
-                Kind::Put(value_type),
-                Kind::Delete,
-                Kind::PutSeparated(value_type),
-            ][kind as usize];
-            match kind {
-                Kind::Delete => value.clear(),
-                Kind::PutSeparated(_) => {
-                    value.clear();
-                    let (file, offset) = (bits % 3, bits % 1000);
-                    ValueRef {
-                        file,
-                        offset,
-                        stored_len: 30,
-                        len: 20,
-                    }
-                    .encode(&mut value);
-                }
-                Kind::Put(_) => {}
-            }
-            OwnedRecord {
-                key,
-                seq,
-                kind,
-                deadline_ms,
-                value,
-            }
-        })
+    );
+    parts.prop_map(|(key, seq, kind, deadline_ms, value, bits)| {
+        let value_type = ValueType::new((bits % 16) as u8).unwrap();
+        let reference = encode_reference(bits % 3, bits % 1000, 30, 20);
+        let (kind, value) = match kind {
+            0 => (Kind::Put(value_type), value),
+            1 => (Kind::Delete, Vec::new()),
+            _ => (Kind::PutSeparated(value_type), reference),
+        };
+        OwnedRecord {
+            kind,
+            deadline_ms,
+            ..put(key, seq >> (bits % 50), value)
+        }
+    })
 }
 
 fn sorted(mut records: Vec<OwnedRecord>) -> Vec<OwnedRecord> {
@@ -245,13 +202,12 @@ proptest! {
 
     #[test]
     fn any_bytes_are_decoded_without_a_panic(
-        bytes in prop::collection::vec(any::<u8>(), 0..300),
+        mut bytes in prop::collection::vec(any::<u8>(), 0..300),
         restarts in 0u32..4,
         key in prop::collection::vec(any::<u8>(), 0..3),
     ) {
         fuzz::small_decoders(&bytes);
         let _ = block_on(fuzz::table(MemReader::new(&bytes), ID, &key));
-        let mut bytes = bytes;
         for restart in 0..restarts {
             bytes.extend_from_slice(&(restart * 7).to_le_bytes());
         }
@@ -342,13 +298,7 @@ fn sample() -> (Vec<OwnedRecord>, Vec<RangeDelete>) {
             records.push(record);
         }
     }
-    let end = Some(b"y".as_slice().into());
-    let delete = RangeDelete {
-        start: b"x".as_slice().into(),
-        end,
-        seq: 50,
-    };
-    (records, vec![delete])
+    (records, vec![RangeDelete::of_text("x", Some("y"), 50)])
 }
 
 #[test]
@@ -392,11 +342,8 @@ fn a_truncated_table_fails_to_open() {
     let (records, range_deletes) = sample();
     let (bytes, _) = write(&records, &range_deletes, small_blocks());
     for len in 0..bytes.len() {
-        assert_eq!(
-            open(&bytes[..len]).unwrap_err().kind(),
-            ErrorKind::Corrupt,
-            "{len} bytes"
-        );
+        let error = open(&bytes[..len]).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Corrupt, "{len} bytes");
     }
 }
 
@@ -411,22 +358,11 @@ fn a_file_with_the_wrong_table_id_is_rejected() {
 #[test]
 fn properties_describe_the_tables_contents() {
     let (mut records, range_deletes) = sample();
-    let mut value = Vec::new();
-    ValueRef {
-        file: 3,
-        offset: 24,
-        stored_len: 109,
-        len: 100,
-    }
-    .encode(&mut value);
     records.push(OwnedRecord {
         kind: Kind::PutSeparated(Default::default()),
-        ..put("z", 90, &value)
+        ..put("z", 90, encode_reference(3, 24, 109, 100))
     });
-    records.push(OwnedRecord {
-        kind: Kind::Delete,
-        ..put("zz", 91, "")
-    });
+    records.push(OwnedRecord::new(b"zz", 91, Kind::Delete));
     let options = TableOptions {
         created_ms: 5,
         creator: "flush".into(),
@@ -437,32 +373,21 @@ fn properties_describe_the_tables_contents() {
     assert_eq!(properties, summary.properties);
     assert_eq!(properties.entries, records.len() as u64);
     assert_eq!((properties.deletes, properties.separated_values), (1, 1));
-    assert_eq!(
-        properties.values_files,
-        [ValueRefTotals {
-            file: 3,
-            bytes: 109,
-            count: 1
-        }]
-    );
+    let totals = ValueRefTotals {
+        file: 3,
+        bytes: 109,
+        count: 1,
+    };
+    assert_eq!(properties.values_files, [totals]);
     assert_eq!((properties.smallest_seq, properties.largest_seq), (0, 91));
-    assert_eq!(
-        (&*properties.smallest_key, &*properties.largest_key),
-        (&b"key00"[..], &b"zz"[..])
-    );
-    assert_eq!(
-        (
-            properties.smallest_deadline_ms,
-            properties.largest_deadline_ms
-        ),
-        (1000, 1000)
-    );
+    assert_eq!(&*properties.smallest_key, b"key00");
+    assert_eq!(&*properties.largest_key, b"zz");
+    assert_eq!(properties.smallest_deadline_ms, 1000);
+    assert_eq!(properties.largest_deadline_ms, 1000);
     assert_eq!((properties.created_ms, &*properties.creator), (5, "flush"));
     let span = summary.range_delete_span.unwrap();
-    assert_eq!(
-        (&*span.start, span.end.as_deref()),
-        (&b"x"[..], Some(&b"y"[..]))
-    );
+    assert_eq!(&*span.start, b"x");
+    assert_eq!(span.end.as_deref(), Some(&b"y"[..]));
 }
 
 #[test]
@@ -470,17 +395,10 @@ fn a_table_with_only_range_deletes_has_no_records() {
     let (_, range_deletes) = sample();
     let (bytes, summary) = write(&[], &range_deletes, TableOptions::default());
     let table = open(&bytes).unwrap();
-    assert_eq!(
-        (table.range_deletes(), summary.properties.entries),
-        (&range_deletes[..], 0)
-    );
-    assert_eq!(
-        (
-            summary.properties.smallest_seq,
-            summary.properties.largest_seq
-        ),
-        (50, 50)
-    );
+    assert_eq!(table.range_deletes(), range_deletes);
+    let properties = summary.properties;
+    assert_eq!(properties.entries, 0);
+    assert_eq!((properties.smallest_seq, properties.largest_seq), (50, 50));
     assert_eq!(get(&table, b"x", u64::MAX).unwrap(), None);
     let mut cursor = table.cursor(Direction::Forward, CursorOptions::default());
     assert_eq!(cursor.seek(None).unwrap(), Position::End);
@@ -491,13 +409,8 @@ fn a_table_with_only_range_deletes_has_no_records() {
 fn out_of_order_records_are_rejected() {
     let mut writer = TableWriter::new(MemWriter::default(), ID, TableOptions::default());
     writer.add(put("b", 5, "").record()).unwrap();
-    for out_of_order in [
-        put("a", 9, ""),
-        put("b", 5, ""),
-        put("b", 6, ""),
-        put("", 1, ""),
-    ] {
-        let error = writer.add(out_of_order.record()).unwrap_err();
+    for (key, seq) in [("a", 9), ("b", 5), ("b", 6), ("", 1)] {
+        let error = writer.add(put(key, seq, "").record()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Invalid);
     }
     writer.add(put("b", 4, "").record()).unwrap();
@@ -509,8 +422,8 @@ fn records_that_exceed_the_limits_are_rejected() {
     let mut writer = TableWriter::new(MemWriter::default(), ID, TableOptions::default());
     let huge = vec![0; MAX_INLINE_VALUE_BYTES + 1];
     let invalid = [
-        put(vec![0; crate::record::MAX_KEY_BYTES + 1], 1, ""),
-        put("a", crate::record::MAX_SEQ + 1, ""),
+        put(vec![0; MAX_KEY_BYTES + 1], 1, ""),
+        put("a", MAX_SEQ + 1, ""),
         put("a", 1, huge),
         OwnedRecord {
             kind: Kind::PutSeparated(Default::default()),
@@ -518,21 +431,11 @@ fn records_that_exceed_the_limits_are_rejected() {
         },
     ];
     for record in invalid {
-        assert_eq!(
-            writer.add(record.record()).unwrap_err().kind(),
-            ErrorKind::Invalid
-        );
+        let error = writer.add(record.record()).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Invalid);
     }
-    let empty = RangeDelete {
-        start: b"a".as_slice().into(),
-        end: Some(b"a".as_slice().into()),
-        seq: 1,
-    };
+    let empty = RangeDelete::of_text("a", Some("a"), 1);
     assert!(writer.add_range_delete(&empty).is_err());
-    let longest = put(
-        vec![1; crate::record::MAX_KEY_BYTES],
-        crate::record::MAX_SEQ,
-        "v",
-    );
+    let longest = put(vec![1; MAX_KEY_BYTES], MAX_SEQ, "v");
     writer.add(longest.record()).unwrap();
 }

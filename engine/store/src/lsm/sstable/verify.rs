@@ -3,6 +3,7 @@
 //! The purpose is to check the disk, so all reads bypass the block cache.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -50,7 +51,7 @@ struct Verifier<'a, R> {
     complete: bool,
     filter: Vec<Option<Bytes>>,
     /// The filter blocks for which a missing key has already been reported.
-    reported_filter_blocks: SortedSet<u32>,
+    reported_filters: SortedSet<u32>,
     stats: PropertiesBuilder,
     read_ahead: ReadAhead,
     data_end: u64,
@@ -66,7 +67,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
             errors: Vec::new(),
             complete: true,
             filter: Vec::new(),
-            reported_filter_blocks: SortedSet::new(),
+            reported_filters: SortedSet::new(),
             stats: PropertiesBuilder::default(),
             read_ahead: ReadAhead::new(Direction::Forward, READ_AHEAD_BYTES),
             data_end: 0,
@@ -78,8 +79,8 @@ impl<'a, R: Reader> Verifier<'a, R> {
 
     fn report(&mut self, offset: u64, detail: impl Into<String>) {
         let error = Error::corrupt(VERIFY_CONTEXT, detail);
-        self.errors
-            .push(with_location(error, self.table.id, offset));
+        let error = with_location(error, self.table.id, offset);
+        self.errors.push(error);
     }
 
     /// Rereads the footer, properties, range deletes and top index, and compares them with those in memory.
@@ -107,15 +108,12 @@ impl<'a, R: Reader> Verifier<'a, R> {
     }
 
     async fn load_filter(&mut self) {
-        let shape = self.table.footer.filter;
-        for index in 0..shape.blocks {
-            let handle = self.table.footer.filter_block(index);
-            let block = self.read(
-                handle,
-                self.table.footer.filter_offset..self.table.footer.index_offset,
-            );
-            let block = match block.await {
-                Ok(block) if block.len() == shape.block_bytes() => Some(block),
+        let footer = &self.table.footer;
+        let within = footer.filter_offset..footer.index_offset;
+        for index in 0..footer.filter.blocks {
+            let handle = footer.filter_block(index);
+            let block = match self.read(handle, within.clone()).await {
+                Ok(block) if block.len() == footer.filter.block_bytes() => Some(block),
                 Ok(_) => {
                     self.report(handle.offset, "wrong filter block length");
                     None
@@ -130,8 +128,9 @@ impl<'a, R: Reader> Verifier<'a, R> {
     }
 
     /// Reads, verifies and decompresses a block, reading ahead inside the file section `within`.
-    async fn read(&mut self, handle: BlockHandle, within: std::ops::Range<u64>) -> Result<Bytes> {
+    async fn read(&mut self, handle: BlockHandle, within: Range<u64>) -> Result<Bytes> {
         let id = self.table.id;
+        let corrupt = |error: FormatError| error.into_error(VERIFY_CONTEXT, id, handle.offset);
         let stored = match self.read_ahead.get(handle) {
             Some(stored) => stored,
             None => {
@@ -143,37 +142,32 @@ impl<'a, R: Reader> Verifier<'a, R> {
                     Err(error) if plan == handle => return Err(error),
                     Err(_) => {
                         let read = self.table.reader.read_at(handle.offset, handle.len).await;
-                        let bytes =
-                            read.map_err(|error| with_location(error, id, handle.offset))?;
-                        self.read_ahead.fill(handle, bytes);
+                        let read = read.map_err(|error| with_location(error, id, handle.offset));
+                        self.read_ahead.fill(handle, read?);
                     }
                 }
-                let short_read = FormatError("short read");
-                let stored = self.read_ahead.get(handle).ok_or(short_read);
-                stored.map_err(|error| error.into_error(VERIFY_CONTEXT, id, handle.offset))?
+                let stored = self.read_ahead.get(handle);
+                stored.ok_or_else(|| corrupt(FormatError("short read")))?
             }
         };
-        unframe(&stored, id, handle.offset)
-            .map_err(|error| error.into_error(VERIFY_CONTEXT, id, handle.offset))
+        unframe(&stored, id, handle.offset).map_err(corrupt)
+    }
+
+    async fn read_block(&mut self, handle: BlockHandle, within: Range<u64>) -> Result<Block> {
+        let block = Block::new(self.read(handle, within).await?);
+        block.map_err(|error| error.into_error(VERIFY_CONTEXT, self.table.id, handle.offset))
     }
 
     async fn walk_index(&mut self) {
-        let top = self.separators(
-            &self.table.top_index.clone(),
-            self.table.footer.top_index.offset,
-            BlockKind::Index,
-        );
+        let table = self.table;
+        let offset = table.footer.top_index.offset;
+        let top = self.separators(&table.top_index, offset, BlockKind::Index);
         for (separator, handle) in top {
             if handle.offset != self.index_end {
                 self.report(handle.offset, "index blocks are not contiguous");
             }
             self.index_end = handle.end();
-            let block = self.read(handle, self.table.footer.index()).await;
-            let block = block.and_then(|bytes| {
-                Block::new(bytes)
-                    .map_err(|error| error.into_error(VERIFY_CONTEXT, self.table.id, handle.offset))
-            });
-            match block {
+            match self.read_block(handle, table.footer.index()).await {
                 Ok(block) => {
                     self.walk_index_block(&block, handle.offset, &separator)
                         .await
@@ -206,12 +200,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
                 self.report(handle.offset, "data blocks are not contiguous");
             }
             self.data_end = handle.end();
-            let block = self.read(handle, self.table.footer.data()).await;
-            let block = block.and_then(|bytes| {
-                Block::new(bytes)
-                    .map_err(|error| error.into_error(VERIFY_CONTEXT, self.table.id, handle.offset))
-            });
-            match block {
+            match self.read_block(handle, self.table.footer.data()).await {
                 Ok(block) => self.check_data_block(&block, handle.offset, &separator),
                 Err(error) => {
                     self.complete = false;
@@ -256,10 +245,8 @@ impl<'a, R: Reader> Verifier<'a, R> {
         let mut violations = SortedSet::new();
         let result = for_each_record(block, |record| {
             let sort_key = (record.key, Reverse(record.seq));
-            let after_last = self
-                .last
-                .as_ref()
-                .is_none_or(|(key, seq)| (key.as_slice(), *seq) < sort_key);
+            let last = self.last.as_ref();
+            let after_last = last.is_none_or(|(key, seq)| (key.as_slice(), *seq) < sort_key);
             if !after_last {
                 violations.insert("record out of order or before the previous separator");
             }
@@ -304,8 +291,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
         let (index, line) = shape.locate(hash);
         match self.filter.get(index as usize) {
             Some(Some(block)) => {
-                may_contain(block, line, hash) == Ok(true)
-                    || !self.reported_filter_blocks.insert(index)
+                may_contain(block, line, hash) == Ok(true) || !self.reported_filters.insert(index)
             }
             _ => true,
         }

@@ -7,7 +7,7 @@ use super::block_cursor::MAX_RESTART_INTERVAL;
 use super::filter::FilterBuilder;
 use super::footer::Footer;
 use super::frame::{BlockFramer, Compression};
-use super::index::{BlockHandle, IndexBuilder, TopIndexBuilder, shorten_separator};
+use super::index::{BlockHandle, IndexBlockBuilder, IndexBuilder, shorten_separator};
 use super::properties::{Properties, PropertiesBuilder, RangeDeleteSpan};
 use super::{MAX_INLINE_VALUE_BYTES, range_deletes};
 use crate::record::{MAX_KEY_BYTES, MAX_SEQ, RangeDelete, Record, hash_key};
@@ -121,12 +121,11 @@ impl<W: Writer> TableWriter<W> {
     /// Adds a record. Records must be strictly ordered by key ascending, then sequence number descending.
     pub fn add(&mut self, record: Record<'_>) -> Result<()> {
         self.check_limits(&record)?;
-        let common = common_prefix(self.data.last_key(), record.key);
+        let last_key = self.data.last_key();
+        let common = common_prefix(last_key, record.key);
         let is_first = self.stats.properties.entries == 0;
-        let same_key =
-            !is_first && common == record.key.len() && common == self.data.last_key().len();
+        let same_key = !is_first && common == record.key.len() && common == last_key.len();
         if !is_first {
-            let last_key = self.data.last_key();
             let is_ordered = if same_key {
                 record.seq < self.last_seq
             } else {
@@ -304,10 +303,7 @@ fn write_block(
     let len = u32::try_from(stored.len())
         .map_err(|_| Error::new(ErrorKind::Invalid, WRITE_CONTEXT, "block exceeds 4 GiB"))?;
     writer.append(stored)?;
-    let handle = BlockHandle {
-        offset: *offset,
-        len,
-    };
+    let handle = BlockHandle::new(*offset, len);
     *offset = handle.end();
     Ok(handle)
 }
@@ -339,7 +335,7 @@ impl<W: Writer> TailWriter<'_, W> {
     }
 
     fn write_index(&mut self, index: IndexBuilder) -> Result<BlockHandle> {
-        let mut top = TopIndexBuilder::new();
+        let mut top = IndexBlockBuilder::new();
         for mut block in index.finish() {
             let handle = self.write(&mut block.bytes)?;
             top.add(&block.separator, block.seq, handle);
@@ -349,10 +345,7 @@ impl<W: Writer> TailWriter<'_, W> {
 
     fn write_range_deletes(&mut self, range_deletes: &[RangeDelete]) -> Result<BlockHandle> {
         if range_deletes.is_empty() {
-            return Ok(BlockHandle {
-                offset: *self.offset,
-                len: 0,
-            });
+            return Ok(BlockHandle::new(*self.offset, 0));
         }
         self.write(&mut range_deletes::encode(range_deletes))
     }

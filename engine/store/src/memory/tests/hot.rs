@@ -20,18 +20,15 @@ fn hot_keys(memory: &Memory) -> BTreeSet<Vec<u8>> {
 fn hot_keys_are_recently_read_keys_with_inline_values() {
     let memory = small_memory();
     let mut set = memory.chunk_set();
+    let separated = Kind::PutSeparated(Default::default());
     for i in 0..3000_u64 {
         let key = i.to_be_bytes();
-        let kind = [
-            Kind::PUT,
-            Kind::Delete,
-            Kind::PutSeparated(Default::default()),
-        ][(i % 3) as usize];
+        let kind = [Kind::PUT, Kind::Delete, separated][(i % 3) as usize];
         let record = Record {
             kind,
             ..put(&key, i, &[7; 9])
         };
-        apply(&memory, &mut set, &record);
+        apply(&mut set, &record);
     }
     assert!(hot_keys(&memory).is_empty());
     let read: Vec<u64> = (0..3000).filter(|i| i % 7 == 0).collect();
@@ -43,7 +40,7 @@ fn hot_keys_are_recently_read_keys_with_inline_values() {
     assert_eq!(hot_keys(&memory), expected);
     // A key stays hot when it is overwritten.
     for i in 0..3000_u64 {
-        apply(&memory, &mut set, &put(&i.to_be_bytes(), 5000 + i, b"new"));
+        apply(&mut set, &put(&i.to_be_bytes(), 5000 + i, b"new"));
     }
     assert_eq!(hot_keys(&memory).len(), read.len());
     drop(set);
@@ -66,8 +63,6 @@ fn preloading_never_evicts() {
     let (keys, bytes) = memory.preload_limits();
     // Each record takes 136 bytes.
     let max_records = keys.min(bytes / 136) as u64;
-    assert!(
-        (max_records * 8 / 10..=max_records).contains(&filled),
-        "{filled} of {max_records}"
-    );
+    let expected = max_records * 8 / 10..=max_records;
+    assert!(expected.contains(&filled), "{filled} of {max_records}");
 }

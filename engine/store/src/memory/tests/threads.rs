@@ -7,11 +7,8 @@ use super::*;
 /// Returns a value that repeats its key and sequence number, so that readers can verify it.
 fn expected_value(key: u64, seq: u64) -> Vec<u8> {
     let word = (key << 40 | seq).to_le_bytes();
-    word.iter()
-        .copied()
-        .cycle()
-        .take(40 + (seq % 300) as usize)
-        .collect()
+    let len = 40 + (seq % 300) as usize;
+    word.into_iter().cycle().take(len).collect()
 }
 
 #[test]
@@ -23,13 +20,12 @@ fn readers_never_see_a_torn_or_an_older_record() {
     let published: Vec<AtomicU64> = (0..KEYS).map(|_| AtomicU64::new(0)).collect();
     let done = AtomicBool::new(false);
     let reads = AtomicU64::new(0);
-    let writer = |thread_index: u64| {
+    let writer = |thread: u64| {
         let mut set = memory.chunk_set();
-        let mut rng = Rng(thread_index);
-        for iteration in 1..=WRITES {
-            let key = rng.below(KEYS / 2) * 2 + thread_index;
+        let mut rng = Rng(thread);
+        for seq in 1..=WRITES {
+            let key = rng.below(KEYS / 2) * 2 + thread;
             // Released chunks are not flushed anywhere: only the hash table is under test.
-            let seq = iteration;
             let value = expected_value(key, seq);
             let bytes = key.to_le_bytes();
             let record = put(&bytes, seq, &value);
@@ -50,8 +46,8 @@ fn readers_never_see_a_torn_or_an_older_record() {
             }
         }
     };
-    let reader = |thread_index: u64| {
-        let mut rng = Rng(thread_index + 100);
+    let reader = |thread: u64| {
+        let mut rng = Rng(thread + 100);
         let mut value = Vec::new();
         let mut count = 0;
         while !done.load(Ordering::Relaxed) {
@@ -59,29 +55,23 @@ fn readers_never_see_a_torn_or_an_older_record() {
             let min_seq = published[key as usize].load(Ordering::Acquire);
             value.clear();
             let bytes = key.to_le_bytes();
-            if let Probe::Hit { seq, .. } =
-                memory.probe(hash_key(&bytes), &bytes, MAX_SEQ, &mut value)
-            {
+            let hash = hash_key(&bytes);
+            if let Probe::Hit { seq, .. } = memory.probe(hash, &bytes, MAX_SEQ, &mut value) {
                 assert!(seq >= min_seq, "key {key}: {seq} after {min_seq}");
                 assert_eq!(value, expected_value(key, seq));
                 count += 1;
-            } else if min_seq != 0 && thread_index == 0 {
+            } else if min_seq != 0 && thread == 0 {
                 // Simulates a disk read that began before newer versions were published.
-                memory.fill(
-                    hash_key(&bytes),
-                    &put(&bytes, min_seq, &expected_value(key, min_seq)),
-                    min_seq,
-                );
+                let stale = expected_value(key, min_seq);
+                memory.fill(hash, &put(&bytes, min_seq, &stale), min_seq);
             }
         }
         reads.fetch_add(count, Ordering::Relaxed);
     };
     std::thread::scope(|scope| {
-        let writers: Vec<_> = (0..2)
-            .map(|thread_index| scope.spawn(move || writer(thread_index)))
-            .collect();
-        for thread_index in 0..3 {
-            scope.spawn(move || reader(thread_index));
+        let writers = [0, 1].map(|thread| scope.spawn(move || writer(thread)));
+        for thread in 0..3 {
+            scope.spawn(move || reader(thread));
         }
         let sweeper = scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
@@ -89,7 +79,7 @@ fn readers_never_see_a_torn_or_an_older_record() {
                 std::thread::yield_now();
             }
         });
-        let results: Vec<_> = writers.into_iter().map(|writer| writer.join()).collect();
+        let results = writers.map(|writer| writer.join());
         done.store(true, Ordering::Relaxed);
         sweeper.join().unwrap();
         assert!(results.iter().all(Result::is_ok));

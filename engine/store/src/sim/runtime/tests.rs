@@ -1,13 +1,20 @@
 use super::*;
 
-fn event_log() -> Arc<Mutex<Vec<u32>>> {
-    Arc::default()
+type Events = Arc<Mutex<Vec<u32>>>;
+
+/// Spawns a task that sleeps for `time`, and then logs `event`.
+fn log_after(runtime: &TestRuntime, work: Work, time: Duration, events: &Events, event: u32) {
+    let (inner, events) = (runtime.clone(), events.clone());
+    runtime.spawn(work, async move {
+        inner.sleep(time).await;
+        events.lock().push(event);
+    });
 }
 
 /// Returns the polling order of ten yielding tasks, and the fingerprint of the run.
 fn schedule_of(seed: u64) -> (Vec<u32>, u64) {
     let runtime = TestRuntime::new(seed);
-    let events = event_log();
+    let events = Events::default();
     for task in 0..10 {
         let (inner, events) = (runtime.clone(), events.clone());
         runtime.spawn(Work::Upkeep, async move {
@@ -34,14 +41,11 @@ fn the_same_seed_gives_the_same_schedule_and_another_seed_another() {
 #[test]
 fn pausing_a_process_suspends_only_its_tasks() {
     let runtime = TestRuntime::new(3);
-    let events = event_log();
+    let events = Events::default();
     let processes = [runtime.process(), runtime.process()];
-    for (number, process) in processes.iter().enumerate() {
-        let (clock, events) = (process.clone(), events.clone());
-        process.spawn(Work::Upkeep, async move {
-            clock.sleep(Duration::from_millis(10)).await;
-            events.lock().push(number as u32);
-        });
+    for (id, process) in (0..).zip(&processes) {
+        let time = Duration::from_millis(10);
+        log_after(process, Work::Upkeep, time, &events, id);
     }
     runtime.run_until_idle();
     assert_eq!(runtime.next_timer(), Some(Duration::from_millis(10)));
@@ -65,12 +69,8 @@ fn generated_seeds_are_reproducible_and_distinct() {
 #[test]
 fn block_on_runs_spawned_tasks_and_skips_idle_time() {
     let runtime = TestRuntime::new(1);
-    let events = event_log();
-    let (inner, task_events) = (runtime.clone(), events.clone());
-    runtime.spawn(Work::Flush, async move {
-        inner.sleep(Duration::from_secs(5)).await;
-        task_events.lock().push(5);
-    });
+    let events = Events::default();
+    log_after(&runtime, Work::Flush, Duration::from_secs(5), &events, 5);
     let inner = runtime.clone();
     let now = runtime.block_on(async move {
         inner.sleep(Duration::from_secs(10)).await;
@@ -83,13 +83,10 @@ fn block_on_runs_spawned_tasks_and_skips_idle_time() {
 #[test]
 fn advance_fires_timers_in_order_and_no_later_ones() {
     let runtime = TestRuntime::new(1);
-    let events = event_log();
+    let events = Events::default();
     for seconds in [3, 1, 2, 9] {
-        let (inner, events) = (runtime.clone(), events.clone());
-        runtime.spawn(Work::Upkeep, async move {
-            inner.sleep(Duration::from_secs(u64::from(seconds))).await;
-            events.lock().push(seconds);
-        });
+        let time = Duration::from_secs(u64::from(seconds));
+        log_after(&runtime, Work::Upkeep, time, &events, seconds);
     }
     runtime.advance(Duration::from_secs(4));
     assert_eq!(*events.lock(), [1, 2, 3]);
@@ -166,7 +163,7 @@ fn killing_a_process_drops_its_tasks_and_no_others() {
 #[test]
 fn a_task_can_kill_its_own_process() {
     let runtime = TestRuntime::new(1);
-    let events = event_log();
+    let events = Events::default();
     let (inner, task_events) = (runtime.clone(), events.clone());
     runtime.spawn(Work::Upkeep, async move {
         inner.kill();

@@ -110,13 +110,7 @@ impl Disk {
         disk.durable = disk.live.clone();
         let surviving_ids: SortedSet<FileId> = disk.live.values().copied().collect();
         for id in surviving_ids {
-            let live = self.files[&id].after_power_loss(rng);
-            let file = File {
-                synced: live.len(),
-                live,
-                name_is_durable: true,
-                ..File::default()
-            };
+            let file = File::fully_synced(self.files[&id].after_power_loss(rng));
             disk.files.insert(id, file);
         }
         disk
@@ -174,12 +168,8 @@ impl File {
         let appended = [self.live.as_slice(), self.buffer.as_slice()].concat();
         let mut torn = TornFile::new(&appended, self.synced);
         let mut start = self.synced;
-        for &end in self
-            .append_ends
-            .iter()
-            .filter(|&&end| end <= appended.len())
-        {
-            if end > start {
+        for &end in &self.append_ends {
+            if start < end && end <= appended.len() {
                 torn.tear_append(start, end, rng);
                 start = end;
             }

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::sorted::{SortedMap, SortedSet};
+use crate::storage::memory::missing_error;
 use crate::storage::{Durability, Object};
 use crate::{Error, ErrorKind, Result};
 
@@ -78,6 +79,16 @@ impl Default for Disk {
 }
 
 impl File {
+    /// Creates a file whose contents and name are durable.
+    pub(super) fn fully_synced(live: Vec<u8>) -> Self {
+        Self {
+            synced: live.len(),
+            live,
+            name_is_durable: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn appended_len(&self) -> usize {
         self.live.len() + self.buffer.len()
     }
@@ -171,10 +182,8 @@ impl Disk {
 
     pub(super) fn durable_objects(&self) -> Vec<(Object, u64)> {
         let len = |id| self.files[id].durable().len() as u64;
-        let durable = self.durable.iter();
-        durable
-            .map(|(object, id)| (object.clone(), len(id)))
-            .collect()
+        let names = self.durable.iter();
+        names.map(|(name, id)| (name.clone(), len(id))).collect()
     }
 
     pub(super) fn durable_bytes_of(&self, object: &Object) -> Option<Vec<u8>> {
@@ -182,11 +191,8 @@ impl Disk {
     }
 
     fn used_bytes(&self) -> u64 {
-        let files: u64 = self
-            .live
-            .values()
-            .map(|id| self.files[id].used_bytes())
-            .sum();
+        let ids = self.live.values();
+        let files: u64 = ids.map(|id| self.files[id].used_bytes()).sum();
         files + self.meta.as_ref().map_or(0, |meta| meta.len() as u64)
     }
 
@@ -260,10 +266,7 @@ impl Disk {
     fn find(&self, object: &Object, operation: &'static str) -> Result<(FileId, u64)> {
         match self.live.get(object) {
             Some(id) => Ok((*id, self.files[id].live.len() as u64)),
-            None => {
-                let detail = "no such object";
-                Err(Error::new(ErrorKind::Missing, operation, detail).on(object.clone()))
-            }
+            None => Err(missing_error(operation, object)),
         }
     }
 
@@ -320,14 +323,7 @@ impl Disk {
         self.check_free_space((bytes + meta_bytes) as u64, OPERATION)?;
         for (object, live) in copies {
             let id = self.next_id();
-            let synced = live.len();
-            let file = File {
-                live,
-                synced,
-                name_is_durable: true,
-                ..File::default()
-            };
-            self.files.insert(id, file);
+            self.files.insert(id, File::fully_synced(live));
             self.live.insert(object.clone(), id);
             self.durable.insert(object, id);
         }
@@ -396,9 +392,7 @@ impl Disk {
     pub(super) fn sync(&mut self, id: FileId) {
         let file = self.file(id);
         let upto = file.sync_target.min(file.live.len());
-        let nothing_new =
-            upto <= file.synced && file.name_is_durable && file.truncated_tail.is_none();
-        if nothing_new {
+        if upto <= file.synced && file.name_is_durable && file.truncated_tail.is_none() {
             return;
         }
         file.synced = file.synced.max(upto);
@@ -406,14 +400,8 @@ impl Disk {
         file.name_is_durable = true;
         let synced = file.synced;
         file.append_ends.retain(|&end| end > synced);
-        let names: Vec<Object> = self
-            .live
-            .iter()
-            .filter(|(_, file_id)| **file_id == id)
-            .map(|(object, _)| object.clone())
-            .collect();
-        for object in names {
-            self.durable.insert(object, id);
+        for (object, _) in self.live.iter().filter(|(_, other)| **other == id) {
+            self.durable.insert(object.clone(), id);
         }
         self.syncs += 1;
         self.collect_garbage();
@@ -441,22 +429,15 @@ impl Disk {
 
     /// Drops files that no name and no handle refers to.
     pub(super) fn collect_garbage(&mut self) {
-        let named: SortedSet<FileId> = self
-            .live
-            .values()
-            .chain(self.durable.values())
-            .chain(self.removed.iter().map(|(_, id)| id))
-            .copied()
-            .collect();
+        let removed = self.removed.iter().map(|(_, id)| id);
+        let named = self.live.values().chain(self.durable.values());
+        let named: SortedSet<FileId> = named.chain(removed).copied().collect();
         self.files
             .retain(|id, file| file.handles > 0 || named.contains(id));
     }
 }
 
 fn full_error(operation: &'static str, free: u64) -> Error {
-    Error::new(
-        ErrorKind::Full,
-        operation,
-        format!("only {free} bytes free"),
-    )
+    let detail = format!("only {free} bytes free");
+    Error::new(ErrorKind::Full, operation, detail)
 }

@@ -387,9 +387,7 @@ impl FaultyStorage {
     /// Flips bit `bit` (0 to 7) of the stored byte at `offset`. Returns `false` if there is no such byte.
     pub fn flip(&self, object: &Object, offset: u64, bit: u8) -> bool {
         let mut flipped = false;
-        self.tamper(object, |bytes| {
-            flipped = flip_bit(bytes, offset, bit);
-        });
+        self.tamper(object, |bytes| flipped = flip_bit(bytes, offset, bit));
         flipped
     }
 
@@ -408,13 +406,11 @@ impl FaultyStorage {
     /// Lets `change` modify the stored bytes of `object`. Returns `false` if the object does not exist.
     pub fn tamper(&self, object: &Object, change: impl FnOnce(&mut Vec<u8>)) -> bool {
         let mut state = self.core.state.lock();
-        match state.disk.file_named_mut(object) {
-            Some(file) => {
-                file.tamper(change);
-                true
-            }
-            None => false,
-        }
+        let Some(file) = state.disk.file_named_mut(object) else {
+            return false;
+        };
+        file.tamper(change);
+        true
     }
 }
 
@@ -430,14 +426,10 @@ impl fmt::Debug for FaultyStorage {
 }
 
 fn flip_bit(bytes: &mut [u8], offset: u64, bit: u8) -> bool {
-    let byte = usize::try_from(offset)
-        .ok()
-        .and_then(|at| bytes.get_mut(at));
-    match byte {
-        Some(byte) => {
-            *byte ^= 1 << (bit & 7);
-            true
-        }
-        None => false,
-    }
+    let at = usize::try_from(offset).ok();
+    let Some(byte) = at.and_then(|at| bytes.get_mut(at)) else {
+        return false;
+    };
+    *byte ^= 1 << (bit & 7);
+    true
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::task::Poll;
 
-use super::disk::FileId;
 use super::plan::{OpKind, OpPlan};
 use super::storage_impl::Handle;
 use super::{Core, State};
@@ -129,7 +128,7 @@ impl PendingSettle {
     }
 
     fn sync(&self, state: &mut State) -> Result<()> {
-        let id: FileId = self.handle.file;
+        let id = self.handle.file;
         let file = state.disk.file(id);
         match &file.sync_error {
             Some(_) if self.upto <= file.synced as u64 && file.name_is_durable => Ok(()),

@@ -173,12 +173,9 @@ impl Storage for FaultyStorage {
         let bytes = objects.iter().map(|(_, len)| len).sum();
         self.run(OpKind::Checkpoint, names, bytes, |state, op_plan| {
             if Arc::ptr_eq(&self.core, &to.core) {
+                let operation = OpKind::Checkpoint.description();
                 let detail = "source and destination are the same";
-                return Err(Error::new(
-                    ErrorKind::Invalid,
-                    "creating a checkpoint",
-                    detail,
-                ));
+                return Err(Error::new(ErrorKind::Invalid, operation, detail));
             }
             let copies = state.disk.copy_prefixes(&objects)?;
             let meta = (!op_plan.crashes_during()).then_some(meta);
@@ -198,8 +195,8 @@ impl Storage for FaultyStorage {
     fn oldest_operation(&self) -> Option<Operation> {
         let state = self.core.state.lock();
         let mut held = state.held.values();
-        held.find(|it| !matches!(it.object, Some(Object::Archive(_))))
-            .cloned()
+        let oldest = held.find(|op| !matches!(op.object, Some(Object::Archive(_))));
+        oldest.cloned()
     }
 
     async fn room(&self) -> Result<Option<u64>> {
@@ -219,16 +216,12 @@ impl Writer for FaultyWriter {
     fn append(&mut self, bytes: &[u8]) -> Result<u64> {
         let objects = vec![self.handle.object.clone()];
         let core = &self.handle.core;
-        let op_plan = core
-            .state
-            .lock()
-            .begin(OpKind::Append, objects, bytes.len() as u64)?;
+        let len = bytes.len() as u64;
+        let op_plan = core.state.lock().begin(OpKind::Append, objects, len)?;
         core.finish(&op_plan, |state, op_plan| {
             let file = state.disk.file(self.handle.file);
-            let rejection = file
-                .superseded_error(self.writer)
-                .or_else(|| file.write_error.clone());
-            if let Some(error) = rejection {
+            let superseded = file.superseded_error(self.writer);
+            if let Some(error) = superseded.or_else(|| file.write_error.clone()) {
                 return Err(error);
             }
             if op_plan.crashes_during() {

@@ -50,15 +50,10 @@ impl Picker<'_> {
     /// Merges a level 0 table into the base level, together with the rest of its overlapping group.
     pub(super) fn merge_level_0_group(&self, table: &TableMeta) -> Option<Choice> {
         let groups = overlapping_groups(self.levels.tables(0));
-        let group = groups
-            .iter()
-            .find(|group| group.iter().any(|other| other.id == table.id))?;
-        self.merge(
-            0,
-            self.expand_group(group, &groups),
-            self.targets.base,
-            Reason::DeadRecords,
-        )
+        let is_table = |other: &Arc<TableMeta>| other.id == table.id;
+        let group = groups.iter().find(|group| group.iter().any(is_table))?;
+        let upper = self.expand_group(group, &groups);
+        self.merge(0, upper, self.targets.base, Reason::DeadRecords)
     }
 
     /// Expands `group` with the groups that overlap the same base tables, so that those are rewritten once instead of once
@@ -122,7 +117,7 @@ fn overlapping_groups(tables: &[Arc<TableMeta>]) -> Vec<Vec<Arc<TableMeta>>> {
 #[cfg(test)]
 mod tests {
     use super::super::choose;
-    use super::super::tests::{choice, level_0, options, run, summary};
+    use super::super::tests::{level_0, options, pick, run, summary};
     use crate::lsm::compaction::StoreState;
     use crate::lsm::levels::Levels;
     use crate::lsm::levels::tests::{table, tree};
@@ -142,11 +137,7 @@ mod tests {
     #[test]
     fn a_small_level_0_is_first_merged_within_itself() {
         let levels = small_level_0();
-        assert_eq!(
-            summary(&choice(&levels)),
-            ("merge", vec![4, 3, 2, 1], 0),
-            "{levels:?}"
-        );
+        assert_eq!(pick(&levels), ("merge", vec![4, 3, 2, 1], 0), "{levels:?}");
     }
 
     #[test]
@@ -162,10 +153,7 @@ mod tests {
         add(6, "o", "p");
         // This table overlaps both base tables.
         add(7, "l", "n5");
-        assert_eq!(
-            summary(&choice(&tree(tables))),
-            ("merge", vec![5, 4, 3, 2, 1, 50], 6)
-        );
+        assert_eq!(pick(&tree(tables)), ("merge", vec![5, 4, 3, 2, 1, 50], 6));
     }
 
     #[test]
@@ -173,12 +161,8 @@ mod tests {
         let levels = small_level_0();
         let deletes = RangeDeletes::default();
         let choice_upto = |complete_upto| {
-            let state = StoreState {
-                oldest_snapshot: u64::MAX,
-                now_ms: 1000,
-                deletes: &deletes,
-                complete_upto,
-            };
+            let mut state = StoreState::idle(1000, &deletes);
+            state.complete_upto = complete_upto;
             summary(&choose(&levels, &options(), &SortedSet::new(), &state))
         };
         assert_eq!(choice_upto(139), ("merge", vec![4, 3, 2, 1], 0));

@@ -34,20 +34,16 @@ impl ReclaimRequests {
                 garbage_percent: options.full_garbage_percent,
                 ..options.clone()
             };
-            match picker
-                .compact_fully(seq, first_id)
-                .or_else(|| Picker { options, ..picker }.pick_by_values_garbage())
-            {
+            let choice = picker.compact_fully(seq, first_id);
+            match choice.or_else(|| Picker { options, ..picker }.pick_by_values_garbage()) {
                 Some(choice) => return choice,
                 None => self.full = None,
             }
         }
         let try_purge = |(level, table): (usize, &Arc<TableMeta>)| {
             // An older snapshot would prevent the dead records from being dropped.
-            let seq = self
-                .tables
-                .get(&table.id)
-                .filter(|&&seq| seq <= state.oldest_snapshot)?;
+            let seq = self.tables.get(&table.id);
+            let seq = seq.filter(|&&seq| seq <= state.oldest_snapshot)?;
             picker.purge(level, table, *seq)
         };
         levels.all().find_map(try_purge).unwrap_or(Choice::Nothing)
@@ -57,42 +53,31 @@ impl ReclaimRequests {
 impl Picker<'_> {
     /// Pushes the overlapping records up to `seq` down from the levels above `table`; once none remain, rewrites the table.
     fn purge(&self, level: usize, table: &Arc<TableMeta>, seq: u64) -> Option<Choice> {
-        let mut above = self
-            .levels
-            .all()
-            .take_while(|&(other, _)| other < level.max(1));
-        match above
-            .find(|(_, other)| other.smallest_seq <= seq && other.span().overlaps(table.span()))
-        {
+        let all = self.levels.all();
+        let mut above = all.take_while(|&(other, _)| other < level.max(1));
+        let span = table.span();
+        match above.find(|(_, other)| other.smallest_seq <= seq && other.span().overlaps(span)) {
             Some((level, other)) => self.merge_down(level, other),
-            None => self.merge(level, vec![Arc::clone(table)], level, Reason::DeadRecords),
+            None => self.rewrite(level, table, Reason::DeadRecords),
         }
     }
 
     fn compact_fully(&self, seq: u64, first_id: u64) -> Option<Choice> {
         self.levels.all().find_map(|(level, table)| match level {
             // In the last level, compaction zeroes the sequence numbers unless it must keep old versions.
-            LAST_LEVEL if table.id < first_id && table.largest_seq > 0 => self.merge(
-                LAST_LEVEL,
-                vec![Arc::clone(table)],
-                LAST_LEVEL,
-                Reason::Manual,
-            ),
+            LAST_LEVEL if table.id < first_id && table.largest_seq > 0 => {
+                self.rewrite(level, table, Reason::Manual)
+            }
             ..LAST_LEVEL if table.smallest_seq <= seq => self.merge_down(level, table),
             _ => None,
         })
     }
 
-    /// Merges a table into the next level.
     fn merge_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Choice> {
-        match level {
-            0 => self.merge_level_0_group(table),
-            _ => self.merge(
-                level,
-                self.expand_inputs(level, table),
-                level + 1,
-                Reason::DeadRecords,
-            ),
+        if level == 0 {
+            return self.merge_level_0_group(table);
         }
+        let upper = self.expand_inputs(level, table);
+        self.merge(level, upper, level + 1, Reason::DeadRecords)
     }
 }

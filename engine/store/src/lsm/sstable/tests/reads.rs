@@ -8,6 +8,18 @@ struct Events {
     reads: Vec<BlockRead>,
 }
 
+impl Events {
+    fn sources(&self, kind: BlockKind) -> Vec<BlockSource> {
+        let reads = self.reads.iter().filter(|read| read.kind == kind);
+        reads.map(|read| read.source).collect()
+    }
+
+    fn any_pinned(&self) -> bool {
+        let mut reads = self.reads.iter();
+        reads.any(|read| read.source == BlockSource::Pinned)
+    }
+}
+
 impl Trace for Events {
     fn on_filter_check(&mut self, table: u64, may_contain: bool) {
         assert_eq!(table, ID);
@@ -31,31 +43,21 @@ fn a_cold_get_reads_three_blocks_and_a_repeated_get_none() {
     let reader = MemReader::asynchronous(&bytes);
     let table = open_with(reader.clone(), 1 << 20).unwrap();
     let (key, reads_at_open) = (b"user:00012345", reader.reads());
-    assert!(
-        table
-            .get_now(hash_key(key), key, u64::MAX, &mut ())
-            .is_none()
-    );
+    let hash = hash_key(key);
+    assert!(table.get_now(hash, key, u64::MAX, &mut ()).is_none());
     let mut events = Events::default();
-    block_on(table.get(hash_key(key), key, u64::MAX, &mut events))
-        .unwrap()
-        .unwrap();
+    let found = block_on(table.get(hash, key, u64::MAX, &mut events));
+    assert!(found.unwrap().is_some());
     assert_eq!(reader.reads(), reads_at_open + 3);
-    let kinds: Vec<_> = events
-        .reads
-        .iter()
-        .map(|read| (read.kind, read.source))
-        .collect();
+    let reads = events.reads.iter();
+    let kinds: Vec<_> = reads.map(|read| (read.kind, read.source)).collect();
     let order = [BlockKind::Filter, BlockKind::Index, BlockKind::Data];
     assert_eq!(kinds, order.map(|kind| (kind, BlockSource::Storage)));
     assert_eq!(events.filter, [true]);
 
     let mut events = Events::default();
-    let found = table
-        .get_now(hash_key(key), key, u64::MAX, &mut events)
-        .unwrap()
-        .unwrap();
-    assert_eq!(found.unwrap().value, "value of 12345");
+    let found = table.get_now(hash, key, u64::MAX, &mut events).unwrap();
+    assert_eq!(found.unwrap().unwrap().value, "value of 12345");
     let sources: Vec<_> = events.reads.iter().map(|read| read.source).collect();
     let (pinned, cached) = (BlockSource::Pinned, BlockSource::Cache);
     assert_eq!(sources, [pinned, pinned, cached]);
@@ -71,11 +73,6 @@ fn get_all(table: &Table<MemReader>, count: u64, events: &mut Events) {
     }
 }
 
-fn sources_of(events: &Events, kind: BlockKind) -> Vec<BlockSource> {
-    let reads = events.reads.iter().filter(|read| read.kind == kind);
-    reads.map(|read| read.source).collect()
-}
-
 #[test]
 fn filter_and_index_blocks_are_read_once_and_pinned() {
     let (bytes, summary) = write(&user_records(20_000), &[], TableOptions::default());
@@ -84,23 +81,21 @@ fn filter_and_index_blocks_are_read_once_and_pinned() {
     let pinned_at_open = cache.stats().pinned_bytes;
     let mut events = Events::default();
     get_all(&table, 20_000, &mut events);
-    let sources = sources_of(&events, BlockKind::Filter);
+    let sources = events.sources(BlockKind::Filter);
     let from_storage = |source: &&BlockSource| **source == BlockSource::Storage;
     let blocks = table.inner().footer.filter.blocks as usize;
     assert_eq!(sources.iter().filter(from_storage).count(), blocks);
     assert!(!sources.contains(&BlockSource::Cache));
-    assert!(!sources_of(&events, BlockKind::Index).contains(&BlockSource::Cache));
+    let index_sources = events.sources(BlockKind::Index);
+    assert!(!index_sources.contains(&BlockSource::Cache));
     assert_eq!(cache.stats().blocks, summary.properties.data_blocks);
 
     // The charged memory matches the actual usage, and is released with the table.
     let filter_bytes = (blocks * table.inner().footer.filter.block_bytes()) as u64;
     let pinned = cache.stats().pinned_bytes;
+    let expected = pinned_at_open + filter_bytes..pinned_at_open + 3 * filter_bytes;
     assert!(
-        pinned >= pinned_at_open + filter_bytes,
-        "{pinned} after {pinned_at_open}"
-    );
-    assert!(
-        pinned < pinned_at_open + 3 * filter_bytes,
+        expected.contains(&pinned),
         "{pinned} after {pinned_at_open}"
     );
     let mut cursor = table.cursor(Direction::Forward, CursorOptions::default());
@@ -120,12 +115,7 @@ fn a_tiny_cache_pins_nothing_but_reads_still_succeed() {
         get_all(&table, 5000, &mut events);
         let pinned = table.inner().cache.stats().pinned_bytes;
         assert_eq!(pinned, pinned_at_open, "with {cache_bytes}");
-        assert!(
-            events
-                .reads
-                .iter()
-                .all(|read| read.source != BlockSource::Pinned)
-        );
+        assert!(!events.any_pinned());
     }
 }
 
@@ -140,21 +130,13 @@ fn a_block_is_pinned_once_capacity_becomes_available() {
     }
     let mut events = Events::default();
     get_all(&table, 1000, &mut events);
-    assert!(
-        events
-            .reads
-            .iter()
-            .all(|read| read.source != BlockSource::Pinned)
-    );
+    assert!(!events.any_pinned());
     cache.release(reserved);
     get_all(&table, 1, &mut events);
     events.reads.clear();
     get_all(&table, 1, &mut events);
-    assert_eq!(
-        sources_of(&events, BlockKind::Filter),
-        [BlockSource::Pinned]
-    );
-    assert_eq!(sources_of(&events, BlockKind::Index), [BlockSource::Pinned]);
+    assert_eq!(events.sources(BlockKind::Filter), [BlockSource::Pinned]);
+    assert_eq!(events.sources(BlockKind::Index), [BlockSource::Pinned]);
 }
 
 #[test]
@@ -164,21 +146,13 @@ fn the_filter_rules_out_most_absent_keys() {
     let mut events = Events::default();
     let absent = 20_000;
     for i in 0..absent {
-        let key = format!("user:{i:08}x");
-        let found = table.get_now(
-            hash_key(key.as_bytes()),
-            key.as_bytes(),
-            u64::MAX,
-            &mut events,
-        );
+        let key = format!("user:{i:08}x").into_bytes();
+        let found = table.get_now(hash_key(&key), &key, u64::MAX, &mut events);
         assert_eq!(found.unwrap().unwrap(), None);
     }
-    let false_positives = events.filter.iter().filter(|&&may_match| may_match).count();
-    println!("false positives: {false_positives} of {absent}");
-    assert!(
-        false_positives * 1000 <= absent * 15,
-        "{false_positives} of {absent}"
-    );
+    let passed = events.filter.iter().filter(|&&may_match| may_match).count();
+    println!("false positives: {passed} of {absent}");
+    assert!(passed * 1000 <= absent * 15, "{passed} of {absent}");
 }
 
 #[test]
@@ -209,10 +183,8 @@ fn a_cancelled_refill_can_be_retried() {
     let (bytes, _) = write(&user_records(500), &[], small_blocks());
     let table = open_with(MemReader::asynchronous(&bytes), 0).unwrap();
     let mut cursor = table.cursor(Direction::Forward, CursorOptions::default());
-    assert_eq!(
-        cursor.seek(Some(b"user:00000321")).unwrap(),
-        Position::Refill
-    );
+    let position = cursor.seek(Some(b"user:00000321")).unwrap();
+    assert_eq!(position, Position::Refill);
     for _ in 0..3 {
         let dropped = block_on(futures_lite::future::poll_once(cursor.refill()));
         assert!(dropped.is_none());
@@ -247,11 +219,8 @@ fn reads_can_be_sent_between_threads() {
         is_send(Table::open(reader, ID, Arc::new(BlockCache::new(0))));
         is_send(table.get(0, b"", 0, &mut ()));
         is_send(table.verify());
-        is_send(
-            table
-                .cursor(Direction::Forward, CursorOptions::default())
-                .refill(),
-        );
+        let mut cursor = table.cursor(Direction::Forward, CursorOptions::default());
+        is_send(cursor.refill());
     }
     let (bytes, _) = write(&user_records(10), &[], small_blocks());
     for_any_reader(MemReader::new(&bytes), &open(&bytes).unwrap());

@@ -3,13 +3,11 @@
 use super::*;
 use crate::sorted::SortedSet;
 
-const EXACT_MODES: [CrashMode; 2] = [CrashMode::ProcessKilled, CrashMode::PowerLoss];
-
 /// Returns the surviving storage for each of 100 seeds of a torn crash mode.
 fn torn_survivors(storage: &FaultyStorage, power_loss: bool) -> Vec<FaultyStorage> {
     let mode = |seed| match power_loss {
-        true => CrashMode::PowerLossTorn { seed },
-        false => CrashMode::ProcessKilledTorn { seed },
+        true => PowerLossTorn { seed },
+        false => ProcessKilledTorn { seed },
     };
     (0..100).map(|seed| storage.survivor(mode(seed))).collect()
 }
@@ -21,7 +19,7 @@ fn epoch_of(storage: &FaultyStorage) -> u128 {
 #[test]
 fn a_kill_preserves_written_bytes() {
     let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
-    let survivor = storage.survivor(CrashMode::ProcessKilled);
+    let survivor = storage.survivor(ProcessKilled);
     assert_eq!(segment_bytes(&survivor).unwrap(), b"syncwrit");
     assert_eq!(survivor.durable_bytes_of(&Segment(1)).unwrap(), b"sync");
 }
@@ -41,17 +39,16 @@ fn a_torn_kill_preserves_any_prefix_of_appended_bytes() {
 #[test]
 fn a_power_loss_preserves_only_synced_bytes() {
     let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
-    let survivor = storage.survivor(CrashMode::PowerLoss);
-    assert_eq!(segment_bytes(&survivor).unwrap(), b"sync");
+    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"sync");
 }
 
 #[test]
 fn a_power_loss_after_a_kill_drops_unsynced_bytes() {
     let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
-    let killed = storage.survivor(CrashMode::ProcessKilled);
-    let survivor = killed.survivor(CrashMode::PowerLoss);
+    let killed = storage.survivor(ProcessKilled);
+    let survivor = killed.survivor(PowerLoss);
     assert_eq!(segment_bytes(&survivor).unwrap(), b"sync");
-    let twice = survivor.survivor(CrashMode::PowerLossTorn { seed: 1 });
+    let twice = survivor.survivor(PowerLossTorn { seed: 1 });
     assert_eq!(segment_bytes(&twice).unwrap(), b"sync");
 }
 
@@ -88,10 +85,8 @@ fn sectors_of_one_append_survive_whole_or_not_at_all() {
             let intact = sector.iter().filter(|&&byte| byte == 2).count();
             // The file ends within this sector, or the few matching bytes are random garbage.
             let partial = sector.len() < 512 || intact < 40;
-            assert!(
-                intact == sector.len() || partial || sector[0] == 1,
-                "{intact}"
-            );
+            let is_whole = intact == sector.len();
+            assert!(is_whole || partial || sector[0] == 1, "{intact}");
         }
     }
 }
@@ -100,12 +95,9 @@ fn sectors_of_one_append_survive_whole_or_not_at_all() {
 fn the_host_epoch_changes_when_power_is_lost_and_only_then() {
     let storage = FaultyStorage::new();
     let before = epoch_of(&storage);
-    assert_eq!(
-        epoch_of(&storage.survivor(CrashMode::ProcessKilled)),
-        before
-    );
-    assert_ne!(epoch_of(&storage.survivor(CrashMode::PowerLoss)), before);
-    let torn = CrashMode::PowerLossTorn { seed: 3 };
+    assert_eq!(epoch_of(&storage.survivor(ProcessKilled)), before);
+    assert_ne!(epoch_of(&storage.survivor(PowerLoss)), before);
+    let torn = PowerLossTorn { seed: 3 };
     assert_ne!(epoch_of(&storage.survivor(torn)), before);
 }
 
@@ -113,12 +105,12 @@ fn the_host_epoch_changes_when_power_is_lost_and_only_then() {
 fn a_new_object_is_durable_after_its_first_sync() {
     let (storage, writer) = storage_with_segment(b"", b"writ", b"");
     block_on(storage.commit("meta".into())).unwrap();
-    let before_sync = storage.survivor(CrashMode::PowerLoss);
+    let before_sync = storage.survivor(PowerLoss);
     assert_eq!(segment_bytes(&before_sync), None);
     assert_eq!(before_sync.meta().unwrap(), "meta");
 
     block_on(writer.settle(0, Synced)).unwrap();
-    let after_sync = storage.survivor(CrashMode::PowerLoss);
+    let after_sync = storage.survivor(PowerLoss);
     assert_eq!(segment_bytes(&after_sync).unwrap(), b"");
 }
 
@@ -127,32 +119,21 @@ fn an_overwritten_object_can_reappear_until_the_new_one_is_synced() {
     let (storage, _old) = storage_with_segment(b"old", b"", b"");
     let mut new = block_on(storage.create(Segment(1))).unwrap();
     append_and_settle(&mut new, b"new", Written).unwrap();
-    assert_eq!(
-        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
-        b"old"
-    );
-    assert_eq!(
-        segment_bytes(&storage.survivor(CrashMode::ProcessKilled)).unwrap(),
-        b"new"
-    );
-    let outcomes: SortedSet<_> = torn_survivors(&storage, true)
-        .iter()
-        .map(segment_bytes)
-        .collect();
+    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"old");
+    assert_eq!(after_crash(&storage, ProcessKilled).unwrap(), b"new");
+    let survivors = torn_survivors(&storage, true);
+    let outcomes: SortedSet<_> = survivors.iter().map(segment_bytes).collect();
     assert!(outcomes.contains(&Some(b"old".to_vec())));
     assert!(outcomes.contains(&Some(b"new".to_vec())));
     block_on(new.settle(3, Synced)).unwrap();
-    assert_eq!(
-        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
-        b"new"
-    );
+    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"new");
 }
 
 #[test]
 fn replace_persists_the_name_but_not_unsynced_bytes() {
     let (storage, writer) = storage_with_segment(b"sync", b"writ", b"");
     block_on(storage.replace(Segment(1), Table(2))).unwrap();
-    let survivor = storage.survivor(CrashMode::PowerLoss);
+    let survivor = storage.survivor(PowerLoss);
     assert_eq!(survivor.objects(), [(Table(2), 4)]);
     for survivor in torn_survivors(&storage, true) {
         assert_eq!(survivor.objects().len(), 1);
@@ -163,27 +144,18 @@ fn replace_persists_the_name_but_not_unsynced_bytes() {
     assert_eq!(storage.durable_objects(), [(Table(2), 8)]);
     let missing = FaultyStorage::new();
     let error = block_on(missing.replace(Segment(1), Table(2)));
-    assert_eq!(error_kind(error), ErrorKind::Missing);
+    assert_fails(error, Missing);
 }
 
 #[test]
 fn a_removed_object_may_reappear_until_the_next_commit() {
     let (storage, _writer) = storage_with_segment(b"sync", b"", b"");
     block_on(storage.remove(vec![Segment(1)])).unwrap();
-    assert_eq!(
-        segment_bytes(&storage.survivor(CrashMode::ProcessKilled)),
-        None
-    );
-    assert_eq!(
-        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
-        b"sync"
-    );
+    assert_eq!(after_crash(&storage, ProcessKilled), None);
+    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"sync");
     for power_loss in [false, true] {
         let survivors = torn_survivors(&storage, power_loss);
-        let reappeared = survivors
-            .iter()
-            .filter(|s| segment_bytes(s).is_some())
-            .count();
+        let reappeared = survivors.iter().filter_map(segment_bytes).count();
         assert!((20..80).contains(&reappeared), "{reappeared}");
     }
 
@@ -191,7 +163,7 @@ fn a_removed_object_may_reappear_until_the_next_commit() {
     block_on(storage.remove(vec![Segment(1)])).unwrap();
     block_on(storage.commit("meta".into())).unwrap();
     for mode in CrashMode::all(0..20) {
-        assert_eq!(segment_bytes(&storage.survivor(mode)), None);
+        assert_eq!(after_crash(&storage, mode), None);
     }
 }
 
@@ -199,18 +171,10 @@ fn a_removed_object_may_reappear_until_the_next_commit() {
 fn a_truncated_tail_may_reappear_until_a_later_write() {
     let (storage, _old) = storage_with_segment(b"sync", b"writ", b"");
     let _writer = block_on(storage.resume(Segment(1), 2)).unwrap();
-    assert_eq!(
-        segment_bytes(&storage.survivor(CrashMode::ProcessKilled)).unwrap(),
-        b"sy"
-    );
-    assert_eq!(
-        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
-        b"sync"
-    );
-    let outcomes: SortedSet<_> = torn_survivors(&storage, true)
-        .iter()
-        .map(segment_bytes)
-        .collect();
+    assert_eq!(after_crash(&storage, ProcessKilled).unwrap(), b"sy");
+    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"sync");
+    let survivors = torn_survivors(&storage, true);
+    let outcomes: SortedSet<_> = survivors.iter().map(segment_bytes).collect();
     assert_eq!(outcomes.len(), 2, "{outcomes:?}");
 }
 
@@ -219,10 +183,7 @@ fn a_truncation_is_durable_after_a_later_write() {
     let (storage, _old) = storage_with_segment(b"sync", b"", b"");
     let mut writer = block_on(storage.resume(Segment(1), 2)).unwrap();
     append_and_settle(&mut writer, b"x", Written).unwrap();
-    assert_eq!(
-        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
-        b"sy"
-    );
+    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"sy");
 }
 
 #[test]
@@ -232,6 +193,7 @@ fn every_operation_fails_with_lost_after_a_crash() {
     let operations = storage.operations();
     storage.crash();
     assert!(storage.is_crashed());
+    let (destination, meta) = (FaultyStorage::new(), Bytes::new());
     let kinds = block_on(async {
         [
             error_kind(storage.load().await),
@@ -241,11 +203,7 @@ fn every_operation_fails_with_lost_after_a_crash() {
             error_kind(storage.open(Segment(1)).await),
             error_kind(storage.replace(Segment(1), Table(1)).await),
             error_kind(storage.remove(Vec::new()).await),
-            error_kind(
-                storage
-                    .checkpoint(FaultyStorage::new(), Vec::new(), Bytes::new())
-                    .await,
-            ),
+            error_kind(storage.checkpoint(destination, Vec::new(), meta).await),
             error_kind(storage.room().await),
             error_kind(writer.append(b"x")),
             error_kind(writer.settle(4, Synced).await),
@@ -253,7 +211,7 @@ fn every_operation_fails_with_lost_after_a_crash() {
             error_kind(reader.read_at(0, 1).await),
         ]
     });
-    assert_eq!(kinds, [ErrorKind::Lost; 13]);
+    assert_eq!(kinds, [Lost; 13]);
     assert_eq!(storage.operations(), operations);
 }
 
@@ -266,11 +224,8 @@ fn a_crash_during_a_remove_removes_half_and_during_a_checkpoint_leaves_no_meta()
     }
     storage.set_plan(crash.clone());
     let objects = (0..4).map(Table).collect();
-    assert_eq!(
-        error_kind(block_on(storage.remove(objects))),
-        ErrorKind::Lost
-    );
-    let remaining = storage.survivor(CrashMode::ProcessKilled).objects();
+    assert_fails(block_on(storage.remove(objects)), Lost);
+    let remaining = storage.survivor(ProcessKilled).objects();
     assert_eq!(remaining, [(Table(2), 0), (Table(3), 0)]);
 
     let (storage, _writer) = storage_with_segment(b"sync", b"", b"");
@@ -278,23 +233,18 @@ fn a_crash_during_a_remove_removes_half_and_during_a_checkpoint_leaves_no_meta()
     let destination = FaultyStorage::new();
     let objects = vec![(Segment(1), 4)];
     let result = block_on(storage.checkpoint(destination.clone(), objects, "m".into()));
-    assert_eq!(error_kind(result), ErrorKind::Lost);
-    assert_eq!(
-        (destination.objects(), destination.meta()),
-        (vec![(Segment(1), 4)], None)
-    );
+    assert_fails(result, Lost);
+    assert_eq!(destination.objects(), [(Segment(1), 4)]);
+    assert_eq!(destination.meta(), None);
 }
 
 #[test]
 fn restart_crashes_the_storage_but_survivor_does_not() {
     let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
-    let _ = storage.survivor(CrashMode::PowerLoss);
+    let _ = storage.survivor(PowerLoss);
     append_and_settle(&mut writer, b"more", Synced).unwrap();
-    let _ = storage.restart(CrashMode::PowerLoss);
-    assert_eq!(
-        error_kind(append_and_settle(&mut writer, b"x", Synced)),
-        ErrorKind::Lost
-    );
+    let _ = storage.restart(PowerLoss);
+    assert_fails(append_and_settle(&mut writer, b"x", Synced), Lost);
 }
 
 /// Appends two records. Each is synced, and followed by a commit of the record count.
@@ -325,12 +275,9 @@ fn every_crash_point_preserves_exactly_the_guaranteed_data() {
     let mut actual = Vec::new();
     for point in Plan::every_crash(9) {
         let storage = FaultyStorage::with_plan(point.plan());
-        assert_eq!(
-            error_kind(block_on(write_two_records(&storage))),
-            ErrorKind::Lost
-        );
+        assert_fails(block_on(write_two_records(&storage)), Lost);
         assert_eq!(storage.operations(), point.index + 1);
-        let summaries = EXACT_MODES.map(|mode| summary(&storage.survivor(mode)));
+        let summaries = [ProcessKilled, PowerLoss].map(|mode| summary(&storage.survivor(mode)));
         actual.push(summaries.join(" "));
     }
     // One row per operation, with a crash before, during and after it. Each cell shows the state after a kill, then after a
@@ -360,9 +307,8 @@ fn every_crash_point_preserves_exactly_the_guaranteed_data() {
 #[test]
 fn torn_writes_are_determined_by_the_seed() {
     let (storage, _writer) = storage_with_segment(&[1; 700], &[2; 2000], &[3; 900]);
-    let surviving_bytes =
-        |seed| segment_bytes(&storage.survivor(CrashMode::PowerLossTorn { seed }));
-    assert_eq!(surviving_bytes(7), surviving_bytes(7));
-    let outcomes: SortedSet<_> = (0..20).map(surviving_bytes).collect();
+    let survivor = |seed| after_crash(&storage, PowerLossTorn { seed });
+    assert_eq!(survivor(7), survivor(7));
+    let outcomes: SortedSet<_> = (0..20).map(survivor).collect();
     assert!(outcomes.len() > 5);
 }

@@ -4,29 +4,18 @@ use super::*;
 
 #[test]
 fn once_rules_are_transient_and_always_rules_persist() {
-    let storage = FaultyStorage::with_plan(
-        Plan::new()
-            .once(When::kind(OpKind::Commit), Fault::Fail)
-            .always(
-                When::kind(OpKind::Create).of(Table(3)).after(1),
-                Fault::Full,
-            ),
-    );
-    assert_eq!(
-        error_kind(block_on(storage.commit("a".into()))),
-        ErrorKind::Failed
-    );
+    let later_creates = When::kind(OpKind::Create).of(Table(3)).after(1);
+    let plan = Plan::new().once(When::kind(OpKind::Commit), Fault::Fail);
+    let storage = FaultyStorage::with_plan(plan.always(later_creates, Fault::Full));
+    assert_fails(block_on(storage.commit("a".into())), Failed);
     assert_eq!(storage.meta(), None);
     block_on(storage.commit("b".into())).unwrap();
     block_on(storage.create(Table(3))).unwrap();
     for _ in 0..2 {
-        assert_eq!(
-            error_kind(block_on(storage.create(Table(3)))),
-            ErrorKind::Full
-        );
+        assert_fails(block_on(storage.create(Table(3))), Full);
     }
     block_on(storage.create(Table(4))).unwrap();
-    assert_eq!(storage.log()[0].failed, Some(ErrorKind::Failed));
+    assert_eq!(storage.log()[0].failed, Some(Failed));
     storage.set_plan(Plan::new());
     block_on(storage.create(Table(3))).unwrap();
 }
@@ -38,11 +27,8 @@ fn an_error_names_operation_and_object() {
     storage.set_plan(plan);
     let error = block_on(storage.open(Segment(1))).err().unwrap();
     assert_eq!(error.object(), Some(&Segment(1)));
-    assert!(
-        error
-            .to_string()
-            .starts_with("opening an object: segment 1")
-    );
+    let message = error.to_string();
+    assert!(message.starts_with("opening an object: segment 1"));
 }
 
 #[test]
@@ -51,25 +37,19 @@ fn a_rule_can_match_with_a_predicate() {
     let storage = FaultyStorage::with_plan(Plan::new().always(big, Fault::Fail));
     let mut writer = block_on(storage.create(Segment(1))).unwrap();
     assert_eq!(writer.append(b"ab").unwrap(), 2);
-    assert_eq!(error_kind(writer.append(b"abc")), ErrorKind::Failed);
+    assert_fails(writer.append(b"abc"), Failed);
     assert_eq!(writer.append(b"c").unwrap(), 3);
 }
 
 #[test]
 fn a_failed_write_leaves_a_prefix_and_an_unusable_writer() {
-    for (fault, kind) in [
-        (Fault::Fail, ErrorKind::Failed),
-        (Fault::Full, ErrorKind::Full),
-    ] {
+    for (fault, kind) in [(Fault::Fail, Failed), (Fault::Full, Full)] {
         let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
         storage.set_plan(Plan::new().once(When::kind(OpKind::SettleWritten), fault));
-        assert_eq!(
-            error_kind(append_and_settle(&mut writer, b"more", Written)),
-            kind
-        );
+        assert_fails(append_and_settle(&mut writer, b"more", Written), kind);
         assert_eq!(segment_bytes(&storage).unwrap(), b"syncmo");
-        assert_eq!(error_kind(block_on(writer.settle(8, Written))), kind);
-        assert_eq!(error_kind(writer.append(b"x")), kind);
+        assert_fails(block_on(writer.settle(8, Written)), kind);
+        assert_fails(writer.append(b"x"), kind);
         block_on(writer.settle(6, Written)).unwrap();
 
         let mut writer = block_on(storage.resume(Segment(1), 4)).unwrap();
@@ -83,28 +63,20 @@ fn a_failed_sync_leaves_bytes_written_and_the_object_unsyncable() {
     let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
     let fail = Plan::new().once(When::kind(OpKind::SettleSynced), Fault::Fail);
     storage.set_plan(fail);
-    assert_eq!(
-        error_kind(append_and_settle(&mut writer, b"more", Synced)),
-        ErrorKind::Failed
-    );
+    assert_fails(append_and_settle(&mut writer, b"more", Synced), Failed);
     assert_eq!(segment_bytes(&storage).unwrap(), b"syncmore");
     block_on(writer.settle(4, Synced)).unwrap();
     for upto in [5, 8] {
         let later = block_on(writer.settle(upto, Synced));
-        assert_eq!(error_kind(later), ErrorKind::Failed);
+        assert_fails(later, Failed);
     }
     append_and_settle(&mut writer, b"x", Written).unwrap();
-    assert_eq!(
-        segment_bytes(&storage.restart(CrashMode::PowerLoss)).unwrap(),
-        b"sync"
-    );
+    let survivor = storage.restart(PowerLoss);
+    assert_eq!(segment_bytes(&survivor).unwrap(), b"sync");
 
-    let killed = storage.restart(CrashMode::ProcessKilled);
+    let killed = storage.restart(ProcessKilled);
     let mut writer = block_on(killed.resume(Segment(1), 4)).unwrap();
-    assert_eq!(
-        error_kind(append_and_settle(&mut writer, b"y", Synced)),
-        ErrorKind::Failed
-    );
+    assert_fails(append_and_settle(&mut writer, b"y", Synced), Failed);
     let mut writer = block_on(killed.create(Segment(1))).unwrap();
     append_and_settle(&mut writer, b"y", Synced).unwrap();
 }
@@ -113,10 +85,7 @@ fn a_failed_sync_leaves_bytes_written_and_the_object_unsyncable() {
 fn a_sync_on_a_full_disk_fails_like_a_write() {
     let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
     storage.set_capacity(Some(6));
-    assert_eq!(
-        error_kind(append_and_settle(&mut writer, b"more", Synced)),
-        ErrorKind::Full
-    );
+    assert_fails(append_and_settle(&mut writer, b"more", Synced), Full);
     assert_eq!(segment_bytes(&storage).unwrap(), b"syncmo");
     storage.set_capacity(None);
     let mut writer = block_on(storage.resume(Segment(1), 4)).unwrap();
@@ -131,15 +100,12 @@ fn capacity_counts_live_bytes_and_meta() {
     assert_eq!(block_on(storage.room()).unwrap(), Some(6));
     block_on(storage.commit("12345".into())).unwrap();
     assert_eq!(block_on(storage.room()).unwrap(), Some(1));
-    assert_eq!(
-        error_kind(block_on(storage.commit("1234567".into()))),
-        ErrorKind::Full
-    );
+    assert_fails(block_on(storage.commit("1234567".into())), Full);
     assert_eq!(storage.meta().unwrap(), "12345");
     block_on(storage.commit("123456".into())).unwrap();
     block_on(storage.remove(vec![Segment(1)])).unwrap();
     assert_eq!(block_on(storage.room()).unwrap(), Some(4));
-    let survivor = storage.restart(CrashMode::ProcessKilled);
+    let survivor = storage.restart(ProcessKilled);
     assert_eq!(block_on(survivor.room()).unwrap(), Some(4));
 }
 
@@ -148,18 +114,9 @@ fn a_full_disk_rejects_writes_until_space_is_freed() {
     let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
     storage.set_full(true);
     assert_eq!(block_on(storage.room()).unwrap(), Some(0));
-    assert_eq!(
-        error_kind(block_on(storage.create(Table(1)))),
-        ErrorKind::Full
-    );
-    assert_eq!(
-        error_kind(block_on(storage.commit("m".into()))),
-        ErrorKind::Full
-    );
-    assert_eq!(
-        error_kind(append_and_settle(&mut writer, b"more", Written)),
-        ErrorKind::Full
-    );
+    assert_fails(block_on(storage.create(Table(1))), Full);
+    assert_fails(block_on(storage.commit("m".into())), Full);
+    assert_fails(append_and_settle(&mut writer, b"more", Written), Full);
     assert_eq!(segment_bytes(&storage).unwrap(), b"sync");
     storage.set_full(false);
     let mut writer = block_on(storage.resume(Segment(1), 4)).unwrap();
@@ -174,7 +131,7 @@ fn a_checkpoint_that_does_not_fit_leaves_the_destination_empty() {
     destination.set_capacity(Some(4));
     let objects = vec![(Segment(1), 4)];
     let result = block_on(storage.checkpoint(destination.clone(), objects, "m".into()));
-    assert_eq!(error_kind(result), ErrorKind::Full);
+    assert_fails(result, Full);
     assert!(destination.objects().is_empty());
 }
 
@@ -185,10 +142,8 @@ fn stored_bits_can_be_flipped() {
     assert!(!storage.flip(&Segment(1), 4, 0));
     assert!(!storage.flip(&Table(1), 0, 0));
     assert_eq!(segment_bytes(&storage).unwrap(), b"sxnc");
-    assert_eq!(
-        segment_bytes(&storage.restart(CrashMode::PowerLoss)).unwrap(),
-        b"sxnc"
-    );
+    let survivor = storage.restart(PowerLoss);
+    assert_eq!(segment_bytes(&survivor).unwrap(), b"sxnc");
 
     let storage = FaultyStorage::new();
     assert!(!storage.flip_meta(0, 0));
@@ -225,14 +180,8 @@ fn reads_fail_as_planned() {
     let (storage, _writer) = storage_with_segment(b"sync", b"", b"");
     let reader = block_on(storage.open(Segment(1))).unwrap();
     storage.set_plan(Plan::new().always(When::kind(OpKind::Read), Fault::Fail));
-    assert_eq!(
-        error_kind(reader.read_now(0, 1).unwrap()),
-        ErrorKind::Failed
-    );
-    assert_eq!(
-        error_kind(block_on(reader.read_at(0, 1))),
-        ErrorKind::Failed
-    );
+    assert_fails(reader.read_now(0, 1).unwrap(), Failed);
+    assert_fails(block_on(reader.read_at(0, 1)), Failed);
     storage.set_cold_reads(true);
     assert!(reader.read_now(0, 1).is_none());
 }

@@ -6,14 +6,15 @@ mod pending;
 
 use futures_lite::future::block_on;
 
+use super::CrashMode::{PowerLoss, PowerLossTorn, ProcessKilled, ProcessKilledTorn};
 use super::*;
+use crate::ErrorKind::{Corrupt, Failed, Full, Invalid, Locked, Lost, Missing};
+use crate::storage::Durability::{Synced, Written};
+use crate::storage::Object::{Segment, Table};
 use crate::storage::{Durability, Reader, Storage, Writer};
 
-pub(super) use Durability::{Synced, Written};
-pub(super) use Object::{Segment, Table};
-
 /// Creates a storage whose segment 1 consists of the given synced, written and appended bytes.
-pub(super) fn storage_with_segment(
+fn storage_with_segment(
     synced: &[u8],
     written: &[u8],
     appended: &[u8],
@@ -30,24 +31,27 @@ pub(super) fn storage_with_segment(
     (storage, writer)
 }
 
-pub(super) fn append_and_settle(
-    writer: &mut FaultyWriter,
-    bytes: &[u8],
-    to: Durability,
-) -> Result<()> {
+fn append_and_settle(writer: &mut FaultyWriter, bytes: &[u8], to: Durability) -> Result<()> {
     let upto = writer.append(bytes)?;
     block_on(writer.settle(upto, to))
 }
 
-pub(super) fn error_kind<T>(result: Result<T>) -> ErrorKind {
-    match result {
-        Ok(_) => panic!("expected an error"),
-        Err(error) => error.kind(),
-    }
+fn error_kind<T>(result: Result<T>) -> ErrorKind {
+    result.err().expect("expected an error").kind()
 }
 
-pub(super) fn segment_bytes(storage: &FaultyStorage) -> Option<Vec<u8>> {
+#[track_caller]
+fn assert_fails<T>(result: Result<T>, kind: ErrorKind) {
+    assert_eq!(error_kind(result), kind);
+}
+
+fn segment_bytes(storage: &FaultyStorage) -> Option<Vec<u8>> {
     storage.bytes_of(&Segment(1))
+}
+
+/// Returns segment 1 as it would be after a crash now.
+fn after_crash(storage: &FaultyStorage, mode: CrashMode) -> Option<Vec<u8>> {
+    segment_bytes(&storage.survivor(mode))
 }
 
 #[test]
@@ -65,11 +69,9 @@ fn every_operation_is_counted_in_order() {
         storage.commit("meta".into()).await.unwrap();
         storage.resume(Table(1), 4).await.unwrap();
         storage.replace(Table(1), Table(2)).await.unwrap();
-        let destination = FaultyStorage::new();
-        storage
-            .checkpoint(destination, vec![(Table(2), 4)], "m".into())
-            .await
-            .unwrap();
+        let objects = vec![(Table(2), 4)];
+        let checkpoint = storage.checkpoint(FaultyStorage::new(), objects, "m".into());
+        checkpoint.await.unwrap();
         storage.remove(vec![Table(2)]).await.unwrap();
         storage.room().await.unwrap();
 
@@ -93,11 +95,9 @@ fn every_operation_is_counted_in_order() {
             Room,
         ];
         assert_eq!(kinds, expected);
-        assert!(
-            log.iter()
-                .zip(0..)
-                .all(|(op, at)| op.index == at && op.failed.is_none())
-        );
+        for (op, index) in log.iter().zip(0..) {
+            assert_eq!((op.index, op.failed), (index, None));
+        }
         let bytes: Vec<u64> = log.iter().map(|op| op.bytes).collect();
         assert_eq!(bytes, [0, 0, 4, 4, 4, 0, 2, 3, 4, 0, 0, 4, 0, 0]);
         assert_eq!(storage.operations(), expected.len() as u64);
@@ -119,10 +119,7 @@ fn settle_persists_only_the_requested_bytes() {
 #[test]
 fn a_settle_call_past_the_end_is_invalid() {
     let (_storage, writer) = storage_with_segment(b"", b"", b"aa");
-    assert_eq!(
-        error_kind(block_on(writer.settle(3, Written))),
-        ErrorKind::Invalid
-    );
+    assert_fails(block_on(writer.settle(3, Written)), Invalid);
 }
 
 #[test]
@@ -134,11 +131,8 @@ fn a_reader_sees_written_bytes_even_after_removal() {
         storage.remove(vec![Segment(1), Table(9)]).await.unwrap();
         storage.commit("meta".into()).await.unwrap();
         assert_eq!(reader.read_at(2, 4).await.unwrap(), "ncwr");
-        assert_eq!(error_kind(reader.read_at(6, 3).await), ErrorKind::Corrupt);
-        assert_eq!(
-            error_kind(storage.open(Segment(1)).await),
-            ErrorKind::Missing
-        );
+        assert_fails(reader.read_at(6, 3).await, Corrupt);
+        assert_fails(storage.open(Segment(1)).await, Missing);
     });
 }
 
@@ -156,11 +150,8 @@ fn unreferenced_files_are_garbage_collected() {
 fn a_superseded_writer_is_rejected() {
     let (storage, mut old) = storage_with_segment(b"sync", b"", b"");
     let mut new = block_on(storage.resume(Segment(1), 2)).unwrap();
-    assert_eq!(error_kind(old.append(b"x")), ErrorKind::Invalid);
-    assert_eq!(
-        error_kind(block_on(old.settle(2, Written))),
-        ErrorKind::Invalid
-    );
+    assert_fails(old.append(b"x"), Invalid);
+    assert_fails(block_on(old.settle(2, Written)), Invalid);
     append_and_settle(&mut new, b"new", Written).unwrap();
     assert_eq!(segment_bytes(&storage).unwrap(), b"synew");
 }
@@ -170,16 +161,11 @@ fn a_checkpoint_is_complete_and_synced() {
     block_on(async {
         let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"");
         let destination = FaultyStorage::new();
-        let objects = vec![(Segment(1), 6)];
-        storage
-            .checkpoint(destination.clone(), objects.clone(), "m".into())
-            .await
-            .unwrap();
-        let again = storage
-            .checkpoint(destination.clone(), objects, "m".into())
-            .await;
-        assert_eq!(error_kind(again), ErrorKind::Invalid);
-        let survivor = destination.restart(CrashMode::PowerLoss);
+        let objects = || vec![(Segment(1), 6)];
+        let checkpoint = || storage.checkpoint(destination.clone(), objects(), "m".into());
+        checkpoint().await.unwrap();
+        assert_fails(checkpoint().await, Invalid);
+        let survivor = destination.restart(PowerLoss);
         assert_eq!(segment_bytes(&survivor).unwrap(), b"syncwr");
         assert_eq!(survivor.meta().unwrap(), "m");
     });
@@ -192,10 +178,7 @@ fn a_second_load_fails_until_the_lock_is_released() {
     block_on(owner.load()).unwrap();
     let shared = owner.clone();
     drop(owner);
-    assert_eq!(
-        error_kind(block_on(storage.clone().load())),
-        ErrorKind::Locked
-    );
+    assert_fails(block_on(storage.clone().load()), Locked);
     drop(shared);
     let owner = storage.clone();
     block_on(owner.load()).unwrap();
@@ -203,9 +186,6 @@ fn a_second_load_fails_until_the_lock_is_released() {
     let other = storage.clone();
     block_on(other.load()).unwrap();
     drop(owner);
-    assert_eq!(
-        error_kind(block_on(storage.clone().load())),
-        ErrorKind::Locked
-    );
-    block_on(storage.restart(CrashMode::ProcessKilled).load()).unwrap();
+    assert_fails(block_on(storage.clone().load()), Locked);
+    block_on(storage.restart(ProcessKilled).load()).unwrap();
 }

@@ -69,13 +69,13 @@ fn a_crash_wakes_all_waiters() {
     storage.set_plan(held_syncs());
     let sync = writer.settle(5, Synced);
     runtime.spawn(Work::Upkeep, async move {
-        assert_eq!(error_kind(sync.await), ErrorKind::Lost);
+        assert_fails(sync.await, Lost);
     });
     runtime.run_until_idle();
     storage.crash();
     runtime.run_until_idle();
     assert_eq!(runtime.tasks(), 0);
-    assert_eq!(storage.restart(CrashMode::PowerLoss).objects(), []);
+    assert_eq!(storage.restart(PowerLoss).objects(), []);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_failed_sync_fails_all_later_waiters() {
         let upto = writer.append(b"ab").unwrap();
         let sync = writer.settle(upto, Synced);
         runtime.spawn(Work::Upkeep, async move {
-            assert_eq!(error_kind(sync.await), ErrorKind::Failed);
+            assert_fails(sync.await, Failed);
         });
         runtime.run_until_idle();
     }
@@ -119,12 +119,8 @@ fn trace(seed: u64) -> (Vec<Op>, u64, Option<Vec<u8>>) {
     }
     runtime.advance(Duration::from_secs(1));
     assert_eq!(runtime.tasks(), 0);
-    let survivor = storage.restart(CrashMode::PowerLossTorn { seed });
-    (
-        storage.log(),
-        runtime.fingerprint(),
-        segment_bytes(&survivor),
-    )
+    let segment = segment_bytes(&storage.restart(PowerLossTorn { seed }));
+    (storage.log(), runtime.fingerprint(), segment)
 }
 
 #[test]
@@ -135,14 +131,11 @@ fn the_same_seed_gives_the_same_trace_and_another_seed_another() {
 
 #[test]
 fn every_operation_can_be_slow() {
-    let plan = Plan::new().always(
-        When::any(),
-        Fault::Delay {
-            polls: 2..=2,
-            seed: 0,
-        },
-    );
-    let storage = FaultyStorage::with_plan(plan);
+    let delay = Fault::Delay {
+        polls: 2..=2,
+        seed: 0,
+    };
+    let storage = FaultyStorage::with_plan(Plan::new().always(When::any(), delay));
     let mut polls = 0;
     let mut load = std::pin::pin!(storage.load());
     block_on(std::future::poll_fn(|context| {
