@@ -4,15 +4,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::support::store::{Kind, test_both_kinds};
-use crate::support::workload::{
-    Action, CaseLabel, Progress, State, contents, expected_states, generate_actions, is_long_run,
-    open, run_workload,
-};
 use trilith::storage::faulty::CrashMode;
 use trilith::{Error, ErrorKind, FaultyStorage, Object, Range, Sync};
 use trilith_store::random::Random;
 use trilith_store::sim::TestRuntime;
+
+use crate::support::store::{Kind, test_both_kinds};
+use crate::support::workload::{
+    Action, CaseLabel, Change, Progress, State, contents, expected_states, generate_actions,
+    is_long_run, key, open, run_workload,
+};
 
 /// The part of the storage in which a bit is flipped.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,58 +38,35 @@ impl Fixture {
 
     /// Builds the smallest store that has every kind of file.
     fn small(kind: Kind) -> Self {
-        let value = |n: u8, len: usize| -> Vec<u8> {
-            (0..len).map(|i| n.wrapping_mul(i as u8 | 1)).collect()
+        let put = |key_id, seed: u8, len: usize| {
+            let value = (0..len).map(|i| seed.wrapping_mul(i as u8 | 1));
+            Change::Put(key(key_id), value.collect())
         };
-        use crate::support::workload::{Change, key};
+        let deletes = vec![Change::DeleteRange(key(3), key(5)), Change::Delete(key(9))];
         let mut actions = vec![
-            Action::Write(vec![
-                Change::Put(key(1), value(1, 40)),
-                Change::Put(key(2), value(2, 600)),
-            ]),
-            Action::Write(vec![
-                Change::Put(key(3), value(3, 30)),
-                Change::Put(key(9), value(9, 20)),
-            ]),
+            Action::Write(vec![put(1, 1, 40), put(2, 2, 600)]),
+            Action::Write(vec![put(3, 3, 30), put(9, 9, 20)]),
             Action::Flush,
-            Action::Write(vec![
-                Change::Put(key(3), value(4, 25)),
-                Change::Put(key(6), value(6, 30)),
-            ]),
+            Action::Write(vec![put(3, 4, 25), put(6, 6, 30)]),
             Action::Flush,
             // The first two tables are compacted; this one stays in level 0.
-            Action::Write(vec![
-                Change::DeleteRange(key(3), key(5)),
-                Change::Delete(key(9)),
-            ]),
-            Action::Write(vec![Change::Put(key(7), value(7, 700))]),
+            Action::Write(deletes),
+            Action::Write(vec![put(7, 7, 700)]),
             Action::Flush,
         ];
-        actions.extend(
-            (0..6).map(|n| Action::Write(vec![Change::Put(key(10 + n), value(n as u8, 24))])),
-        );
+        actions.extend((0..6).map(|n| Action::Write(vec![put(10 + n, n as u8, 24)])));
         Self::from_actions(kind, actions)
     }
 
     fn from_actions(kind: Kind, actions: Vec<Action>) -> Self {
         let storage = FaultyStorage::new();
         let runtime = TestRuntime::new(5);
-        let progress = Progress::default();
-        runtime.block_on(async {
-            // Drop the store after its last action: closing it would leave no WAL tail.
-            let db = run_workload(
-                kind,
-                &storage,
-                &runtime,
-                Sync::Always,
-                &actions,
-                Duration::ZERO,
-                &progress,
-            )
-            .await
-            .unwrap();
-            drop(db);
-        });
+        let (sync, interval, progress) = (Sync::Always, Duration::ZERO, Progress::default());
+        let run = run_workload(
+            kind, &storage, &runtime, sync, &actions, interval, &progress,
+        );
+        // Drop the store after its last action: closing it would leave no WAL tail.
+        runtime.block_on(async { drop(run.await.unwrap()) });
         runtime.kill_all();
         Self {
             kind,
@@ -99,11 +77,8 @@ impl Fixture {
 
     fn targets(&self) -> Vec<(Target, u64)> {
         let meta = self.storage.meta().unwrap().len() as u64;
-        let objects = self
-            .storage
-            .objects()
-            .into_iter()
-            .map(|(object, len)| (Target::Object(object), len));
+        let objects = self.storage.objects().into_iter();
+        let objects = objects.map(|(object, len)| (Target::Object(object), len));
         [(Target::Meta, meta)].into_iter().chain(objects).collect()
     }
 
@@ -137,21 +112,15 @@ impl Fixture {
         if compact {
             errors.extend(db.compact().await.err());
         }
-        let truncations = db.stats().cuts.len();
-        let total_writes = self.states.len() - 1;
+        let is_truncated = !db.stats().cuts.is_empty();
         // WAL truncation drops the last writes, which no later record proves durable: at most one record per flip.
-        let candidates = if truncations > 0 {
-            total_writes.saturating_sub(flips)..=total_writes
-        } else {
-            total_writes..=total_writes
-        };
+        let max_lost = if is_truncated { flips } else { 0 };
+        let states = &self.states[self.states.len().saturating_sub(1 + max_lost)..];
         let is_valid = |key: &[u8], value: Option<&[u8]>| {
-            candidates
-                .clone()
-                .any(|writes| self.states[writes].get(key).map(Vec::as_slice) == value)
+            (states.iter()).any(|state| state.get(key).map(Vec::as_slice) == value)
         };
         for key_id in 0..70 {
-            let key = crate::support::workload::key(key_id);
+            let key = key(key_id);
             match db.get(&key).await {
                 Ok(value) => assert!(
                     is_valid(&key, value.as_deref()),
@@ -175,29 +144,21 @@ impl Fixture {
         }
         let found = contents(&db).await.unwrap();
         assert!(
-            candidates
-                .clone()
-                .any(|writes| self.states[writes] == found),
+            states.contains(&found),
             "the full scan matches no valid state"
         );
-        if truncations > 0 {
-            Outcome::Truncated
-        } else {
-            Outcome::Harmless
+        match is_truncated {
+            true => Outcome::Truncated,
+            false => Outcome::Harmless,
         }
     }
 
     /// Checks that all errors indicate corruption, and that at least one names a corrupted target.
     fn check_errors(&self, errors: &[Error], flips: &[(Target, u64, u8)]) {
+        // A flipped version number appears as a newer format.
+        let kinds = [ErrorKind::Corrupt, ErrorKind::Missing, ErrorKind::Newer];
         for error in errors {
-            // A flipped version number appears as a newer format.
-            assert!(
-                matches!(
-                    error.kind(),
-                    ErrorKind::Corrupt | ErrorKind::Missing | ErrorKind::Newer
-                ),
-                "{error} for {flips:?}"
-            );
+            assert!(kinds.contains(&error.kind()), "{error} for {flips:?}");
         }
         let names_target = errors.iter().any(|error| {
             flips.iter().any(|(target, ..)| match target {
@@ -231,16 +192,14 @@ fn every_bit_flip_is_reported_or_harmless(kind: Kind) {
             let (offset, bit) = (bit / 8, (bit % 8) as u8);
             let flips = [(target.clone(), offset, bit)];
             let _case = CaseLabel(format!("{flips:?} of {len}"));
-            let outcome =
-                fixture.read_with_flips(&flips, (offset + u64::from(bit)).is_multiple_of(5));
+            let compact = (offset + u64::from(bit)).is_multiple_of(5);
+            let outcome = fixture.read_with_flips(&flips, compact);
             let tally = tally.entry(format!("{name} ({len} bytes)")).or_default();
             match outcome {
                 Outcome::Harmless => tally[0] += 1,
                 Outcome::Truncated => {
-                    assert!(
-                        matches!(target, Target::Object(Object::Segment(_))),
-                        "{flips:?}"
-                    );
+                    let is_segment = matches!(target, Target::Object(Object::Segment(_)));
+                    assert!(is_segment, "{flips:?}");
                     tally[1] += 1;
                 }
                 Outcome::Reported(errors) => {
@@ -251,17 +210,14 @@ fn every_bit_flip_is_reported_or_harmless(kind: Kind) {
         }
     }
     println!("harmless, truncated, reported: {tally:#?}");
-    let harmless: u32 = tally.values().map(|tally| tally[0]).sum();
-    let reported: u32 = tally.values().map(|tally| tally[2]).sum();
+    let total = |outcome: usize| tally.values().map(|tally| tally[outcome]).sum::<u32>();
+    let [harmless, truncated, reported] = [0, 1, 2].map(total);
     assert!(harmless * 20 < reported, "{tally:?}");
     assert!(
         tally.len() >= 6,
         "expected the manifest, a segment, tables and value files: {tally:?}"
     );
-    assert!(
-        tally.values().map(|tally| tally[1]).sum::<u32>() > 0,
-        "{tally:?}"
-    );
+    assert!(truncated > 0, "{tally:?}");
 }
 
 fn random_flips_in_a_larger_store_are_reported_or_harmless(kind: Kind) {

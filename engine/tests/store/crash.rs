@@ -8,15 +8,17 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use trilith::storage::faulty::{CrashMode, CrashPoint, Fault, Moment, OpKind, Plan, When};
+use trilith::{FaultyStorage, Result, Runtime, Storage, Sync};
+use trilith_store::random::Random;
+use trilith_store::sim::TestRuntime;
+
+use crate::support::created_segments;
 use crate::support::store::{Kind, Store, test_both_kinds};
 use crate::support::workload::{
     Action, CaseLabel, Change, Progress, State, contents, expected_states, generate_actions,
     is_full_run, is_long_run, key, open, run_workload,
 };
-use trilith::storage::faulty::{CrashMode, CrashPoint, Fault, Moment, OpKind, Plan, When};
-use trilith::{FaultyStorage, Result, Storage, Sync};
-use trilith_store::random::Random;
-use trilith_store::sim::TestRuntime;
 
 /// A workload, and its expected state after each number of writes.
 struct Workload {
@@ -48,8 +50,11 @@ impl Workload {
     }
 
     fn plan(&self) -> Plan {
-        self.delay_seed
-            .map_or_else(Plan::new, |seed| Plan::slow(seed, 5))
+        (self.delay_seed).map_or_else(Plan::new, |seed| Plan::slow(seed, 5))
+    }
+
+    async fn open(&self, storage: &FaultyStorage, runtime: &TestRuntime) -> Result<Store> {
+        open(self.kind, storage, runtime, self.sync).await
     }
 
     /// Runs the workload until it completes or `storage` fails. Returns its progress, the end time and the result.
@@ -57,22 +62,11 @@ impl Workload {
         let runtime = TestRuntime::new(5);
         runtime.set_time_limit(Duration::from_secs(600));
         let progress = Progress::default();
-        let result = runtime.block_on(async {
-            run_workload(
-                self.kind,
-                storage,
-                &runtime,
-                self.sync,
-                &self.actions,
-                self.interval,
-                &progress,
-            )
-            .await?
-            .close()
-            .await
-        });
+        let (kind, sync, actions, interval) = (self.kind, self.sync, &self.actions, self.interval);
+        let run = run_workload(kind, storage, &runtime, sync, actions, interval, &progress);
+        let result = runtime.block_on(async { run.await?.close().await });
         runtime.kill_all();
-        (progress, trilith::Runtime::monotonic(&runtime), result)
+        (progress, runtime.monotonic(), result)
     }
 
     /// Returns the number of writes that must survive the crash.
@@ -90,9 +84,8 @@ impl Workload {
     /// Checks that `survivor` recovers to a prefix of `min_writes` to `max_writes` writes. Returns the prefix's length.
     fn check(&self, survivor: &FaultyStorage, min_writes: usize, max_writes: usize) -> usize {
         let mut recovered = self.recovered.borrow_mut();
-        let found = &*recovered
-            .entry(digest(survivor))
-            .or_insert_with(|| self.recover(survivor));
+        let entry = recovered.entry(digest(survivor));
+        let found = &*entry.or_insert_with(|| self.recover(survivor));
         let prefix = (min_writes..=max_writes).find(|&writes| self.states[writes] == *found);
         prefix.unwrap_or_else(|| {
             let actual_writes = self.states.iter().rposition(|state| state == found);
@@ -104,11 +97,9 @@ impl Workload {
     fn recover(&self, survivor: &FaultyStorage) -> State {
         let runtime = TestRuntime::new(9);
         let found = runtime.block_on(async {
-            let db = open(self.kind, survivor, &runtime, self.sync)
-                .await
-                .unwrap();
+            let db = self.open(survivor, &runtime).await.unwrap();
             let found = contents(&db).await.unwrap();
-            assert_intact(&db).await;
+            db.assert_intact().await;
             found
         });
         // Data that was served must be durable, even without further writes.
@@ -116,14 +107,9 @@ impl Workload {
         let restarted = survivor.restart(CrashMode::PowerLoss);
         let runtime = TestRuntime::new(9);
         runtime.block_on(async {
-            let db = open(self.kind, &restarted, &runtime, self.sync)
-                .await
-                .unwrap();
-            assert_eq!(
-                contents(&db).await.unwrap(),
-                found,
-                "data that was served has been lost"
-            );
+            let db = self.open(&restarted, &runtime).await.unwrap();
+            let after = contents(&db).await.unwrap();
+            assert_eq!(after, found, "data that was served has been lost");
             assert_writable(&db).await;
             db.close().await.unwrap();
         });
@@ -155,11 +141,6 @@ fn digest(storage: &FaultyStorage) -> u64 {
     hasher.finish()
 }
 
-async fn assert_intact(db: &Store) {
-    let verified = db.verify().await.unwrap();
-    assert!(verified.is_sound(), "{:?}", verified.problems);
-}
-
 /// Checks that puts, deletes, range deletes and a flush all work.
 async fn assert_writable(db: &Store) {
     let mut expected = contents(db).await.unwrap();
@@ -176,7 +157,7 @@ async fn assert_writable(db: &Store) {
     assert_eq!(contents(db).await.unwrap(), expected);
     db.flush().await.unwrap();
     assert_eq!(contents(db).await.unwrap(), expected);
-    assert_intact(db).await;
+    db.assert_intact().await;
 }
 
 /// Returns the crash modes to test at one crash point.
@@ -219,10 +200,8 @@ fn crash_at_operations(
     for index in indexes.start..indexes.end.min(dry_run.operations()) {
         let moment = moment_of(index);
         let point = CrashPoint { index, moment };
-        let plan = workload
-            .plan()
-            .once(When::index(index), Fault::Crash(moment));
-        let storage = FaultyStorage::with_plan(plan);
+        let (when, crash) = (When::index(index), Fault::Crash(moment));
+        let storage = FaultyStorage::with_plan(workload.plan().once(when, crash));
         let mut case = CaseLabel(format!("{point:?}, {:?}", ops[index as usize]));
         let (progress, now, result) = workload.run(&storage);
         if !storage.is_crashed() {
@@ -253,13 +232,8 @@ fn the_workload_covers_all_storage_activity(kind: Kind) {
         let stats = progress.stats.borrow();
         let flushes: u64 = stats.iter().map(|stats| stats.flushes).sum();
         let compactions: u64 = stats.iter().map(|stats| stats.compactions).sum();
-        let creates = storage
-            .log()
-            .into_iter()
-            .filter(|op| op.kind == OpKind::Create);
-        let segments = creates
-            .filter(|op| matches!(op.objects[0], trilith::Object::Segment(_)))
-            .count();
+        let segments = created_segments(&storage).len();
+        let commits = storage.count(OpKind::Commit);
         let count = |predicate: fn(&Change) -> bool| {
             let writes = workload.actions.iter().filter_map(|action| match action {
                 Action::Write(changes) => Some(changes),
@@ -270,37 +244,23 @@ fn the_workload_covers_all_storage_activity(kind: Kind) {
         let range_deletes = count(|change| matches!(change, Change::DeleteRange(..)));
         let large_values =
             count(|change| matches!(change, Change::Put(_, value) if value.len() >= 500));
+        let operations = storage.operations();
         let summary = format!(
-            "{:?}: {} operations, {flushes} flushes, {compactions} compactions, {segments} segments, {} commits, \
-             {range_deletes} range deletes, {large_values} large values",
-            workload.sync,
-            storage.operations(),
-            storage.count(OpKind::Commit),
+            "{sync:?}: {operations} operations, {flushes} flushes, {compactions} compactions, {segments} segments, \
+             {commits} commits, {range_deletes} range deletes, {large_values} large values"
         );
         println!("{summary}");
-        assert!(
-            flushes >= 3 && compactions >= 2 && segments >= 4,
-            "{summary}"
-        );
-        assert!(
-            storage.count(OpKind::Commit) >= 10 && range_deletes >= 3 && large_values >= 5,
-            "{summary}"
-        );
+        assert!(flushes >= 3 && compactions >= 2, "{summary}");
+        assert!(segments >= 4 && commits >= 10, "{summary}");
+        assert!(range_deletes >= 3 && large_values >= 5, "{summary}");
         assert_eq!(storage.count(OpKind::Checkpoint), 1, "{summary}");
-        assert!(
-            stats
-                .iter()
-                .all(|stats| stats.background_errors.is_empty() && stats.trouble.is_none())
-        );
-        assert!(
-            stats.iter().any(|stats| stats.values_bytes > 0),
-            "{summary}"
-        );
-        workload.check(
-            &storage.restart(CrashMode::PowerLoss),
-            workload.states.len() - 1,
-            workload.states.len() - 1,
-        );
+        for stats in stats.iter() {
+            assert!(stats.background_errors.is_empty() && stats.trouble.is_none());
+        }
+        let has_value_files = stats.iter().any(|stats| stats.values_bytes > 0);
+        assert!(has_value_files, "{summary}");
+        let writes = workload.states.len() - 1;
+        workload.check(&storage.restart(CrashMode::PowerLoss), writes, writes);
         workload.check_checkpoints(&progress);
     }
 }
@@ -329,15 +289,11 @@ fn sync_always_loses_no_writes_with_background_work(kind: Kind) {
     crash_in_schedules(kind, Sync::Always, 3);
 }
 
-/// Regression test for a bug found by the long run: if WAL rotation failed while the store was closing, `close` never
-/// returned.
+/// `close` used to hang if a WAL rotation failed while the store was closing.
 #[test]
 fn close_returns_when_wal_rotation_fails() {
-    crash_at_operations(
-        &Workload::new(Kind::Embedded, Sync::Always, Some(5)),
-        |_| Moment::Before,
-        515..530,
-    );
+    let workload = Workload::new(Kind::Embedded, Sync::Always, Some(5));
+    crash_at_operations(&workload, |_| Moment::Before, 515..530);
 }
 
 fn everysec_loses_nothing_on_kill_and_at_most_a_second_on_power_loss(kind: Kind) {
@@ -356,45 +312,31 @@ fn a_crash_during_recovery_loses_no_writes(kind: Kind) {
     let stride = if is_long_run() { 11 } else { 53 };
     let mut crashes_tested = 0;
     for (nth, index) in (0..dry_run.operations()).step_by(stride).enumerate() {
-        let point = CrashPoint {
-            index,
-            moment: Moment::ALL[nth % 3],
-        };
+        let moment = Moment::ALL[nth % 3];
+        let point = CrashPoint { index, moment };
         let storage = FaultyStorage::with_plan(point.plan());
         let (progress, now, _) = workload.run(&storage);
         let first_mode = CrashMode::all([index]).nth(nth % 4).unwrap();
         let min_writes = workload.min_surviving_writes(&progress, first_mode, now);
+        let max_writes = progress.submitted.get();
         let opened = storage.restart(first_mode);
-        let recovered = try_to_open(&opened, &workload);
-        recovered.unwrap();
-        for op_index in 0..opened.operations() {
-            let moments = if is_long_run() {
-                Moment::ALL.to_vec()
-            } else {
-                vec![Moment::ALL[(op_index % 3) as usize]]
+        try_to_open(&opened, &workload).unwrap();
+        for index in 0..opened.operations() {
+            let moments = match is_long_run() {
+                true => Moment::ALL.to_vec(),
+                false => vec![Moment::ALL[(index % 3) as usize]],
             };
             for moment in moments {
-                let second_point = CrashPoint {
-                    index: op_index,
-                    moment,
-                };
+                let second = CrashPoint { index, moment };
                 let restarted = storage.restart(first_mode);
-                restarted.set_plan(second_point.plan());
-                let mut case = CaseLabel(format!(
-                    "{point:?}, {first_mode:?}, then {second_point:?} ({:?})",
-                    opened.log()[op_index as usize]
-                ));
+                restarted.set_plan(second.plan());
+                let op = &opened.log()[index as usize];
+                let label = format!("{point:?}, {first_mode:?}, then {second:?} ({op:?})");
+                let mut case = CaseLabel(label.clone());
                 let _ = try_to_open(&restarted, &workload);
-                for mode in crash_modes(op_index) {
-                    case.0 = format!(
-                        "{point:?}, {first_mode:?}, then {second_point:?} ({:?}), {mode:?}",
-                        opened.log()[op_index as usize]
-                    );
-                    workload.check(
-                        &restarted.restart(mode),
-                        min_writes,
-                        progress.submitted.get(),
-                    );
+                for mode in crash_modes(index) {
+                    case.0 = format!("{label}, {mode:?}");
+                    workload.check(&restarted.restart(mode), min_writes, max_writes);
                     crashes_tested += 1;
                 }
             }
@@ -405,9 +347,7 @@ fn a_crash_during_recovery_loses_no_writes(kind: Kind) {
 
 fn try_to_open(storage: &FaultyStorage, workload: &Workload) -> Result<()> {
     let runtime = TestRuntime::new(3);
-    let opened = runtime
-        .block_on(open(workload.kind, storage, &runtime, workload.sync))
-        .map(drop);
+    let opened = runtime.block_on(workload.open(storage, &runtime)).map(drop);
     runtime.kill_all();
     opened
 }

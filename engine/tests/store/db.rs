@@ -3,32 +3,23 @@
 use std::time::Duration;
 
 use trilith::storage::faulty::{Op, OpKind};
-use trilith::{Batch, Db, FaultyStorage, MemoryStorage, Object, Options, Range, Result, Sync};
+use trilith::{Batch, Db, FaultyStorage, MemoryStorage, Object, Range, Result, Sync};
 use trilith_store::db::Step;
 use trilith_store::sim::TestRuntime;
 
+use crate::support::{created_segments, small_options};
+
 type Store = Db<MemoryStorage, TestRuntime>;
 
-fn small_options() -> Options {
-    Options {
-        sync: Sync::Always,
-        memory_bytes: 1 << 20,
-        memtable_bytes: Some(16 << 10),
-        segment_bytes: 64 << 10,
-        large_value_bytes: 1024,
-        ..Options::default()
-    }
-}
-
 async fn open(storage: &MemoryStorage, runtime: &TestRuntime) -> Result<Store> {
-    Db::open(storage.clone(), runtime.clone(), small_options()).await
+    let options = small_options(Sync::Always);
+    Db::open(storage.clone(), runtime.clone(), options).await
 }
 
 fn run<F: Future<Output = Result<()>>>(test: impl FnOnce(MemoryStorage, TestRuntime) -> F) {
     let runtime = TestRuntime::new(7);
-    runtime
-        .block_on(test(MemoryStorage::new(), runtime.clone()))
-        .unwrap();
+    let test = test(MemoryStorage::new(), runtime.clone());
+    runtime.block_on(test).unwrap();
 }
 
 async fn collect(db: &Store, range: Range) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
@@ -38,6 +29,11 @@ async fn collect(db: &Store, range: Range) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         found.push((key.to_vec(), value.to_vec()));
     }
     Ok(found)
+}
+
+async fn assert_intact(db: &Store) {
+    let verified = db.verify().await.unwrap();
+    assert!(verified.is_sound(), "{:?}", verified.problems);
 }
 
 fn key(i: u64) -> Vec<u8> {
@@ -67,8 +63,9 @@ fn get_returns_the_last_put_until_a_delete() {
 fn data_survives_flushes_compactions_and_reopening() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
+        let value = |i: u64| format!("value {i}").into_bytes();
         for i in 0..10_000 {
-            db.put(&key(i), format!("value {i}").as_bytes()).await?;
+            db.put(&key(i), &value(i)).await?;
         }
         let stats = db.stats();
         assert!(stats.flushes > 3 && stats.compactions > 0, "{stats:?}");
@@ -77,24 +74,13 @@ fn data_survives_flushes_compactions_and_reopening() {
         storage.unlock();
         let db = open(&storage, &runtime).await?;
         for i in 0..10_000 {
-            assert_eq!(
-                db.get(&key(i)).await?.unwrap(),
-                format!("value {i}").as_bytes(),
-                "{i}"
-            );
+            assert_eq!(db.get(&key(i)).await?.unwrap(), value(i), "{i}");
         }
         assert_eq!(collect(&db, Range::all()).await?.len(), 10_000);
-        assert_eq!(
-            db.verify().await?.problems.first().map(ToString::to_string),
-            None
-        );
+        assert_intact(&db).await;
         db.compact().await?;
         for i in 0..10_000 {
-            assert_eq!(
-                db.get(&key(i)).await?.unwrap(),
-                format!("value {i}").as_bytes(),
-                "{i}"
-            );
+            assert_eq!(db.get(&key(i)).await?.unwrap(), value(i), "{i}");
         }
         db.close().await
     });
@@ -214,14 +200,9 @@ fn large_values_round_trip_through_value_files() {
             assert_eq!(db.get(&key(i)).await?.unwrap(), value(i));
         }
         let all = collect(&db, Range::all()).await?;
-        assert_eq!(
-            all.iter().filter(|(_, value)| value.len() > 1000).count(),
-            50
-        );
-        assert_eq!(
-            db.verify().await?.problems.first().map(ToString::to_string),
-            None
-        );
+        let large = all.iter().filter(|(_, value)| value.len() > 1000);
+        assert_eq!(large.count(), 50);
+        assert_intact(&db).await;
         db.close().await
     });
 }
@@ -256,10 +237,8 @@ fn a_batch_applies_its_changes_in_order() {
             .delete_range(b"a", Some(b"b"))
             .put(b"c", b"3");
         db.write(batch).await?;
-        assert_eq!(
-            collect(&db, Range::all()).await?,
-            [(b"c".to_vec(), b"3".to_vec())]
-        );
+        let found = collect(&db, Range::all()).await?;
+        assert_eq!(found, [(b"c".to_vec(), b"3".to_vec())]);
         db.close().await
     });
 }
@@ -291,15 +270,7 @@ fn a_checkpoint_is_an_independent_store() {
         db.delete_range(b"", None).await?;
         let other = open(&copy, &runtime).await?;
         assert_eq!(collect(&other, Range::all()).await?.len(), 3000);
-        assert_eq!(
-            other
-                .verify()
-                .await?
-                .problems
-                .first()
-                .map(ToString::to_string),
-            None
-        );
+        assert_intact(&other).await;
         other.close().await?;
         db.close().await
     });
@@ -310,10 +281,8 @@ fn a_checkpoint_is_an_independent_store() {
 fn a_segment_is_mostly_synced_before_rotation() {
     let storage = FaultyStorage::new();
     let runtime = TestRuntime::new(7);
-    let options = Options {
-        sync: Sync::No,
-        ..small_options()
-    };
+    let options = small_options(Sync::No);
+    let max_bytes = options.segment_bytes / 10;
     runtime.block_on(async {
         let db = Db::open(storage.clone(), runtime.clone(), options).await;
         let db: Db<_, _> = db.unwrap();
@@ -328,19 +297,11 @@ fn a_segment_is_mostly_synced_before_rotation() {
             |op: &&Op| op.kind == OpKind::SettleSynced && op.objects == [Object::Segment(segment)];
         log.iter().rfind(is_sync).map(|op| op.bytes)
     };
-    let segments: Vec<u64> = (log.iter().filter(|op| op.kind == OpKind::Create))
-        .filter_map(|op| match op.objects[..] {
-            [Object::Segment(segment)] => Some(segment),
-            _ => None,
-        })
-        .collect();
+    let segments = created_segments(&storage);
     assert!(segments.len() > 3, "{segments:?}");
     for &segment in &segments[..segments.len() - 1] {
-        let final_sync_bytes = last_sync(segment).unwrap();
-        assert!(
-            final_sync_bytes < small_options().segment_bytes / 10,
-            "{final_sync_bytes}"
-        );
+        let bytes = last_sync(segment).unwrap();
+        assert!(bytes < max_bytes, "{bytes}");
     }
 }
 

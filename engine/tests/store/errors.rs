@@ -4,13 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::support::store::{Kind, Store, test_both_kinds};
-use crate::support::workload::{
-    Action, CaseLabel, Change, State, contents, generate_actions, is_full_run, is_long_run, open,
-};
-use trilith::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
+use trilith::storage::faulty::{CrashMode, Fault, Op, OpKind, Plan, When};
 use trilith::{Error, ErrorKind, FaultyStorage, Runtime, Sync};
 use trilith_store::sim::TestRuntime;
+
+use crate::support::store::{Kind, Store, test_both_kinds};
+use crate::support::workload::{
+    Action, CaseLabel, Change, State, contents, generate_actions, is_full_run, is_long_run,
+    label_action, open,
+};
 
 /// The values that each key may have. `None` means that the key is absent.
 #[derive(Clone, Default)]
@@ -18,9 +20,8 @@ struct PossibleValues(BTreeMap<Vec<u8>, BTreeSet<Option<Vec<u8>>>>);
 
 impl PossibleValues {
     fn values_of(&mut self, key: &[u8]) -> &mut BTreeSet<Option<Vec<u8>>> {
-        self.0
-            .entry(key.to_vec())
-            .or_insert_with(|| BTreeSet::from([None]))
+        let entry = self.0.entry(key.to_vec());
+        entry.or_insert_with(|| BTreeSet::from([None]))
     }
 
     /// Records a change. Unless `is_certain`, the key's earlier values remain possible.
@@ -35,11 +36,7 @@ impl PossibleValues {
             Change::Put(key, value) => set(self.values_of(key), Some(value.clone())),
             Change::Delete(key) => set(self.values_of(key), None),
             Change::DeleteRange(start, end) => {
-                for values in self
-                    .0
-                    .range_mut(start.clone()..end.clone())
-                    .map(|(_, values)| values)
-                {
+                for (_, values) in self.0.range_mut(start.clone()..end.clone()) {
                     set(values, None);
                 }
             }
@@ -51,9 +48,8 @@ impl PossibleValues {
             let value = found.get(key).cloned();
             let name = String::from_utf8_lossy(key);
             let abbreviate = |value: &Option<Vec<u8>>| {
-                value
-                    .as_ref()
-                    .map(|value| String::from_utf8_lossy(&value[..value.len().min(9)]).into_owned())
+                let value = value.as_ref()?;
+                Some(String::from_utf8_lossy(&value[..value.len().min(9)]).into_owned())
             };
             let allowed: Vec<_> = values.iter().map(abbreviate).collect();
             assert!(
@@ -74,7 +70,7 @@ struct Run {
     runtime: TestRuntime,
     sync: Sync,
     db: Option<Store>,
-    possible_values: PossibleValues,
+    possible: PossibleValues,
     rejected: u64,
     unknown: u64,
     failed: u64,
@@ -90,7 +86,7 @@ impl Run {
             runtime,
             sync,
             db: None,
-            possible_values: PossibleValues::default(),
+            possible: PossibleValues::default(),
             rejected: 0,
             unknown: 0,
             failed: 0,
@@ -119,40 +115,26 @@ impl Run {
 
     /// Counts an error, and checks that its kind is one that a storage failure may cause.
     fn record_error(&mut self, error: &Error) {
+        use ErrorKind::{Failed, Full, ReadOnly, Unknown};
         self.failed += 1;
-        let kinds = [
-            ErrorKind::Failed,
-            ErrorKind::Full,
-            ErrorKind::ReadOnly,
-            ErrorKind::Unknown,
-        ];
-        assert!(
-            kinds.contains(&error.kind()),
-            "unexpected error kind: {error}"
-        );
+        let is_expected = matches!(error.kind(), Failed | Full | ReadOnly | Unknown);
+        assert!(is_expected, "unexpected error kind: {error}");
     }
 
-    /// Performs one action, and keeps `possible_values` accurate whatever the outcome.
+    /// Performs one action, and keeps `possible` accurate whatever the outcome.
     async fn perform(&mut self, action: &Action) {
         let Some(db) = self.db.clone() else {
-            self.open().await;
-            return;
+            return self.open().await;
         };
         let result = match action {
-            Action::Write(changes) => {
-                self.write(&db, changes).await;
-                return;
-            }
+            Action::Write(changes) => return self.write(&db, changes).await,
             Action::Flush => db.flush().await,
             Action::Compact => db.compact().await,
             Action::Checkpoint => db.checkpoint(FaultyStorage::new()).await,
-            Action::Read => match contents(&db).await {
-                Ok(found) => {
-                    self.possible_values.check(&found, "during the fault");
-                    Ok(())
-                }
-                Err(error) => Err(error),
-            },
+            Action::Read => {
+                let found = contents(&db).await;
+                found.map(|found| self.possible.check(&found, "during the fault"))
+            }
             Action::CloseAndOpen | Action::DropAndOpen => {
                 let closed = match action {
                     Action::CloseAndOpen => db.close().await,
@@ -177,7 +159,7 @@ impl Run {
                     // The write was rejected, so only register its keys.
                     for change in changes {
                         if let Change::Put(key, _) = change {
-                            self.possible_values.values_of(key);
+                            self.possible.values_of(key);
                         }
                     }
                     return;
@@ -189,9 +171,9 @@ impl Run {
                 _ => panic!("unexpected write error: {error}"),
             },
         };
-        changes
-            .iter()
-            .for_each(|change| self.possible_values.record(change, is_certain));
+        for change in changes {
+            self.possible.record(change, is_certain);
+        }
     }
 
     /// Clears all faults, and checks that the store soon accepts writes and is intact. If `without_reopen`, it must recover
@@ -202,10 +184,8 @@ impl Run {
         if self.db.is_none() {
             self.open().await;
         }
-        let mut db = self
-            .db
-            .clone()
-            .expect("the store opens once the faults are cleared");
+        let db = self.db.clone();
+        let mut db = db.expect("the store opens once the faults are cleared");
         let probe = [Change::Put(b"probe".to_vec(), b"1".to_vec())];
         let mut rejection = None;
         for _ in 0..50 {
@@ -222,28 +202,30 @@ impl Run {
             db = self.db.clone().unwrap();
             db.write(&probe).await.unwrap();
         }
-        self.possible_values.record(&probe[0], true);
+        self.possible.record(&probe[0], true);
         let found = contents(&db).await.unwrap();
-        self.possible_values.check(&found, "after recovery");
+        self.possible.check(&found, "after recovery");
         // Allow background work to recover from its errors.
         self.runtime.sleep(Duration::from_secs(3)).await;
         db.flush().await.unwrap();
         db.compact().await.unwrap();
-        let verified = db.verify().await.unwrap();
-        assert!(verified.is_sound(), "{:?}", verified.problems);
+        db.assert_intact().await;
         let stats = db.stats();
         assert!(
             stats.background_errors.is_empty() && stats.trouble.is_none(),
             "{stats:?}"
         );
         assert_eq!(contents(&db).await.unwrap(), found, "after a compaction");
-        db.write(&[Change::Put(b"last".to_vec(), b"1".to_vec())])
-            .await
-            .unwrap();
+        let last = [Change::Put(b"last".to_vec(), b"1".to_vec())];
+        db.write(&last).await.unwrap();
     }
 
-    /// Checks that the current contents survive a crash in `mode`.
-    fn assert_survives(mut self, mode: CrashMode) {
+    /// Checks that the current contents survive the worst crash that the sync mode protects against.
+    fn assert_survives_crash(mut self) {
+        let mode = match self.sync {
+            Sync::Always => CrashMode::PowerLoss,
+            _ => CrashMode::ProcessKilled,
+        };
         let runtime = self.runtime.clone();
         let found = runtime.block_on(async { contents(self.db.as_ref().unwrap()).await.unwrap() });
         self.db = None;
@@ -253,8 +235,7 @@ impl Run {
             self.open().await;
             let db = self.db.clone().expect("the store opens after the crash");
             assert_eq!(contents(&db).await.unwrap(), found, "after {mode:?}");
-            let verified = db.verify().await.unwrap();
-            assert!(verified.is_sound(), "{:?}", verified.problems);
+            db.assert_intact().await;
             db.close().await.unwrap();
         });
         self.db = None;
@@ -262,21 +243,8 @@ impl Run {
     }
 }
 
-fn survivable_crash(sync: Sync) -> CrashMode {
-    if sync == Sync::Always {
-        CrashMode::PowerLoss
-    } else {
-        CrashMode::ProcessKilled
-    }
-}
-
 /// Runs the workload without failures, and returns its storage operations.
-fn dry_run(
-    kind: Kind,
-    actions: &[Action],
-    sync: Sync,
-    delay_seed: Option<u64>,
-) -> Vec<trilith::storage::faulty::Op> {
+fn dry_run(kind: Kind, actions: &[Action], sync: Sync, delay_seed: Option<u64>) -> Vec<Op> {
     let mut run = Run::new(kind, FaultyStorage::with_plan(base_plan(delay_seed)), sync);
     let runtime = run.runtime.clone();
     runtime.block_on(async {
@@ -287,7 +255,7 @@ fn dry_run(
     });
     assert_eq!((run.failed, run.rejected, run.unknown), (0, 0, 0));
     let ops = run.storage.log();
-    run.assert_survives(survivable_crash(sync));
+    run.assert_survives_crash();
     ops
 }
 
@@ -295,104 +263,59 @@ fn base_plan(delay_seed: Option<u64>) -> Plan {
     delay_seed.map_or_else(Plan::new, |seed| Plan::slow(seed, 4))
 }
 
-/// Runs the workload once for every `stride`-th storage operation, with the faults that `plan` injects at that operation or
-/// from it onwards.
+/// Runs the workload in each sync mode, with and without delays, once for every `stride`-th storage operation. `plan`
+/// injects faults at that operation or from it onwards.
 fn inject_faults(
     kind: Kind,
-    sync: Sync,
-    delay_seed: Option<u64>,
-    seed: u64,
     stride: usize,
     without_reopen: bool,
     plan: impl Fn(Plan, u64) -> Plan,
 ) {
-    let actions = generate_actions(seed, 5);
-    let (mut failures, mut unknown) = (0, 0);
-    for op in dry_run(kind, &actions, sync, delay_seed)
-        .iter()
-        .step_by(if is_long_run() { 1 } else { stride })
-    {
-        let _case = CaseLabel(format!(
-            "{op:?}, {sync:?}, slow {delay_seed:?}, seed {seed}"
-        ));
-        let mut run = Run::new(
-            kind,
-            FaultyStorage::with_plan(plan(base_plan(delay_seed), op.index)),
-            sync,
-        );
-        let runtime = run.runtime.clone();
-        runtime.block_on(async {
-            run.open().await;
-            for (index, action) in actions.iter().enumerate() {
-                let _case = CaseLabel(std::fmt::from_fn(move |f| {
-                    write!(f, "act {index}: {action:?}")
-                }));
-                run.perform(action).await;
-            }
-            run.assert_recovers(without_reopen).await;
-        });
-        failures += run.rejected + run.unknown + run.failed;
-        unknown += run.unknown;
-        run.assert_survives(survivable_crash(sync));
+    let stride = if is_long_run() { 1 } else { stride };
+    for (sync, delay_seed, seed) in [
+        (Sync::Always, None, 11),
+        (Sync::EverySecond, None, 12),
+        (Sync::Always, Some(3), 13),
+        (Sync::EverySecond, Some(4), 14),
+    ] {
+        let actions = generate_actions(seed, 5);
+        let ops = dry_run(kind, &actions, sync, delay_seed);
+        let mode = format!("{sync:?}, slow {delay_seed:?}");
+        let (mut failures, mut unknown) = (0, 0);
+        for op in ops.iter().step_by(stride) {
+            let _case = CaseLabel(format!("{op:?}, {mode}, seed {seed}"));
+            let storage = FaultyStorage::with_plan(plan(base_plan(delay_seed), op.index));
+            let mut run = Run::new(kind, storage, sync);
+            let runtime = run.runtime.clone();
+            runtime.block_on(async {
+                run.open().await;
+                for (index, action) in actions.iter().enumerate() {
+                    let _case = label_action(index, action);
+                    run.perform(action).await;
+                }
+                run.assert_recovers(without_reopen).await;
+            });
+            failures += run.rejected + run.unknown + run.failed;
+            unknown += run.unknown;
+            run.assert_survives_crash();
+        }
+        println!("{mode}: {failures} failures, {unknown} of them of unknown outcome");
+        assert!(failures > 0);
     }
-    println!(
-        "{sync:?}, slow {delay_seed:?}: {failures} failures, {unknown} of them of unknown outcome"
-    );
-    assert!(failures > 0);
 }
 
-fn inject_in_all_modes(
-    kind: Kind,
-    stride: usize,
-    without_reopen: bool,
-    plan: impl Fn(Plan, u64) -> Plan,
-) {
-    inject_faults(kind, Sync::Always, None, 11, stride, without_reopen, &plan);
-    inject_faults(
-        kind,
-        Sync::EverySecond,
-        None,
-        12,
-        stride,
-        without_reopen,
-        &plan,
-    );
-    inject_faults(
-        kind,
-        Sync::Always,
-        Some(3),
-        13,
-        stride,
-        without_reopen,
-        &plan,
-    );
-    inject_faults(
-        kind,
-        Sync::EverySecond,
-        Some(4),
-        14,
-        stride,
-        without_reopen,
-        &plan,
-    );
+fn recovers_from_a_single_fault(kind: Kind, fault: Fault) {
+    let stride = if is_full_run() { 1 } else { 3 };
+    let once = |plan: Plan, index| plan.once(When::index(index), fault.clone());
+    inject_faults(kind, stride, true, once);
 }
 
 fn recovers_from_a_single_io_error(kind: Kind) {
-    inject_in_all_modes(
-        kind,
-        if is_full_run() { 1 } else { 3 },
-        true,
-        |plan, index| plan.once(When::index(index), Fault::Fail),
-    );
+    recovers_from_a_single_fault(kind, Fault::Fail);
 }
 
 fn recovers_from_a_single_disk_full_error(kind: Kind) {
-    inject_in_all_modes(
-        kind,
-        if is_full_run() { 1 } else { 3 },
-        true,
-        |plan, index| plan.once(When::index(index), Fault::Full),
-    );
+    recovers_from_a_single_fault(kind, Fault::Full);
 }
 
 const ALLOCATING_OPS: [OpKind; 5] = [
@@ -403,21 +326,19 @@ const ALLOCATING_OPS: [OpKind; 5] = [
     OpKind::Checkpoint,
 ];
 
+fn allocations_from(index: u64) -> When {
+    When::any().matching(move |op| op.index >= index && ALLOCATING_OPS.contains(&op.kind))
+}
+
 fn recovers_from_a_temporarily_full_disk(kind: Kind) {
-    inject_in_all_modes(kind, 7, true, |plan, index| {
-        let when =
-            When::any().matching(move |op| op.index >= index && ALLOCATING_OPS.contains(&op.kind));
-        plan.always(when, Fault::Full)
-    });
+    let fill = |plan: Plan, index| plan.always(allocations_from(index), Fault::Full);
+    inject_faults(kind, 7, true, fill);
 }
 
 /// No write is guaranteed while syncs fail. A store that has abandoned its WAL must be reopened.
 fn a_temporary_disk_failure_needs_at_most_a_reopen(kind: Kind) {
-    inject_in_all_modes(kind, 11, false, |plan, index| {
-        let when =
-            When::any().matching(move |op| op.index >= index && ALLOCATING_OPS.contains(&op.kind));
-        plan.always(when, Fault::Fail)
-    });
+    let fail = |plan: Plan, index| plan.always(allocations_from(index), Fault::Fail);
+    inject_faults(kind, 11, false, fail);
 }
 
 /// The workload itself fills a disk of limited capacity, and the limit is then removed.
@@ -441,7 +362,7 @@ fn writes_resume_once_a_full_disk_has_free_space(kind: Kind) {
                 run.assert_recovers(true).await;
             });
             rejected += run.rejected;
-            run.assert_survives(survivable_crash(sync));
+            run.assert_survives_crash();
         }
         assert!(rejected > 100, "{rejected}");
     }

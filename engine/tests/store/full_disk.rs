@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use trilith::storage::faulty::{CrashMode, Fault, Op, OpKind, Plan, When};
+use trilith::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
 use trilith::{
-    Db, ErrorKind, FaultyStorage, MemoryStorage, Object, Options, Range, Result, Runtime, Sync,
+    Db, ErrorKind, FaultyStorage, MemoryStorage, Object, Options, Range, Result, Runtime, Storage,
+    Sync,
 };
 use trilith_store::db::Access;
 use trilith_store::random::Random;
 use trilith_store::sim::TestRuntime;
+
+use crate::support::table_creations;
 
 type Store = Db<FaultyStorage, TestRuntime>;
 
@@ -54,11 +57,7 @@ async fn fill(db: &Store, len: usize) -> u64 {
 async fn assert_contents(db: &Store, from: u64, to: u64, len: usize) {
     for key_id in from..to {
         let found = db.get(&key(key_id)).await.unwrap();
-        assert_eq!(
-            found.as_deref(),
-            Some(&*value(key_id, len)),
-            "{key_id} of {to}"
-        );
+        assert_eq!(found, Some(value(key_id, len).into()), "{key_id} of {to}");
     }
     let mut scan = db.scan(Range::all()).unwrap();
     let mut count = 0;
@@ -88,10 +87,8 @@ async fn assert_space_reclaimed(db: &Store, runtime: &TestRuntime, count: u64, l
         if accepted * 2 > count {
             return;
         }
-        assert!(
-            runtime.monotonic() < deadline,
-            "{count} writes, and then {accepted}"
-        );
+        let is_in_time = runtime.monotonic() < deadline;
+        assert!(is_in_time, "{count} writes, and then {accepted}");
         db.delete_range(&key(0), None).await.unwrap();
         runtime.sleep(Duration::from_millis(100)).await;
     }
@@ -105,17 +102,13 @@ fn a_full_store_supports_deletes_close_and_reopen() {
         runtime.block_on(async {
             let db = open(&storage, &runtime).await.unwrap();
             let count = fill(&db, len).await;
-            assert!(
-                count * len as u64 > CAPACITY / 8,
-                "only {count} of {len} bytes"
-            );
+            let bytes = count * len as u64;
+            assert!(bytes > CAPACITY / 8, "only {count} of {len} bytes");
             assert_contents(&db, 0, count, len).await;
             db.delete(&key(0)).await.unwrap();
-            assert!(
-                db.compare_and_set(&key(1), Some(&value(1, len)), None, 0)
-                    .await
-                    .unwrap()
-            );
+            let (second, expected) = (key(1), value(1, len));
+            let deleted = db.compare_and_set(&second, Some(&expected), None, 0);
+            assert!(deleted.await.unwrap());
             db.close().await.unwrap();
             drop(db);
             let db = open(&storage, &runtime).await.unwrap();
@@ -174,10 +167,8 @@ fn a_store_opens_read_only_on_a_full_disk() {
             let db = open(&storage, &runtime).await.unwrap();
             assert_contents(&db, 0, count, 5000).await;
             assert_eq!(db.access(), Access::ReadOnly);
-            assert_eq!(
-                db.put(b"key", b"1").await.unwrap_err().kind(),
-                ErrorKind::Full
-            );
+            let error = db.put(b"key", b"1").await.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Full);
             db.close().await.unwrap();
         }
         let db = open(&storage, &runtime).await.unwrap();
@@ -232,19 +223,8 @@ async fn assert_stored(db: &Store, count: u64, len: usize) {
     for key_id in 0..=count {
         let expected = (key_id < count).then(|| value(key_id, len));
         let found = db.get(&key(key_id)).await.unwrap();
-        assert!(
-            found.as_deref() == expected.as_deref(),
-            "{key_id} of {count}"
-        );
+        assert!(found == expected.map(Into::into), "{key_id} of {count}");
     }
-}
-
-fn fail_table_creation(plan: Plan) -> Plan {
-    let targets_table = |op: &Op| matches!(op.objects[..], [Object::Table(_)]);
-    plan.always(
-        When::kind(OpKind::Create).matching(targets_table),
-        Fault::Full,
-    )
 }
 
 #[test]
@@ -254,7 +234,7 @@ fn flushing_memtables_together_preserves_snapshots() {
     let len = 300 << 10;
     runtime.block_on(async {
         let db = open(&storage, &runtime).await.unwrap();
-        storage.set_plan(fail_table_creation(Plan::new()));
+        storage.set_plan(Plan::new().always(table_creations(), Fault::Full));
         db.put(b"large", &value(100, 5000)).await.unwrap();
         let snapshot = db.snapshot();
         db.put(b"large", &value(101, 5000)).await.unwrap();
@@ -263,21 +243,16 @@ fn flushing_memtables_together_preserves_snapshots() {
         runtime.sleep(Duration::from_secs(3)).await;
         let objects = storage.objects().len();
         runtime.sleep(Duration::from_secs(60)).await;
-        assert_eq!(
-            storage.objects().len(),
-            objects,
-            "retries must not leave objects behind"
-        );
+        let after = storage.objects().len();
+        assert_eq!(after, objects, "retries must not leave objects behind");
         // Enough space for one value, but not for the first memtable.
         let used: u64 = storage.objects().iter().map(|(_, len)| len).sum();
         storage.set_capacity(Some(used + 400_000));
         storage.set_plan(Plan::new());
         runtime.sleep(Duration::from_secs(3)).await;
         assert_eq!(db.unflushed_bytes(), 0);
-        assert_eq!(
-            snapshot.get(b"large").await.unwrap().unwrap(),
-            value(100, 5000)
-        );
+        let old = snapshot.get(b"large").await.unwrap();
+        assert_eq!(old.unwrap(), value(100, 5000));
         let survivor = storage.survivor(CrashMode::PowerLoss);
         for db in [db, open(&survivor, &runtime).await.unwrap()] {
             assert_stored(&db, 1, len).await;
@@ -299,14 +274,13 @@ fn deletes_succeed_without_a_flush_after_the_wal_runs_out_of_space() {
         let runtime = TestRuntime::new(seed);
         let storage = storage();
         runtime.block_on(async {
-            let db = Db::open(storage.clone(), runtime.clone(), options())
-                .await
-                .unwrap();
+            let opening = Db::open(storage.clone(), runtime.clone(), options());
+            let db = opening.await.unwrap();
             let write = When::kind(OpKind::SettleWritten)
                 .or_kind(OpKind::SettleSynced)
                 .matching(|op| matches!(op.objects[..], [Object::Segment(_)]));
             let plan = Plan::slow(seed, seed * 5).once(write.after(nth), Fault::Full);
-            storage.set_plan(fail_table_creation(plan));
+            storage.set_plan(plan.always(table_creations(), Fault::Full));
             let count = fill(&db, len).await;
             db.delete(b"absent").await.unwrap();
             db.sync().await.unwrap();
@@ -338,19 +312,13 @@ fn no_space_is_reserved_unless_the_storage_requests_it() {
     let runtime = TestRuntime::new(3);
     runtime.block_on(async {
         let storage = MemoryStorage::new();
-        let db = Db::open(storage.clone(), runtime.clone(), Options::default())
-            .await
-            .unwrap();
+        let opening = Db::open(storage.clone(), runtime.clone(), Options::default());
+        let db = opening.await.unwrap();
         db.put(b"key", b"value").await.unwrap();
         db.close().await.unwrap();
         drop(db);
-        let bytes: u64 = trilith::Storage::load(&storage)
-            .await
-            .unwrap()
-            .objects
-            .iter()
-            .map(|(_, len)| len)
-            .sum();
+        let objects = storage.load().await.unwrap().objects;
+        let bytes: u64 = objects.iter().map(|(_, len)| len).sum();
         assert!(bytes < 1000, "{bytes} bytes");
     });
 }
@@ -391,7 +359,7 @@ fn reserve_pieces_after_a_gap_are_also_freed() {
     runtime.block_on(async {
         let db = open(&storage, &runtime).await.unwrap();
         let stray = Object::Archive("reserve/40".into());
-        trilith::Storage::create(&storage, stray).await.unwrap();
+        storage.create(stray).await.unwrap();
         db.close().await.unwrap();
         drop(db);
         let db = open(&storage, &runtime).await.unwrap();

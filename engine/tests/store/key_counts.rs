@@ -8,17 +8,19 @@ use trilith::{FaultyStorage, Options, Sync};
 use trilith_redis::command::{Command, Reply};
 use trilith_store::sim::TestRuntime;
 
-use super::support::node::{Node, command};
+use crate::support::node::{Node, command};
+use crate::support::small_options;
 
 fn options() -> Options {
     Options {
-        sync: Sync::Always,
-        memory_bytes: 1 << 20,
-        memtable_bytes: Some(16 << 10),
-        segment_bytes: 64 << 10,
         large_value_bytes: 256,
-        ..Options::default()
+        ..small_options(Sync::Always)
     }
+}
+
+fn open(storage: &FaultyStorage, runtime: &TestRuntime, options: Options) -> Node {
+    let opening = Node::open(storage.clone(), runtime.clone(), options);
+    runtime.block_on(opening).unwrap()
 }
 
 fn parse_command(line: &str) -> Command {
@@ -77,10 +79,8 @@ async fn run_random_command(node: &Node, rng: &mut XorShift, model: &mut BTreeMa
         }
     };
     let replies = node.run(vec![parse_command(&line)]).await;
-    assert!(
-        !matches!(replies[..], [Reply::Error(_)]),
-        "{line}: {replies:?}"
-    );
+    let is_error = matches!(replies[..], [Reply::Error(_)]);
+    assert!(!is_error, "{line}: {replies:?}");
 }
 
 async fn check_counts(node: &Node, model: &BTreeMap<u64, bool>) {
@@ -109,12 +109,10 @@ fn the_number_of_keys_is_exact_after_any_number_of_crashes() {
         let mut model = BTreeMap::new();
         for _ in 0..8 {
             let process = runtime.process();
-            let opening = Node::open(storage.clone(), process.clone(), options());
-            let node = runtime.block_on(opening).unwrap();
+            let node = open(&storage, &process, options());
             runtime.block_on(async {
                 // Writes made before recovery has corrected the counts must be counted too.
-                let early_writes = rng.below(200);
-                for _ in 0..early_writes {
+                for _ in 0..rng.below(200) {
                     run_random_command(&node, &mut rng, &mut model).await;
                 }
                 if rng.below(3) > 0 {
@@ -135,8 +133,7 @@ fn the_number_of_keys_is_exact_after_any_number_of_crashes() {
             drop(node);
             storage = storage.restart(CrashMode::ProcessKilled);
         }
-        let opening = Node::open(storage.clone(), runtime.clone(), options());
-        let node = runtime.block_on(opening).unwrap();
+        let node = open(&storage, &runtime, options());
         runtime.block_on(check_counts(&node, &model));
         runtime.block_on(node.close()).unwrap();
     }
@@ -147,8 +144,7 @@ fn stale_expiry_index_entries_after_replay_are_removed_when_due() {
     let runtime = TestRuntime::new(1);
     let mut storage = FaultyStorage::new();
     let process = runtime.process();
-    let opening = Node::open(storage.clone(), process.clone(), options());
-    let node = runtime.block_on(opening).unwrap();
+    let node = open(&storage, &process, options());
     runtime.block_on(async {
         for i in 0..30 {
             let set = format!("SET key:{i} v EX 100");
@@ -156,22 +152,16 @@ fn stale_expiry_index_entries_after_replay_are_removed_when_due() {
         }
         node.store().db().flush().await.unwrap();
         for i in 0..10 {
-            let set_without_ttl = format!("SET key:{i} v");
-            let delete = format!("DEL key:{}", i + 10);
-            node.run(vec![
-                parse_command(&set_without_ttl),
-                parse_command(&delete),
-            ])
-            .await;
+            let set = parse_command(&format!("SET key:{i} v"));
+            let delete = parse_command(&format!("DEL key:{}", i + 10));
+            node.run(vec![set, delete]).await;
         }
     });
     process.kill();
     drop(node);
     storage = storage.restart(CrashMode::ProcessKilled);
-    let opening = Node::open(storage, runtime.clone(), options());
-    let node = runtime.block_on(opening).unwrap();
-    let dbsize = runtime.block_on(node.run(vec![parse_command("DBSIZE")]));
-    assert_eq!(dbsize, [Reply::Int(20)]);
+    let node = open(&storage, &runtime, options());
+    assert_eq!(run_lines(&runtime, &node, &["DBSIZE"]), [Reply::Int(20)]);
     assert_eq!(node.stats().store.keys_with_deadline, 10);
     runtime.advance(Duration::from_secs(110));
     assert_eq!(node.stats().store.keys, 10);
@@ -186,18 +176,15 @@ fn run_lines(runtime: &TestRuntime, node: &Node, lines: &[&str]) -> Vec<Reply> {
 #[test]
 fn keys_with_changed_deadlines_expire_on_time() {
     let runtime = TestRuntime::new(1);
-    let opening = Node::open(FaultyStorage::new(), runtime.clone(), options());
-    let node = runtime.block_on(opening).unwrap();
+    let node = open(&FaultyStorage::new(), &runtime, options());
     let run = |lines: &[&str]| run_lines(&runtime, &node, lines);
     let keys_after = |seconds| {
         runtime.advance(Duration::from_secs(seconds));
         node.stats().store.keys
     };
     for key in ["longer", "barely", "deleted", "persisted", "shorter"] {
-        run(&[
-            &format!("SET {key} v EX 20"),
-            &format!("PEXPIRE {key} 20001"),
-        ]);
+        let set = format!("SET {key} v EX 20");
+        run(&[&set, &format!("PEXPIRE {key} 20001")]);
     }
     run(&[
         "SET longer w EX 60",
@@ -219,8 +206,7 @@ fn jittering_deadlines_keep_the_expiry_index_small() {
     // Deadlines vary within one index window, across many windows, and across windows of different lengths.
     for (min_ttl_ms, jitter_ms) in [(60_000, 50), (20_000, 60_000), (3_000, 300_000)] {
         let (runtime, mut rng) = (TestRuntime::new(1), XorShift(jitter_ms));
-        let opening = Node::open(FaultyStorage::new(), runtime.clone(), options());
-        let node = runtime.block_on(opening).unwrap();
+        let node = open(&FaultyStorage::new(), &runtime, options());
         for _ in 0..300 {
             for key in (0..KEYS).cycle().take(3 * KEYS) {
                 let set = format!("SET {key} v PX {}", min_ttl_ms + rng.below(jitter_ms));
@@ -247,8 +233,7 @@ fn replay_repeats_the_removal_of_expired_keys() {
         segment_bytes: 1 << 20,
         ..options()
     };
-    let opening = Node::open(storage.clone(), process.clone(), large_options());
-    let node = runtime.block_on(opening).unwrap();
+    let node = open(&storage, &process, large_options());
     let set_all = |ttl_ms: u64| {
         for key in 0..100 {
             run_lines(&runtime, &node, &[&format!("SET key:{key} v PX {ttl_ms}")]);
@@ -268,7 +253,6 @@ fn replay_repeats_the_removal_of_expired_keys() {
     drop(node);
 
     let storage = storage.restart(CrashMode::ProcessKilled);
-    let opening = Node::open(storage, runtime.clone(), large_options());
-    let node = runtime.block_on(opening).unwrap();
+    let node = open(&storage, &runtime, large_options());
     assert_eq!(run_lines(&runtime, &node, &["DBSIZE"]), [Reply::Int(101)]);
 }

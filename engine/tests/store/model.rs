@@ -2,16 +2,17 @@
 
 use std::cell::RefCell;
 
-use crate::support::SimulatedWorld;
-use crate::support::model::{Coverage, Subject, Write, key, operations, run, run_on, value};
-use crate::support::ranged::{BOUNDARIES, PlainMachine, RangedStore, put};
-use crate::support::store::{Kind, test_both_kinds};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use trilith::storage::faulty::{CrashMode, Plan};
 use trilith::{Db, FaultyStorage, Options, Sync};
 use trilith_store::ranges::{Ranges, WriteOp};
 use trilith_store::sim::TestRuntime;
+
+use crate::support::SimulatedWorld;
+use crate::support::model::{Coverage, Subject, World, Write, key, operations, run, run_on, value};
+use crate::support::ranged::{BOUNDARIES, PlainMachine, RangedStore, put};
+use crate::support::store::{Kind, test_both_kinds};
 
 /// Runs `cases` test cases in worlds created by `world`, and returns their combined coverage.
 fn check(kind: Kind, cases: u32, sync: Sync, world: impl Fn(u64) -> SimulatedWorld) -> Coverage {
@@ -25,7 +26,7 @@ fn check(kind: Kind, cases: u32, sync: Sync, world: impl Fn(u64) -> SimulatedWor
     let mut runner = TestRunner::new(config);
     let result = runner.run(&(any::<u64>(), operations(150)), |(seed, operations)| {
         let world = world(seed);
-        let runtime = world.test_runtime();
+        let runtime = world.runtime();
         let case_coverage = match kind {
             Kind::Embedded => runtime.block_on(run(world, sync, &operations)),
             Kind::Ranged => runtime.block_on(run_on::<_, RangedStore>(world, sync, &operations)),
@@ -42,22 +43,19 @@ fn check(kind: Kind, cases: u32, sync: Sync, world: impl Fn(u64) -> SimulatedWor
 
 fn store_matches_the_model(kind: Kind) {
     let coverage = check(kind, 300, Sync::Always, SimulatedWorld::new);
-    assert!(
-        coverage.flushes > 1000 && coverage.compactions > 300 && coverage.moves > 0,
-        "{coverage:?}"
-    );
-    assert!(
-        coverage.evicted > 1000 && coverage.cold_reads > 1000 && coverage.large_values > 100,
-        "{coverage:?}"
-    );
-    assert!(
-        coverage.reopenings > 50 && coverage.checkpoints > 20 && coverage.snapshot_reads > 50,
-        "{coverage:?}"
-    );
-    assert!(
-        coverage.range_deletes > 100 && coverage.expired > 100 && coverage.dropped_writes > 5,
-        "{coverage:?}"
-    );
+    let exceeds = |count: u64, min| assert!(count > min, "{coverage:?}");
+    exceeds(coverage.flushes, 1000);
+    exceeds(coverage.compactions, 300);
+    exceeds(coverage.moves, 0);
+    exceeds(coverage.evicted, 1000);
+    exceeds(coverage.cold_reads, 1000);
+    exceeds(coverage.large_values, 100);
+    exceeds(coverage.reopenings, 50);
+    exceeds(coverage.checkpoints, 20);
+    exceeds(coverage.snapshot_reads, 50);
+    exceeds(coverage.range_deletes, 100);
+    exceeds(coverage.expired, 100);
+    exceeds(coverage.dropped_writes, 5);
 }
 
 fn store_matches_the_model_on_slow_storage(kind: Kind) {
@@ -121,10 +119,8 @@ fn actions(write: &Write, now_ms: u64) -> Vec<(Vec<u8>, WriteOp)> {
             (start, WriteOp::DeleteRange(end.into()))
         }
         Write::Batch(ref writes) => {
-            return writes
-                .iter()
-                .flat_map(|write| actions(write, now_ms))
-                .collect();
+            let actions = writes.iter().flat_map(|write| actions(write, now_ms));
+            return actions.collect();
         }
     };
     vec![(key(key_id), action)]

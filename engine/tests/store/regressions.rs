@@ -2,31 +2,21 @@
 
 use std::time::Duration;
 
-use trilith::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
+use futures_lite::future;
+use trilith::storage::faulty::{CrashMode, Fault, Op, OpKind, Plan, When};
 use trilith::{Batch, Db, ErrorKind, FaultyStorage, Object, Options, Result, Runtime, Sync, Work};
 use trilith_redis::command::Reply;
 use trilith_store::sim::TestRuntime;
 
-use super::support::node::{Node, command};
+use crate::support::node::{Node, command};
+use crate::support::{small_options, table_creations};
 
 type Store = Db<FaultyStorage, TestRuntime>;
 
-fn small_options(sync: Sync) -> Options {
-    Options {
-        sync,
-        memory_bytes: 1 << 20,
-        memtable_bytes: Some(16 << 10),
-        segment_bytes: 64 << 10,
-        large_value_bytes: 1024,
-        ..Options::default()
-    }
-}
-
 fn run<F: Future<Output = Result<()>>>(test: impl FnOnce(FaultyStorage, TestRuntime) -> F) {
     let runtime = TestRuntime::new(7);
-    runtime
-        .block_on(test(FaultyStorage::new(), runtime.clone()))
-        .unwrap();
+    let test = test(FaultyStorage::new(), runtime.clone());
+    runtime.block_on(test).unwrap();
 }
 
 async fn open(storage: &FaultyStorage, runtime: &TestRuntime, sync: Sync) -> Result<Store> {
@@ -37,17 +27,14 @@ fn key(i: u32) -> Vec<u8> {
     format!("key:{i:06}").into_bytes()
 }
 
+fn wal_syncs() -> When {
+    let is_segment = |object: &Object| matches!(object, Object::Segment(_));
+    When::kind(OpKind::SettleSynced).matching(move |op: &Op| op.objects.iter().any(is_segment))
+}
+
 /// Returns a plan that fails the next sync of a WAL segment, which leaves that segment unsyncable.
 fn fail_next_wal_sync() -> Plan {
-    let targets_segment = |op: &trilith::storage::faulty::Op| {
-        op.objects
-            .iter()
-            .any(|object| matches!(object, Object::Segment(_)))
-    };
-    Plan::new().once(
-        When::kind(OpKind::SettleSynced).matching(targets_segment),
-        Fault::Fail,
-    )
+    Plan::new().once(wal_syncs(), Fault::Fail)
 }
 
 async fn await_writable(db: &Store, runtime: &TestRuntime) -> Result<()> {
@@ -65,14 +52,10 @@ fn a_pipeline_larger_than_the_apply_queue_succeeds() {
     run(|storage, runtime| async move {
         let node = Node::open(storage, runtime, small_options(Sync::Always)).await?;
         let value = vec![7; 10_000];
-        let batch: Vec<_> = (0..100)
-            .map(|i| command(&[b"SET", &key(i), &value]))
-            .collect();
-        let replies = node.run(batch).await;
+        let sets = (0..100).map(|i| command(&[b"SET", &key(i), &value]));
+        let replies = node.run(sets.collect()).await;
         assert!(
-            replies
-                .iter()
-                .all(|reply| *reply == Reply::Simple("OK".into())),
+            replies.iter().all(|reply| *reply == Reply::OK),
             "{replies:?}"
         );
         node.close().await
@@ -87,10 +70,8 @@ fn a_batch_too_large_for_memory_is_rejected_before_logging() {
         for i in 0..20_000 {
             batch.put(&key(i), b"a value of some length, not a large one");
         }
-        assert_eq!(
-            db.write(batch).await.unwrap_err().kind(),
-            ErrorKind::Invalid
-        );
+        let error = db.write(batch).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Invalid);
         let mut tiny = Batch::new();
         for i in 0..20_000u32 {
             tiny.delete(&i.to_le_bytes());
@@ -138,24 +119,9 @@ fn a_slow_repair_does_not_overlap_with_another() {
             db.put(&key(i), b"before").await?;
         }
         // The periodic sync of the segment fails permanently, and the creation of the repair's table is blocked.
-        let targets_segment =
-            |op: &trilith::storage::faulty::Op| op.objects.contains(&Object::Segment(1));
-        let targets_table = |op: &trilith::storage::faulty::Op| {
-            op.objects
-                .iter()
-                .any(|object| matches!(object, Object::Table(_)))
-        };
-        storage.set_plan(
-            Plan::new()
-                .always(
-                    When::kind(OpKind::SettleSynced).matching(targets_segment),
-                    Fault::Fail,
-                )
-                .once(
-                    When::kind(OpKind::Create).matching(targets_table),
-                    Fault::Hold,
-                ),
-        );
+        let syncs = When::kind(OpKind::SettleSynced).of(Object::Segment(1));
+        let plan = Plan::new().always(syncs, Fault::Fail);
+        storage.set_plan(plan.once(table_creations(), Fault::Hold));
         runtime.sleep(Duration::from_secs(5)).await;
         assert!(db.stats().trouble.is_some());
         storage.release_all();
@@ -182,11 +148,6 @@ fn a_crash_during_repair_loses_no_acknowledged_writes() {
     for table in 1..=2 {
         run(|storage, runtime| async move {
             let db = open(&storage, &runtime, Sync::Always).await?;
-            let targets_table = |op: &trilith::storage::faulty::Op| {
-                op.objects
-                    .iter()
-                    .any(|object| matches!(object, Object::Table(_)))
-            };
             // One memtable is full and one is not when the sync fails.
             let mut acknowledged = 0;
             while db.stats().frozen_memtables < 1 || acknowledged % 100 != 50 {
@@ -196,23 +157,15 @@ fn a_crash_during_repair_loses_no_acknowledged_writes() {
             }
             // The memtables are flushed one at a time, and the power fails after the first or the second.
             let commits = storage.count(OpKind::Commit);
-            storage.set_plan(
-                fail_next_wal_sync().always(
-                    When::kind(OpKind::Create)
-                        .matching(targets_table)
-                        .after(table),
-                    Fault::Hold,
-                ),
-            );
+            let later_tables = table_creations().after(table);
+            storage.set_plan(fail_next_wal_sync().always(later_tables, Fault::Hold));
             // The put waits for the repair. The power fails before the repair ends, or soon after.
             let put = async { Some(db.put(b"x", b"y").await) };
             let power_failure = async {
                 runtime.sleep(Duration::from_secs(3)).await;
                 None
             };
-            let outcome = futures_lite::future::or(put, power_failure)
-                .await
-                .transpose()?;
+            let outcome = future::or(put, power_failure).await.transpose()?;
             assert!(outcome.is_none() || table == 2);
             assert!(storage.count(OpKind::Commit) > commits);
             let storage = storage.restart(CrashMode::PowerLoss);
@@ -231,26 +184,13 @@ fn a_crash_during_repair_loses_no_acknowledged_writes() {
 fn a_write_that_fails_during_close_is_not_acknowledged() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime, Sync::Always).await?;
-        let targets_segment = |op: &trilith::storage::faulty::Op| {
-            op.objects
-                .iter()
-                .any(|object| matches!(object, Object::Segment(_)))
+        let delay = Fault::Delay {
+            polls: 5..=5,
+            seed: 1,
         };
-        storage.set_plan(
-            Plan::new()
-                .always(
-                    When::kind(OpKind::SettleSynced).matching(targets_segment),
-                    Fault::Fail,
-                )
-                .always(
-                    When::kind(OpKind::SettleSynced).matching(targets_segment),
-                    Fault::Delay {
-                        polls: 5..=5,
-                        seed: 1,
-                    },
-                ),
-        );
-        let (put, closed) = futures_lite::future::zip(db.put(b"k", b"v"), db.close()).await;
+        let plan = Plan::new().always(wal_syncs(), Fault::Fail);
+        storage.set_plan(plan.always(wal_syncs(), delay));
+        let (put, closed) = future::zip(db.put(b"k", b"v"), db.close()).await;
         assert!(put.is_err(), "acknowledged, and never synced");
         assert!(closed.is_err());
         Ok(())
@@ -267,11 +207,7 @@ fn a_checkpoint_opens_after_a_cancelled_write_is_synced() {
             // The write is appended, and then its future is dropped.
             storage.set_plan(Plan::new().always(When::kind(OpKind::SettleWritten), Fault::Hold));
             let mut put = std::pin::pin!(db.put(b"b", b"2"));
-            assert!(
-                futures_lite::future::poll_once(put.as_mut())
-                    .await
-                    .is_none()
-            );
+            assert!(future::poll_once(put.as_mut()).await.is_none());
         }
         storage.set_plan(Plan::new());
         storage.release_all();
@@ -294,9 +230,8 @@ fn scan_with_count_1_advances_past_the_empty_key() {
         node.run(vec![command(&[b"SET", b"", b"v"])]).await;
         let mut cursor = "0".to_owned();
         for _ in 0..10 {
-            let replies = node
-                .run(vec![command(&[b"SCAN", cursor.as_bytes(), b"COUNT", b"1"])])
-                .await;
+            let scan = command(&[b"SCAN", cursor.as_bytes(), b"COUNT", b"1"]);
+            let replies = node.run(vec![scan]).await;
             let Some(Reply::Array(parts)) = replies.into_iter().next() else {
                 panic!("not an array")
             };
@@ -325,10 +260,7 @@ fn a_command_with_many_keys_runs_in_linear_time() {
         for key in &keys {
             args.extend([&key[..], b"v"]);
         }
-        assert_eq!(
-            node.run(vec![command(&args)]).await,
-            [Reply::Simple("OK".into())]
-        );
+        assert_eq!(node.run(vec![command(&args)]).await, [Reply::OK]);
         assert_eq!(node.stats().store.keys, 20_000);
         node.close().await
     });
@@ -351,10 +283,8 @@ fn scans_that_pin_all_memory_fail_writes_but_not_the_store() {
                 scans.push(scan);
             }
         }
-        assert_eq!(
-            rejection.expect("the scans exhaust memory").kind(),
-            ErrorKind::Full
-        );
+        let error = rejection.expect("the scans exhaust memory");
+        assert_eq!(error.kind(), ErrorKind::Full);
         drop(scans);
         for i in 0..1000 {
             db.put(&key(i), b"again").await?;
@@ -391,25 +321,19 @@ fn short_lived_scans_stall_writes_instead_of_failing_them() {
 #[test]
 fn keys_that_expire_through_the_log_do_not_trigger_compaction() {
     run(|storage, runtime| async move {
-        let node = Node::open(
-            storage.clone(),
-            runtime.clone(),
-            small_options(Sync::Always),
-        )
-        .await?;
-        let sets: Vec<_> = (0..10)
-            .map(|i| command(&[b"SET", &key(i), b"v", b"PX", b"60000"]))
-            .collect();
-        node.run(sets).await;
-        node.store().db().compact().await?;
-        node.store().db().quiesce().await?;
-        // Disable active expiry for now.
+        let options = small_options(Sync::Always);
+        let node = Node::open(storage.clone(), runtime.clone(), options).await?;
+        let sets = (0..10).map(|i| command(&[b"SET", &key(i), b"v", b"PX", b"60000"]));
+        node.run(sets.collect()).await;
+        let db = node.store().db();
+        db.compact().await?;
+        db.quiesce().await?;
         node.set_active_expiry(false);
         runtime.sleep(Duration::from_secs(120)).await;
-        let compactions = node.store().db().stats().compactions;
-        node.store().db().compact().await?;
-        node.store().db().quiesce().await?;
-        assert_eq!(node.store().db().stats().compactions, compactions);
+        let compactions = db.stats().compactions;
+        db.compact().await?;
+        db.quiesce().await?;
+        assert_eq!(db.stats().compactions, compactions);
         node.set_active_expiry(true);
         runtime.sleep(Duration::from_secs(5)).await;
         assert_eq!(node.stats().store.keys, 0);

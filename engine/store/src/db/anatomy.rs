@@ -1,6 +1,7 @@
 //! The structure of a store at one moment, for visualisation. For metrics, see [`Stats`](super::Stats).
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -8,6 +9,7 @@ use serde::Serialize;
 use super::Db;
 use super::layer::Layer;
 use crate::lsm::levels::LEVELS;
+use crate::lsm::memtable::Memtable;
 use crate::{Runtime, Storage};
 
 /// The memtables, SSTables and WAL segments of a store, returned by [`Db::anatomy`].
@@ -63,23 +65,15 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// Lists the store's current memtables, SSTables and WAL segments, for debugging and visualization.
     pub fn anatomy(&self) -> Anatomy {
         let view = self.core().tree.view();
-        let mut memtables = view.memtables().map(|memtable| MemtableAnatomy {
+        let describe = |memtable: &Arc<Memtable>| MemtableAnatomy {
             id: memtable.id,
             bytes: memtable.bytes(),
             entries: memtable.entries(),
-        });
-        let empty = MemtableAnatomy {
-            id: 0,
-            bytes: 0,
-            entries: 0,
         };
         let tables = |level| {
             let tables = view.levels.tables(level).iter().map(|meta| {
-                let properties = view
-                    .tables
-                    .get(meta.id)
-                    .ok()
-                    .map(|table| table.properties());
+                let table = view.tables.get(meta.id).ok();
+                let properties = table.map(|table| table.properties());
                 TableAnatomy {
                     id: meta.id,
                     bytes: meta.bytes,
@@ -101,8 +95,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             tables.collect()
         };
         Anatomy {
-            active: memtables.next().unwrap_or(empty),
-            frozen: memtables.collect(),
+            active: describe(&view.active),
+            frozen: view.frozen.iter().map(describe).collect(),
             levels: (0..LEVELS).map(tables).collect(),
             segments: (self.core().wal.lock().segments().iter())
                 .map(|segment| segment.id)

@@ -62,7 +62,6 @@ pub(super) struct ApplyLock<T, W> {
 /// The applier, and an empty buffer for the entries that it takes from the queue.
 pub(super) type IdleApplier<T, W> = (Applier<T>, VecDeque<Pending<W>>);
 
-/// Decrements the number of waiting tasks when dropped.
 struct WaiterGuard<'a, S: Storage, R: Runtime>(&'a AtomicUsize, &'a Context<S, R>);
 
 impl<S: Storage, R: Runtime> Drop for WaiterGuard<'_, S, R> {
@@ -140,9 +139,8 @@ impl<T: Default, W> ApplyLock<T, W> {
             Poll::Pending
         })
         .await;
-        let acquisitions = self.acquisitions.load(SeqCst);
-        let may_continue =
-            || self.waiting.load(SeqCst) == 0 || self.acquisitions.load(SeqCst) != acquisitions;
-        context.wait_until(|| may_continue().then_some(())).await;
+        let before = self.acquisitions.load(SeqCst);
+        let is_next = || self.waiting.load(SeqCst) == 0 || self.acquisitions.load(SeqCst) != before;
+        context.wait_until(|| is_next().then_some(())).await;
     }
 }

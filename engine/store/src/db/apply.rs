@@ -37,10 +37,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Drop for ApplyGuard<'_, S, R, L> {
 }
 
 impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> ApplyGuard<'a, S, R, L> {
-    fn new(
-        core: &'a Core<S, R, L>,
-        (applier, in_progress): IdleApplier<L::Scratch, L::Waiter>,
-    ) -> Self {
+    fn new(core: &'a Core<S, R, L>, idle: IdleApplier<L::Scratch, L::Waiter>) -> Self {
+        let (applier, in_progress) = idle;
         Self {
             core,
             applier: Some(applier),
@@ -66,10 +64,9 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> ApplyGuard<'a, S, R, L> {
         let (core, applier) = (self.core, self.applier());
         debug_assert!(!applier.is_in_batch, "a batch is flushed as a whole");
         applier.reset_replay_cost();
-        let position = L::before_freeze(core, applier.writer.active().id, applier.position);
-        applier
-            .writer
-            .freeze(&core.tree, applier.index, applier.time_ms, position);
+        let writer = &mut applier.writer;
+        let position = L::before_freeze(core, writer.active().id, applier.position);
+        writer.freeze(&core.tree, applier.index, applier.time_ms, position);
     }
 
     pub(crate) fn freeze_unless_empty(&mut self) {
@@ -130,10 +127,8 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> ApplyGuard<'a, S, R, L> {
         let (index, time_ms, position) = (last.entry.index, last.entry.time_ms, last.position);
         // Applying can pause between entries that a repair has logged again, and those share a position.
         let is_shared = (self.in_progress.get(count)).is_some_and(|next| next.position == position);
-        let bytes = self
-            .in_progress
-            .drain(..count)
-            .map(|pending| pending.payload_len());
+        let applied = self.in_progress.drain(..count);
+        let bytes = applied.map(|pending| pending.payload_len());
         self.core.wal.release(bytes.sum());
         let (core, applier) = (self.core, self.applier());
         if applier.is_in_batch {

@@ -94,8 +94,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         Ok(self.wal.drop_segments_before(log_start, retention))
     }
 
-    /// Freezes the active memtable, and waits until all memtables are flushed. Returns the error that prevents that, if
-    /// any.
+    /// Freezes the active memtable, and waits until all memtables are flushed or an error prevents that.
     pub(super) async fn flush_all(&self) -> Result<()> {
         self.begin_apply().await?.freeze_unless_empty();
         self.tree.await_flush_before(u64::MAX).await
@@ -106,11 +105,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     pub(super) async fn drop_flushed_segments(&self) -> Result<()> {
         let first = {
             let _guard = self.begin_apply().await?;
-            let is_flushed = self
-                .tree
-                .view()
-                .memtables()
-                .all(|table| table.entries() == 0);
+            let is_flushed = (self.tree.view().memtables()).all(|table| table.entries() == 0);
             let wal = self.wal.lock();
             if !is_flushed || !wal.is_idle() || wal.segments().len() < 2 {
                 return Ok(());
@@ -138,11 +133,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 
     pub(super) async fn compact_forever(self: Arc<Self>) {
         let counters = &self.context.counters;
-        while let Some(choice) = self
-            .tree
-            .next_compaction(|| self.layer.oldest_ingest())
-            .await
-        {
+        let oldest_ingest = || self.layer.oldest_ingest();
+        while let Some(choice) = self.tree.next_compaction(oldest_ingest).await {
             let compacted = self.compact(&choice).await;
             self.tree.on_tables_changed();
             match compacted {
@@ -201,10 +193,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 
     async fn rotate(&self, epoch: u64) -> Result<()> {
         let position = self.wal.lock().end().position;
-        match self
-            .try_await_durable(Ticket { epoch, position }, Durability::Synced)
-            .await?
-        {
+        let ticket = Ticket { epoch, position };
+        match self.try_await_durable(ticket, Durability::Synced).await? {
             true => self.wal.rotate(epoch, self.truncates_full_log()).await,
             false => Ok(()),
         }

@@ -121,7 +121,6 @@ impl Batch {
         self.ops.len()
     }
 
-    /// Returns whether the batch may grow the store or can only free space.
     pub(crate) fn effect(&self) -> SpaceEffect {
         match self.has_puts {
             true => SpaceEffect::Grows,
@@ -176,7 +175,6 @@ pub(crate) fn put_payload(key: &[u8], value: &[u8], deadline_ms: u64) -> Result<
     Ok(payload.into())
 }
 
-/// A decoded operation of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Op<'a> {
     Put {
@@ -274,34 +272,23 @@ mod tests {
             value,
             deadline_ms,
         };
-        assert_eq!(ops[0], put(b"a", b"1", 0));
-        assert_eq!(ops[1], put(b"b", b"", 77));
-        assert_eq!(ops[2], Op::Delete { key: b"" });
-        assert_eq!(
-            ops[3],
-            Op::DeleteRange {
-                start: b"c",
-                end: Some(b"d")
-            }
-        );
-        assert_eq!(
-            ops[4],
-            Op::DeleteRange {
-                start: b"x",
-                end: None
-            }
-        );
-        assert_eq!(ops.len(), 5);
+        let delete_range = |start, end| Op::DeleteRange { start, end };
+        let expected = [
+            put(b"a", b"1", 0),
+            put(b"b", b"", 77),
+            Op::Delete { key: b"" },
+            delete_range(b"c", Some(b"d")),
+            delete_range(b"x", None),
+        ];
+        assert_eq!(ops, expected);
     }
 
     #[test]
     fn put_payload_equals_a_batch_of_one() {
         let mut batch = Batch::new();
         batch.put_until(b"k", b"v", 9);
-        assert_eq!(
-            batch.into_payload().unwrap(),
-            put_payload(b"k", b"v", 9).unwrap()
-        );
+        let payload = put_payload(b"k", b"v", 9).unwrap();
+        assert_eq!(batch.into_payload().unwrap(), payload);
     }
 
     #[test]

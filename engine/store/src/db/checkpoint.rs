@@ -20,20 +20,16 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         let (mut manifest, segments, durable) = {
             let manifest = tree.edit_manifest().await;
             let wal = core.wal.lock();
-            (
-                manifest.clone(),
-                wal.segments_upto(wal.durable().position),
-                wal.durable(),
-            )
+            let durable = wal.durable();
+            let segments = wal.segments_upto(durable.position);
+            (manifest.clone(), segments, durable)
         };
         core.try_await_durable(durable, Durability::Written).await?;
         let mut objects = Vec::new();
         for (segment, end) in &segments {
             if segment.start < durable.position || segments.len() == 1 {
-                objects.push((
-                    Object::Segment(segment.id),
-                    end.saturating_sub(segment.start),
-                ));
+                let bytes = end.saturating_sub(segment.start);
+                objects.push((Object::Segment(segment.id), bytes));
             }
         }
         let tables = manifest.levels.all();
@@ -49,11 +45,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         // The checkpoint's WAL ends at the current durable position, and not with a clean shutdown.
         manifest.clean = false;
         manifest.staged.clear();
-        let copied = core
-            .context
-            .storage
-            .checkpoint(to, objects, manifest.encode())
-            .await;
+        let storage = &core.context.storage;
+        let copied = storage.checkpoint(to, objects, manifest.encode()).await;
         drop(files);
         tree.remove(Vec::new()).await?;
         copied

@@ -29,11 +29,8 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     /// Always fails; use [`Db::checkpoint`] instead.
     pub async fn save(&self) -> Result<Result<()>, JobConflict> {
         let detail = "not supported by an embedded store; create a checkpoint instead";
-        Ok(Err(Error::new(
-            ErrorKind::Invalid,
-            "writing an RDB snapshot",
-            detail,
-        )))
+        let error = Error::new(ErrorKind::Invalid, "writing an RDB snapshot", detail);
+        Ok(Err(error))
     }
 
     /// No-op: an embedded store has no archive.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::applier::Applier;
 use super::batch::{Op, Ops};
 use super::conditional::ConditionalWrite;
-use super::context::{OnFull, Policy};
+use super::context::{FLUSH, OnFull, Policy};
 use super::core::Core;
 use super::layer::{Layer, ReplayEnd};
 use super::tree::{FrozenMemtable, MemtableWriter, Meta, Tree};
@@ -17,7 +17,7 @@ use crate::log::{LogKind, ReplayedRecord, SegmentWriter};
 use crate::lsm::manifest::{Manifest, RangeRecord};
 use crate::record::ValueType;
 use crate::storage::Durability;
-use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage};
+use crate::{Contents, Error, ErrorKind, MaybeSend, Object, Result, Runtime, Storage};
 
 /// The kind of store that [`Db::open`](super::Db::open) opens.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,11 +52,8 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
     };
 
     fn begin_replay(&self, manifest: &mut Manifest, _: &Contents) -> Result<(u64, u64)> {
-        if manifest
-            .ranges
-            .iter()
-            .any(|range| !range.configuration.is_empty())
-        {
+        let is_replica = |range: &RangeRecord| !range.configuration.is_empty();
+        if manifest.ranges.iter().any(is_replica) {
             let detail = "this store belongs to a server node; open it with trilith serve, or trilith/redis in JavaScript";
             return Err(Error::new(ErrorKind::Newer, "opening the store", detail));
         }
@@ -72,20 +69,15 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         committed: &mut VecDeque<Pending<ConditionResult>>,
     ) -> Result<()> {
         let fail = |kind, detail: String| Err(Error::new(kind, "replaying the WAL", detail));
-        let ReplayedRecord {
-            kind, range, index, ..
-        } = record;
+        let (kind, range, index) = (record.kind, record.range, record.index);
         if kind != LogKind::Entry || range != 0 {
-            return fail(
-                ErrorKind::Newer,
-                format!("{kind:?} record for range {range}: this store belongs to a server node"),
-            );
+            let detail =
+                format!("{kind:?} record for range {range}: this store belongs to a server node");
+            return fail(ErrorKind::Newer, detail);
         }
         if index > last.0 + 1 {
-            return fail(
-                ErrorKind::Corrupt,
-                format!("entry {index} follows entry {}", last.0),
-            );
+            let detail = format!("entry {index} follows entry {}", last.0);
+            return fail(ErrorKind::Corrupt, detail);
         }
         // Older entries are already in SSTables.
         if index > last.0 {
@@ -124,7 +116,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         if !core.wal.is_replaying() || !core.tree.lacks_memory() {
             return Some(Ok(()));
         }
-        match core.context.counters.flush_error()? {
+        match core.context.counters.error_of(FLUSH)? {
             // The same data fitted in memory before the restart.
             error if error.kind() == ErrorKind::Full => Some(Ok(())),
             error => Some(Err(error)),
@@ -185,7 +177,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
 
     fn drop_flushed_segments(
         core: &Core<S, R, Self>,
-    ) -> impl Future<Output = Result<()>> + crate::MaybeSend {
+    ) -> impl Future<Output = Result<()>> + MaybeSend {
         core.drop_flushed_segments()
     }
 
@@ -224,10 +216,7 @@ fn apply_op<S: Storage, R>(
             value,
             deadline_ms,
         } => {
-            let meta = Meta {
-                value_type: ValueType::BYTES,
-                deadline_ms,
-            };
+            let meta = Meta::new(ValueType::BYTES, deadline_ms);
             writer.put(tree, key, value, meta, || payload.slice_ref(value));
         }
         Op::Delete { key } => writer.delete(tree, key),
@@ -241,19 +230,12 @@ async fn check_condition<'e, S: Storage, R: Runtime>(
     entry: &'e Entry,
     seq: u64,
 ) -> Result<Option<Op<'e>>> {
-    let Some(ConditionalWrite {
-        key,
-        expected,
-        value,
-        deadline_ms,
-    }) = ConditionalWrite::decode(entry.payload())
-    else {
-        let detail = format!(
-            "entry {} is not a batch: this store belongs to a server node",
-            entry.index
-        );
+    let Some(write) = ConditionalWrite::decode(entry.payload()) else {
+        let index = entry.index;
+        let detail = format!("entry {index} is not a batch: this store belongs to a server node");
         return Err(Error::corrupt("applying an entry", detail));
     };
+    let key = write.key;
     let found = loop {
         match core.tree.get(key, seq, &mut ()).await {
             Ok(found) => break found,
@@ -261,14 +243,13 @@ async fn check_condition<'e, S: Storage, R: Runtime>(
         }
     };
     let found = found.filter(|&(_, deadline_ms)| deadline_ms == 0 || deadline_ms > entry.time_ms);
-    let is_match = found.as_ref().map(|(value, _)| &value[..]) == expected;
-    Ok(
-        is_match.then_some(value.map_or(Op::Delete { key }, |value| Op::Put {
-            key,
-            value,
-            deadline_ms,
-        })),
-    )
+    let is_match = found.as_ref().map(|(value, _)| &value[..]) == write.expected;
+    let op = write.value.map_or(Op::Delete { key }, |value| Op::Put {
+        key,
+        value,
+        deadline_ms: write.deadline_ms,
+    });
+    Ok(is_match.then_some(op))
 }
 
 /// Restarts the WAL with a new segment that contains the pending entries.
@@ -279,10 +260,8 @@ async fn write_pending<S: Storage, R: Runtime>(
     let mut manifest = core.edit_manifest().await;
     manifest.log_start = segment;
     drop(manifest.commit().await?);
-    let mut log = core
-        .wal
-        .begin_rewrite(segment, Object::Segment(segment))
-        .await?;
+    let object = Object::Segment(segment);
+    let mut log = core.wal.begin_rewrite(segment, object).await?;
     for pending in core.wal.lock().pending() {
         log.append(&pending.entry.record(pending.range))?;
     }

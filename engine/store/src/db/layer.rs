@@ -65,7 +65,7 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
     ) -> Result<ReplayEnd>;
 
     /// Called after each append.
-    fn on_append(core: &Core<S, R, Self>, on_append: &AppendResult);
+    fn on_append(core: &Core<S, R, Self>, appended: &AppendResult);
 
     /// `Ok` if there is memory for the next entry, an error if there never will be, and `None` until either is known.
     fn check_memory(core: &Core<S, R, Self>) -> Option<Result<()>>;

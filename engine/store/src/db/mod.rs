@@ -152,8 +152,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         if let Some(found) = self.get_now(key, &mut value)? {
             return Ok(found.then(|| value.into()));
         }
-        let core = self.core();
-        let found = core.tree.get_latest(key, &mut ()).await?;
+        let found = self.core().tree.get_latest(key, &mut ()).await?;
         Ok(found
             .filter(|&(_, deadline_ms)| self.is_alive(deadline_ms))
             .map(|(value, _)| value))
@@ -181,9 +180,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     pub async fn deadline(&self, key: &[u8]) -> Result<Option<u64>> {
         let tree = self.core().tree.readable()?;
         let found = tree.find_latest(key, &mut ()).await?;
-        Ok(found
-            .map(|found| found.deadline_ms)
-            .filter(|&deadline_ms| self.is_alive(deadline_ms)))
+        let deadline_ms = found.map(|found| found.meta.deadline_ms);
+        Ok(deadline_ms.filter(|&deadline_ms| self.is_alive(deadline_ms)))
     }
 
     /// Returns `true` if the SSTables are larger than the block cache, so that reads may have to wait for the disk.

@@ -45,7 +45,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
             None => new_manifest(&contents, &runtime)?,
         };
         let replay = layer.begin_replay(&mut manifest, &contents)?;
-        let has_crashed = contents.meta.is_some() && !manifest.clean;
+        let is_new = contents.meta.is_none();
+        let has_crashed = !is_new && !manifest.clean;
         // Clear the clean-shutdown flag, so that a crash after the next commit is detected.
         (manifest.clean, manifest.host_epoch) = (false, contents.host_epoch);
         skip_used_ids(&contents, &mut manifest);
@@ -66,13 +67,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
                 core.tree.populate_hash_table().await
             });
         }
-        let recovery = core.recover(
-            replay,
-            &segments,
-            watermark,
-            orphans,
-            contents.meta.is_none(),
-        );
+        let recovery = core.recover(replay, &segments, watermark, orphans, is_new);
         let log = core.stop_on_error(recovery.await).await?;
         Ok(Self { db, contents, log })
     }
@@ -134,13 +129,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         last_segment: u64,
     ) -> Result<Arc<Self>> {
         let memory = tree::allocate(&mut options, &runtime)?;
-        let context = Arc::new(Context::new(
-            storage,
-            runtime,
-            options,
-            L::POLICY,
-            &manifest,
-        ));
+        let context = Context::new(storage, runtime, options, L::POLICY, &manifest);
+        let context = Arc::new(context);
         let flushed = manifest.ranges.first();
         let (index, time_ms) =
             flushed.map_or((0, 0), |range| (range.applied_index, range.applied_time_ms));
@@ -183,19 +173,14 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         ignore_full(self.context.storage.remove(orphans).await)?;
         let last = reader.end();
         let is_readable = can_open_full && (has_data || last.is_some());
-        let (log, state) = match self.reopen_log(last, &end).await? {
-            (_, LogState::Full(error)) if !is_readable => return Err(error),
-            (log, LogState::Writable) => {
-                (log, full_error.map_or(LogState::Writable, LogState::Full))
-            }
+        let (log, state) = self.reopen_log(last, &end).await?;
+        let state = match state {
+            LogState::Full(error) if !is_readable => return Err(error),
+            LogState::Writable => full_error.map_or(LogState::Writable, LogState::Full),
             other => other,
         };
-        self.wal.resume(
-            log,
-            matches!(state, LogState::Writable),
-            end.next_index,
-            end.time_ms,
-        );
+        let is_writable = matches!(state, LogState::Writable);
+        self.wal.resume(log, is_writable, &end);
         Ok(state)
     }
 
@@ -211,11 +196,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             let start = std::mem::replace(&mut position, record.position);
             let replayed = self.layer.replay(replay, record, start, &mut committed);
             replayed.map_err(|error| error.on(Object::Segment(segment)))?;
-            if (committed.front()).is_some_and(|first| position - first.start >= REPLAY_BATCH_BYTES)
-            {
+            let span_bytes = committed.front().map_or(0, |first| position - first.start);
+            if span_bytes >= REPLAY_BATCH_BYTES {
                 self.remove_orphans_early(std::mem::take(orphans)).await?;
-                self.replay_upto(self.wal.queue_replayed(&mut committed))
-                    .await?;
+                let end = self.wal.queue_replayed(&mut committed);
+                self.replay_upto(end).await?;
             }
         }
         Ok(committed)
@@ -240,9 +225,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 .err()
                 .and_then(|_| health.read_only_error())
         };
-        self.apply_upto(position)
-            .await
-            .map_err(|error| cause().unwrap_or(error))
+        let applied = self.apply_upto(position).await;
+        applied.map_err(|error| cause().unwrap_or(error))
     }
 
     /// Reopens the last segment, or creates the first.
@@ -261,10 +245,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             ),
             None => {
                 let id = self.context.new_id();
-                (
-                    self.wal.create_segment(id, end.start, end.time_ms).await,
-                    SegmentWriter::unopened(0),
-                )
+                let created = self.wal.create_segment(id, end.start, end.time_ms).await;
+                (created, SegmentWriter::unopened(0))
             }
         };
         match opened {

@@ -69,8 +69,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             };
             (error, attempts) = (rewrite_error, attempts + 1);
             if attempts >= MAX_ATTEMPTS {
-                self.wal
-                    .report_rollback(cause.clone().into_kind(ErrorKind::Unknown));
+                let unknown = cause.clone().into_kind(ErrorKind::Unknown);
+                self.wal.report_rollback(unknown);
             }
             match error.kind() {
                 ErrorKind::Full | ErrorKind::OutOfDescriptors => {}

@@ -97,7 +97,6 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         L::POLICY.on_full == OnFull::Reject || self.keeps_reserve()
     }
 
-    /// Whether the storage is full and space is being reclaimed.
     pub(crate) fn is_reclaiming(&self) -> bool {
         self.reserve.is_reclaiming.load(SeqCst)
     }
@@ -112,25 +111,21 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 
     /// Counts the reserve's pieces left by a previous run.
     pub(super) async fn load_reserve(&self, contents: &Contents) {
-        let is_complete = |number: &u64| {
-            contents
-                .objects
-                .contains(&(piece_object(*number), PIECE_BYTES))
-        };
-        let objects = contents.objects.iter();
-        let last = objects.filter_map(|(object, _)| piece_number(object)).max();
+        let objects = &contents.objects;
+        let is_complete = |&number: &u64| objects.contains(&(piece_object(number), PIECE_BYTES));
+        let numbers = objects
+            .iter()
+            .filter_map(|(object, _)| piece_number(object));
         *self.reserve.pieces.lock().await = Pieces {
             complete: (0..).take_while(is_complete).count() as u64,
-            end: last.map_or(0, |last| last + 1),
+            end: numbers.max().map_or(0, |last| last + 1),
         };
     }
 
     /// The number of pieces that cover the preallocation of one object while it is written.
     fn pieces_per_object(&self) -> u64 {
-        self.context
-            .storage
-            .allocation_bytes()
-            .div_ceil(PIECE_BYTES)
+        let bytes = self.context.storage.allocation_bytes();
+        bytes.div_ceil(PIECE_BYTES)
     }
 
     fn min_pieces(&self) -> u64 {
@@ -145,10 +140,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             let start = wal.segments().front().map_or(0, |first| first.start);
             wal.end().position.saturating_sub(start)
         };
-        let (stored_bytes, max_bytes) = (
-            log_bytes + view.levels.total_bytes(),
-            self.context.budget.memtable_bytes() as u64,
-        );
+        let stored_bytes = log_bytes + view.levels.total_bytes();
+        let max_bytes = self.context.budget.memtable_bytes() as u64;
         let flush_pieces = stored_bytes.min(max_bytes).div_ceil(PIECE_BYTES);
         (self.min_pieces() + flush_pieces, stored_bytes >= max_bytes)
     }
@@ -185,17 +178,12 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         });
     }
 
-    /// Writes the missing pieces of the reserve.
     async fn fill_reserve(&self) -> Result<()> {
         let mut pieces = self.reserve.pieces.lock().await;
-        let end = self.wal.lock().end().position;
+        let next = self.wal.lock().end().position + PIECE_BYTES;
         let (target, is_final) = self.target_pieces();
         self.write_pieces(&mut pieces, target).await?;
-        let next = if is_final {
-            u64::MAX
-        } else {
-            end + PIECE_BYTES
-        };
+        let next = if is_final { u64::MAX } else { next };
         self.reserve.grows_at.store(next, Relaxed);
         Ok(())
     }
@@ -214,18 +202,15 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let mut rng = Random::new(self.context.runtime.seed());
         let words = std::iter::repeat_with(|| rng.next().to_le_bytes());
         let bytes: Vec<u8> = words.take(PIECE_BYTES as usize / 8).flatten().collect();
+        let storage = &self.context.storage;
         let written = async {
-            let mut writer = self.context.storage.create(piece_object(number)).await?;
+            let mut writer = storage.create(piece_object(number)).await?;
             let end = writer.append(&bytes)?;
             writer.settle(end, Durability::Written).await
         };
         let written = written.await;
         if written.is_err() {
-            let _ = self
-                .context
-                .storage
-                .remove(vec![piece_object(number)])
-                .await;
+            let _ = storage.remove(vec![piece_object(number)]).await;
         }
         written
     }
@@ -233,12 +218,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Removes the reserve's pieces. Returns how many were complete.
     pub(crate) async fn release_reserve(&self) -> u64 {
         let mut pieces = self.reserve.pieces.lock().await;
-        match self
-            .context
-            .storage
-            .remove((0..pieces.end).map(piece_object).collect())
-            .await
-        {
+        let objects = (0..pieces.end).map(piece_object).collect();
+        match self.context.storage.remove(objects).await {
             Ok(()) => pieces.end = 0,
             Err(error) => tracing::warn!(%error, "cannot release reserved space"),
         }
@@ -262,10 +243,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Whether there is at least enough space to commit the meta blob.
     pub(super) async fn has_space_for_manifest(&self) -> bool {
         let manifest = self.tree.edit_manifest().await;
-        !matches!(
-            self.commit_using_reserve(manifest.encode()).await,
-            Ok(Some(_))
-        )
+        let committed = self.commit_using_reserve(manifest.encode()).await;
+        !matches!(committed, Ok(Some(_)))
     }
 
     /// Whether the released reserve still has space for a new segment and an SSTable, as needed to empty the store.
@@ -279,9 +258,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let is_written = self.write_pieces(&mut pieces, count).await.is_ok();
         // Pieces that cannot be removed now are removed with the reserve.
         pieces.complete = 0;
-        self.context
-            .discard((0..count).map(piece_object).collect())
-            .await;
+        let objects = (0..count).map(piece_object).collect();
+        self.context.discard(objects).await;
         is_written
     }
 
@@ -344,9 +322,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Waits until the WAL is not being replayed or repaired.
     async fn await_wal_ready(&self) {
         let is_ready = || !self.wal.is_replaying() && !self.wal.lock().is_repairing();
-        self.context
-            .wait_until(|| (is_ready() || self.context.is_stopping()).then_some(()))
-            .await;
+        let check = || (is_ready() || self.context.is_stopping()).then_some(());
+        self.context.wait_until(check).await;
     }
 
     /// Whether no flush or compaction is waiting for free space.

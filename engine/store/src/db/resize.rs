@@ -25,21 +25,17 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// to the block cache and does not raise the batch size limit.
     pub fn set_memory_bytes(&self, bytes: usize) -> usize {
         let core = self.core();
-        let initial = core.context.options.budget();
-        let (table_bytes, arena_bytes) = (initial.table_bytes, initial.arena_bytes);
+        let options = &core.context.options;
+        let initial = options.budget();
+        let table_bytes = initial.table_bytes;
         // Split the remainder between the arena and the block cache in the same ratio as on open.
         let remainder = (bytes / 128 * 121).saturating_sub(table_bytes);
-        let arena_bytes = core
-            .tree
-            .memory()
-            .limit_arena(arena_bytes.min(remainder - remainder / 14 * 5));
+        let arena_bytes = initial.arena_bytes.min(remainder - remainder / 14 * 5);
+        let arena_bytes = core.tree.memory().limit_arena(arena_bytes);
         let cache_bytes = remainder.saturating_sub(arena_bytes).max(MIN_CACHE_BYTES);
         core.tree.cache().set_capacity(cache_bytes as u64);
-        core.context.budget.set(&core.context.options.budget_from(
-            table_bytes,
-            arena_bytes,
-            cache_bytes,
-        ));
+        let budget = options.budget_from(table_bytes, arena_bytes, cache_bytes);
+        core.context.budget.set(&budget);
         core.tree.update_pressure();
         if !core.is_resized.swap(true, SeqCst) {
             core.spawn(Work::Upkeep, release_memory_forever);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::context::Counters;
 use super::layer::Layer;
 use super::warm::WarmStats;
 use super::{Corruption, Db};
@@ -91,23 +90,6 @@ impl Stats {
     }
 }
 
-impl Counters {
-    fn fill(&self, stats: &mut Stats) {
-        stats.user_bytes = self.user_bytes.load(Relaxed);
-        stats.log_bytes = self.log_bytes.load(Relaxed);
-        stats.flushes = self.flushes.load(Relaxed);
-        stats.flush_bytes = self.flush_bytes.load(Relaxed);
-        stats.compactions = self.compactions.load(Relaxed);
-        stats.moves = self.moves.load(Relaxed);
-        stats.compaction_read_bytes = self.compaction_read_bytes.load(Relaxed);
-        stats.compaction_write_bytes = self.compaction_write_bytes.load(Relaxed);
-        stats.cold_reads = self.cold_reads.sum();
-        stats.delayed_writes = self.delayed_writes.load(Relaxed);
-        stats.stopped_writes = self.stopped_writes.load(Relaxed);
-        stats.background_errors = self.background_errors();
-    }
-}
-
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// Returns the corruption that reads and compactions have found so far. [`Db::verify`] checks all data.
     pub fn corruption(&self) -> Corruption {
@@ -122,29 +104,37 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             tables: view.levels.tables(level).len(),
             bytes: view.levels.bytes(level),
         });
-        let records = |entries: u64, deletes: u64| entries.saturating_sub(2 * deletes);
-        let in_tables = view
-            .levels
-            .all()
-            .map(|(_, meta)| records(meta.entries, meta.deletes));
+        let tables = view.levels.all().map(|(_, meta)| meta);
+        let in_tables = tables.map(|meta| meta.entries.saturating_sub(2 * meta.deletes));
         let in_memory = view.memtables().map(|memtable| memtable.entries());
-        let mut stats = Stats {
+        let counters = &core.context.counters;
+        let segments = core.wal.lock().segments().len();
+        Stats {
             records_estimate: in_tables.sum::<u64>() + in_memory.sum::<u64>(),
             seq: core.tree.visible_seq(),
             levels: levels.collect(),
             values_bytes: view.levels.values().values().map(|file| file.bytes).sum(),
             memtable_bytes: view.active.bytes(),
             frozen_memtables: view.frozen.len(),
-            segments: core.wal.lock().segments().len(),
+            segments,
             pressure: core.tree.pressure().get(),
             memory: core.tree.memory().stats(),
             cache: core.tree.cache().stats(),
             trouble: core.context.health.write_error(),
             cuts: core.wal.truncations(),
             warm: core.warm.stats(),
-            ..Stats::default()
-        };
-        core.context.counters.fill(&mut stats);
-        stats
+            user_bytes: counters.user_bytes.load(Relaxed),
+            log_bytes: counters.log_bytes.load(Relaxed),
+            flushes: counters.flushes.load(Relaxed),
+            flush_bytes: counters.flush_bytes.load(Relaxed),
+            compactions: counters.compactions.load(Relaxed),
+            moves: counters.moves.load(Relaxed),
+            compaction_read_bytes: counters.compaction_read_bytes.load(Relaxed),
+            compaction_write_bytes: counters.compaction_write_bytes.load(Relaxed),
+            cold_reads: counters.cold_reads.sum(),
+            delayed_writes: counters.delayed_writes.load(Relaxed),
+            stopped_writes: counters.stopped_writes.load(Relaxed),
+            background_errors: counters.background_errors(),
+        }
     }
 }

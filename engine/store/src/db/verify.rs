@@ -38,9 +38,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// Fails only if an earlier fatal error has stopped the store.
     pub async fn verify(&self) -> Result<Verified> {
-        self.core().context.health.check_not_failed()?;
+        let core = self.core();
+        core.context.health.check_not_failed()?;
         let mut verified = Verified::default();
-        let view = self.core().tree.view();
+        let view = core.tree.view();
         if let Err(error) = view.levels.check_invariants() {
             verified.problems.push(error);
         }
@@ -51,26 +52,19 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
                 Ok(table) => verified.problems.extend(table.verify().await),
                 Err(error) => verified.problems.push(error),
             }
-            self.core().context.runtime.breathe().await;
+            core.context.runtime.breathe().await;
         }
         for values in view.values.values() {
             verified.values_files += 1;
             verified.problems.extend(values.verify().await);
         }
         let segments = {
-            let wal = self.core().wal.lock();
+            let wal = core.wal.lock();
             wal.segments_upto(wal.synced_upto())
         };
         for (Segment { id, start }, end) in segments {
             verified.segments += 1;
-            let still_exists = || {
-                self.core()
-                    .wal
-                    .lock()
-                    .segments()
-                    .iter()
-                    .any(|segment| segment.id == id)
-            };
+            let still_exists = || core.wal.lock().segments().iter().any(|live| live.id == id);
             match self.verify_segment(id, start, end).await {
                 Ok(entries) => verified.entries += entries,
                 Err(error) if still_exists() => verified.problems.push(error),
@@ -83,15 +77,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
 
     /// Verifies a segment up to the synced position, and returns its number of entries. The rest is still being written.
     async fn verify_segment(&self, segment: u64, start: u64, end: u64) -> Result<u64> {
-        let reader = self
-            .core()
-            .context
-            .storage
-            .open(Object::Segment(segment))
-            .await?;
+        let context = &self.core().context;
+        let reader = context.storage.open(Object::Segment(segment)).await?;
         let expected = ExpectedSegment {
             segment,
-            store_id: self.core().context.store_id,
+            store_id: context.store_id,
             start: Some(start),
             synced_upto: end,
             synced_offset: 0,

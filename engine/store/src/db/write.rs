@@ -105,11 +105,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         while let StallState::Pinned = context.wait_until(|| self.check_stall()).await? {
             let now = context.runtime.monotonic();
             if now >= *pinned_since.get_or_insert(now) + PINNED_TIMEOUT {
-                return Err(Error::new(
-                    ErrorKind::Full,
-                    "writing",
-                    "open scans are pinning memtables; finish or drop them, or raise the memory budget",
-                ));
+                let detail = "open scans are pinning memtables; finish or drop them, or raise the memory budget";
+                return Err(Error::new(ErrorKind::Full, "writing", detail));
             }
             context.sleep(PINNED_POLL_INTERVAL).await;
         }
@@ -123,12 +120,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             return Some(Ok(StallState::Ended));
         }
         if self.context.is_stopping() {
-            return Some(
-                self.context
-                    .health
-                    .check_writable()
-                    .map(|()| StallState::Ended),
-            );
+            let writable = self.context.health.check_writable();
+            return Some(writable.map(|()| StallState::Ended));
         }
         let view = self.tree.view();
         if view.frozen.is_empty() && self.tree.is_pinned(&view) {
@@ -207,9 +200,9 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// the entries then end up in the repaired WAL or in SSTables.
     pub(crate) async fn sync_upto(&self, position: u64) -> Result<()> {
         let epoch = self.wal.lock().end().epoch;
-        self.try_await_durable(Ticket { epoch, position }, Durability::Synced)
-            .await
-            .map(drop)
+        let ticket = Ticket { epoch, position };
+        self.try_await_durable(ticket, Durability::Synced).await?;
+        Ok(())
     }
 
     /// Like [`Self::sync_all`], but fails with the repair's cause if a repair times out. On a full disk it may never end.

@@ -27,8 +27,8 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     /// - `Unknown` if the write may or may not have been applied.
     pub async fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         let payload = batch::put_payload(key, value, 0)?;
-        self.write_batch(payload, key.len() + value.len(), SpaceEffect::Grows)
-            .await
+        let bytes = key.len() + value.len();
+        self.write_batch(payload, bytes, SpaceEffect::Grows).await
     }
 
     /// Sets `key` to `value` with a time to live.
@@ -42,8 +42,8 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1);
         let deadline_ms = self.runtime().wall_ms().saturating_add(ttl_ms);
         let payload = batch::put_payload(key, value, deadline_ms)?;
-        self.write_batch(payload, key.len() + value.len(), SpaceEffect::Grows)
-            .await
+        let bytes = key.len() + value.len();
+        self.write_batch(payload, bytes, SpaceEffect::Grows).await
     }
 
     /// Deletes `key`. Deleting a key that does not exist is not an error.
@@ -82,19 +82,10 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         self.write_batch(payload, bytes, effect).await
     }
 
-    async fn write_batch(
-        &self,
-        payload: Bytes,
-        user_bytes: usize,
-        effect: SpaceEffect,
-    ) -> Result<()> {
-        let core = self.core();
-        core.tree
-            .check_size(payload.len(), &self.footprint_of(&payload)?)?;
-        core.context
-            .counters
-            .user_bytes
-            .fetch_add(user_bytes as u64, Relaxed);
+    async fn write_batch(&self, payload: Bytes, bytes: usize, effect: SpaceEffect) -> Result<()> {
+        let (tree, counters) = (&self.core().tree, &self.core().context.counters);
+        tree.check_size(payload.len(), &self.footprint_of(&payload)?)?;
+        counters.user_bytes.fetch_add(bytes as u64, Relaxed);
         self.write_entry(payload, effect, None).await
     }
 
@@ -105,12 +96,11 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         if payload.len() < SIZE_CHECK_THRESHOLD_BYTES {
             return Ok(footprint);
         }
+        let large_bytes = self.core().context.options.large_value_bytes;
         for op in Ops::new(payload).into_iter().flatten() {
             match op? {
-                Op::Put { key, value, .. }
-                    if value.len() >= self.core().context.options.large_value_bytes =>
-                {
-                    footprint.add(key.len());
+                Op::Put { key, value, .. } if value.len() >= large_bytes => {
+                    footprint.add(key.len())
                 }
                 Op::Put { key, value, .. } => footprint.add(key.len() + value.len()),
                 Op::Delete { key } => footprint.add(key.len()),
@@ -132,8 +122,8 @@ impl<S: Storage, R: Runtime> Db<S, R> {
             let retry_payload = (effect == SpaceEffect::Frees).then(|| payload.clone());
             let written = async move {
                 core.admit(payload.len(), effect).await?;
-                core.await_applied(self.append(payload, 0, effect, outcome)?)
-                    .await
+                let ticket = self.append(payload, 0, effect, outcome)?;
+                core.await_applied(ticket).await
             };
             match (written.await, retry_payload) {
                 (Err(error), Some(copy))
@@ -170,9 +160,8 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     /// # Errors
     /// `Invalid`, `Full`, `ReadOnly` or `Closed`. Nothing was written.
     pub fn submit(&self, payload: Bytes, seed: u64) -> Result<Submitted<S, R>> {
-        self.core()
-            .tree
-            .check_size(payload.len(), &EntryFootprint::default())?;
+        let footprint = EntryFootprint::default();
+        self.core().tree.check_size(payload.len(), &footprint)?;
         let outcome = ConditionResult::default();
         Ok(Submitted {
             ticket: self.append(payload, seed, SpaceEffect::Grows, Some(&outcome))?,

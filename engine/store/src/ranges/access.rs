@@ -12,7 +12,6 @@ use crate::{Runtime, Storage};
 const UNTRACKED_RANKS: u64 = 3;
 
 impl<M: Machine> Ranges<M> {
-    /// Records a successful lookup of `key`.
     #[inline]
     pub(super) fn record_read(&self, hash: u64, key: &[u8]) {
         if self.accesses.is_enabled() && M::is_key(key) {
@@ -20,7 +19,6 @@ impl<M: Machine> Ranges<M> {
         }
     }
 
-    /// Records the writes of an apply batch.
     #[inline]
     pub(super) fn record_writes(&self, writes: &WriteBuffer) {
         if !self.accesses.is_enabled() {

@@ -19,7 +19,6 @@ pub const MAX_APPLY_BATCH_ENTRIES: usize = 256;
 const PAYLOAD_PREFETCH_DISTANCE: usize = MAX_PREFETCH_DISTANCE + 4;
 const MAX_PREFETCHED_PAYLOAD_BYTES: usize = 256;
 
-/// An entry to be applied.
 struct NextEntry<'a, S: Storage, R: Runtime, M: Machine> {
     range: u32,
     entry: &'a Entry,
@@ -57,13 +56,8 @@ pub(super) async fn apply_queued<S: Storage, R: Runtime, M: Machine>(
     if core.wal.is_replaying() {
         return Box::pin(apply_replayed(core, applier, entries)).await;
     }
-    apply_some(
-        core,
-        applier,
-        |index| queued_entry(entries, index),
-        |_, _, _| false,
-    )
-    .await
+    let entry = |index| queued_entry(entries, index);
+    apply_some(core, applier, entry, |_, _, _| false).await
 }
 
 #[inline]
@@ -90,14 +84,8 @@ async fn apply_replayed<S: Storage, R: Runtime, M: Machine>(
     core.layer.blind_writes.allow_after(applier.writer.seq());
     let first = &entries[0];
     if !core.layer.table.lock().has_cached_entries(first.range)? {
-        match apply_some(
-            core,
-            applier,
-            |index| queued_entry(entries, index),
-            |_, _, _| false,
-        )
-        .await
-        {
+        let entry = |index| queued_entry(entries, index);
+        match apply_some(core, applier, entry, |_, _, _| false).await {
             Err(error) if core.context.health.check_not_failed().is_ok() => {
                 tracing::error!(range = first.range, %error, "cannot apply a log entry");
             }
@@ -141,7 +129,7 @@ fn run_apply_batch<'a, S: Storage, R: Runtime, M: Machine>(
     reply: &mut impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool,
     lookups: &Lookups<'_, S, R, M>,
 ) -> Result<usize, BlockReason> {
-    let max_entries = core.layer.max_apply_batch_entries.load(Relaxed);
+    let max_entries = core.layer.max_batch_entries.load(Relaxed);
     let mut batch = ActiveBatch::begin(core, applier);
     let (mut count, mut wants_pin, mut guard) = (0, None, SubmissionGuard::none());
     let hash_of = |index| entry(index).and_then(|next| M::likely_hash(next.range, next.entry));
@@ -221,7 +209,7 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
         range,
         is_archived: (core.layer.hook.get()).is_some_and(|hook| hook.wants_journal(range)),
     };
-    let (entry_reply, summary) = match entry.content {
+    let (result, summary) = match entry.content {
         Content::Command(_) => {
             let buffers = &mut batch.applier.scratch;
             Some(buffers.run(machine, input, requests.as_deref(), lookups)?).unzip()
@@ -231,11 +219,9 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
     let added = batch.add(input, has_cached, summary);
     let state = batch.applier.scratch.state(lookups);
     let state = added.is_buffered.then_some(&state);
-    let wants_pin = match (requests, entry_reply) {
-        (Some(requests), entry_reply) => M::deliver_reply(requests, entry_reply, state),
-        (None, Some(entry_reply)) => {
-            reply(entry, entry_reply, state.map(|state| state as &dyn Records))
-        }
+    let wants_pin = match (requests, result) {
+        (Some(requests), result) => M::deliver_reply(requests, result, state),
+        (None, Some(result)) => reply(entry, result, state.map(|state| state as &dyn Records)),
         (None, None) => false,
     };
     Ok(EntryOutcome {
@@ -297,9 +283,8 @@ impl<S: Storage, R: Runtime, M: Machine> ApplyGuard<'_, S, R, Ranges<M>> {
         while must_stall(core) {
             Ranges::before_stall(core).await?;
             drop(self);
-            core.context
-                .wait_until(|| Ranges::check_memory(core))
-                .await?;
+            let check = || Ranges::check_memory(core);
+            core.context.wait_until(check).await?;
             self = core.begin_apply().await?;
         }
         Ok(self)

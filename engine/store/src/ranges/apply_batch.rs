@@ -188,13 +188,9 @@ impl<'a, S: Storage, R: Runtime, M: Machine> ActiveBatch<'a, S, R, M> {
     fn write_directly(&mut self, input: ApplyInput<'_>) {
         // The hook needs the state before this entry.
         self.end();
-        let (
-            core,
-            Applier {
-                writer, scratch, ..
-            },
-        ) = (self.core, &mut *self.applier);
-        let (tree, changes) = (&*core.tree, &scratch.changes);
+        let (core, applier) = (self.core, &mut *self.applier);
+        let (writer, changes) = (&mut applier.writer, &applier.scratch.changes);
+        let tree = &*core.tree;
         if let Some(hook) = core.layer.hook.get()
             && input.is_archived
         {
@@ -261,14 +257,12 @@ impl<M: Machine> ApplyBatch<M> {
     fn record(&mut self, input: ApplyInput<'_>, has_cached: bool, summary: Option<M::Summary>) {
         let (entry, changes) = (input.entry, &mut self.changes);
         let counts = changes.counts(input.range);
-        let progress = self
-            .ranges
-            .entry(input.range)
-            .or_insert_with(|| RangeProgress {
-                first_index: entry.index,
-                has_cached,
-                ..RangeProgress::default()
-            });
+        let initial = || RangeProgress {
+            first_index: entry.index,
+            has_cached,
+            ..RangeProgress::default()
+        };
+        let progress = self.ranges.entry(input.range).or_insert_with(initial);
         progress.last = EntryMeta::of(entry);
         if !changes.is_empty() {
             progress.last_change = Some(progress.last);

@@ -29,7 +29,7 @@ use crate::sorted::SortedMap;
 use crate::{Result, Runtime, Storage};
 
 /// The name under which the recount's background errors are reported.
-const RECOUNT_TASK: &str = "counting keys";
+const RECOUNT: &str = "counting keys";
 const LOOKUPS_PER_YIELD: usize = 256;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -82,7 +82,6 @@ struct Recount {
 }
 
 impl BlindWrites {
-    /// Whether there may be marked records whose keys have not been counted.
     pub(super) fn is_active(&self) -> bool {
         self.active.load(Acquire)
     }
@@ -118,7 +117,8 @@ impl BlindWrites {
 pub(super) async fn recount_with_retry<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
 ) {
-    while !core.context.is_stopping() {
+    let context = &core.context;
+    while !context.is_stopping() {
         let attempt = async {
             let recount = look_up_marked(core).await?;
             // Take the apply lock, because applying freezes memtables and records the counts with them.
@@ -127,22 +127,13 @@ pub(super) async fn recount_with_retry<S: Storage, R: Runtime, M: Machine>(
             drop(applying);
             Ok(())
         };
-        match attempt.await {
-            Ok(()) => {
-                return core
-                    .context
-                    .counters
-                    .set_background_error(RECOUNT_TASK, None);
-            }
-            Err(error) => {
-                tracing::error!(%error, "cannot count keys; retrying");
-                core.context
-                    .counters
-                    .set_background_error(RECOUNT_TASK, Some(error));
-                core.context.notify();
-                core.context.sleep(RETRY_DELAY).await;
-            }
-        }
+        let Err(error) = attempt.await else {
+            return context.counters.set_background_error(RECOUNT, None);
+        };
+        tracing::error!(%error, "cannot count keys; retrying");
+        context.counters.set_background_error(RECOUNT, Some(error));
+        context.notify();
+        context.sleep(RETRY_DELAY).await;
     }
 }
 
@@ -165,11 +156,8 @@ fn apply_corrections<S: Storage, R: Runtime, M: Machine>(
     if !core.layer.blind_writes.active.swap(false, AcqRel) {
         return;
     }
-    let change = core
-        .layer
-        .table
-        .lock()
-        .correct_counts(&recount.frozen, &recount.current);
+    let Recount { frozen, current } = recount;
+    let change = core.layer.table.lock().correct_counts(frozen, current);
     core.layer.machine.adjust_counts(change);
     *core.layer.blind_writes.marks.lock() = Arc::default();
     core.context.notify();
@@ -209,16 +197,14 @@ async fn recount_memtable<S: Storage, R: Runtime, M: Machine>(
                 let counts = corrections.get(&range).copied().unwrap_or_default();
                 let overcount = Counts {
                     keys: 1,
-                    with_deadline: i64::from(previous.deadline_ms != 0),
+                    with_deadline: i64::from(previous.meta.deadline_ms != 0),
                 };
                 corrections.insert(range, counts.minus(overcount));
             }
             looked_up += 1;
             if looked_up.is_multiple_of(LOOKUPS_PER_YIELD) {
                 core.context.runtime.breathe().await;
-                if core.context.is_stopping() {
-                    return Err(closing());
-                }
+                core.context.check_running()?;
             }
         }
         position = records.step()?;
@@ -230,17 +216,16 @@ async fn recount_memtable<S: Storage, R: Runtime, M: Machine>(
 pub(super) async fn await_counts<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
 ) -> Result<()> {
-    core.context
-        .wait_until(|| {
-            if !core.layer.blind_writes.is_active() {
-                return Some(Ok(()));
-            }
-            if core.context.is_stopping() {
-                return Some(Err(closing()));
-            }
-            core.context.counters.error_of(RECOUNT_TASK).map(Err)
-        })
-        .await
+    let check = || {
+        if !core.layer.blind_writes.is_active() {
+            return Some(Ok(()));
+        }
+        if core.context.is_stopping() {
+            return Some(Err(closing()));
+        }
+        core.context.counters.error_of(RECOUNT).map(Err)
+    };
+    core.context.wait_until(check).await
 }
 
 #[cfg(test)]

@@ -94,9 +94,8 @@ impl WriteBuffer {
         self.bytes += key.len() + RECORD_OVERHEAD_BYTES;
         let (writes, start) = (&mut self.writes, self.keys.len());
         self.keys.extend_from_slice(key);
-        (self.index).insert_unique(hash, writes.len() as u32, |&index| {
-            writes[index as usize].hash
-        });
+        let hash_of = |&index: &u32| writes[index as usize].hash;
+        self.index.insert_unique(hash, writes.len() as u32, hash_of);
         writes.push(BufferedWrite {
             hash,
             key: start..self.keys.len(),
@@ -114,11 +113,8 @@ impl WriteBuffer {
     /// Prefetches a value, by its position in [`Self::writes`].
     #[inline]
     pub(super) fn prefetch_value(&self, index: usize) {
-        if let Some((value, _)) = self
-            .writes
-            .get(index)
-            .and_then(|write| write.value.as_ref())
-        {
+        let write = self.writes.get(index);
+        if let Some((value, _)) = write.and_then(|write| write.value.as_ref()) {
             prefetch_all(&value[..value.len().min(MAX_PREFETCHED_BYTES)]);
         }
     }

@@ -144,10 +144,8 @@ impl Changes {
         let is_last = |(index, (key, op)): &(usize, (&[u8], &WriteOp))| {
             matches!(op, WriteOp::DeleteRange(_)) || self.last_write(key) == Some(*index)
         };
-        self.writes()
-            .enumerate()
-            .filter(is_last)
-            .map(|(_, write)| write)
+        let writes = self.writes().enumerate();
+        writes.filter(is_last).map(|(_, write)| write)
     }
 
     /// The memory charged for the writes and events, which is the same on every replica.

@@ -1,6 +1,5 @@
 //! The API that a store of ranges adds to [`Db`].
 
-use std::sync::atomic::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
@@ -55,9 +54,8 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
     /// # Errors
     /// As [`Db::open`]; `Invalid` for an embedded store.
     pub async fn begin(storage: S, runtime: R, machine: M, options: Options) -> Result<Self> {
-        Opening::begin(storage, runtime, Ranges::new(machine), options)
-            .await
-            .map(Self)
+        let opening = Opening::begin(storage, runtime, Ranges::new(machine), options);
+        opening.await.map(Self)
     }
 
     /// Returns a handle to the store.
@@ -88,8 +86,8 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
         });
         let db = self.0.finish().await?;
         if core.keeps_reserve() {
-            core.stop_on_error(storage_full::await_writable(&core).await)
-                .await?;
+            let writable = storage_full::await_writable(&core).await;
+            core.stop_on_error(writable).await?;
         }
         let always_synced = core.context.options.sync == Sync::Always;
         let synced = update_settings(&core, |settings| {
@@ -113,13 +111,13 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Whether the owner keeps all keys in one range.
     #[inline]
     pub fn has_single_range(&self) -> bool {
-        self.core.layer.single_range.load(Ordering::Relaxed)
+        self.core.layer.single_range.load(Relaxed)
     }
 
     /// Persists whether all keys are in one range. Existing keys are not moved, so the store must have no replicas.
     pub async fn set_single_range(&self, single_range: bool) -> Result<()> {
         update_settings(&self.core, |settings| settings.single_range = single_range).await?;
-        (self.core.layer.single_range).store(single_range, Ordering::Relaxed);
+        self.core.layer.single_range.store(single_range, Relaxed);
         Ok(())
     }
 }
@@ -160,14 +158,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             ..Pending::new(local.range, local.entry, Some(submission.clone()))
         });
         let appended = self.core.append(SpaceEffect::Frees, |_| entries);
-        appended.map_err(|error| {
-            self.core
-                .wal
-                .lock()
-                .check_not_broken()
-                .err()
-                .unwrap_or(error)
-        })
+        let fatal_error = || self.core.wal.lock().check_not_broken().err();
+        appended.map_err(|error| fatal_error().unwrap_or(error))
     }
 
     /// Waits until the local entries up to `ticket` are durable and applied.
@@ -203,20 +195,16 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             counters.error_of(APPLY).is_some()
                 || (self.flush_error().is_some() && core.tree.lacks_memory())
         };
-        core.context
-            .wait_until(|| (has_failed() || is_stalled()).then_some(()))
-            .await;
+        let check = || (has_failed() || is_stalled()).then_some(());
+        core.context.wait_until(check).await;
     }
 
     /// Returns the error that prevents logging or applying entries, either now or once memory is full.
     pub fn write_error(&self) -> Option<Error> {
-        let Context {
-            health, counters, ..
-        } = &*self.core.context;
-        let stall = || self.flush_error().or_else(|| counters.error_of(APPLY));
-        health
-            .read_only_error()
-            .or_else(|| stall().map(as_rejection))
+        let context = &self.core.context;
+        let stall = || (self.flush_error()).or_else(|| context.counters.error_of(APPLY));
+        let read_only = context.health.read_only_error();
+        read_only.or_else(|| stall().map(as_rejection))
     }
 
     /// Whether the store has stopped permanently, so that no error is transient.
@@ -228,8 +216,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Fails if an entry of this size could never be applied within the memory budget.
-    pub fn check_size(&self, payload_bytes: usize, needs: &EntryFootprint) -> Result<()> {
-        self.core.tree.check_size(payload_bytes, needs)
+    pub fn check_size(&self, payload_bytes: usize, footprint: &EntryFootprint) -> Result<()> {
+        self.core.tree.check_size(payload_bytes, footprint)
     }
 
     /// The memory limit for the records of one entry.
@@ -264,10 +252,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     /// Limits the number of entries in an apply batch. This must not affect their results, which tests check by varying it.
     pub fn set_max_apply_batch_entries(&self, entries: usize) {
-        self.core
-            .layer
-            .max_apply_batch_entries
-            .store(entries, Relaxed);
+        self.core.layer.max_batch_entries.store(entries, Relaxed);
     }
 
     /// Acquires the apply lock.
@@ -286,19 +271,14 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         &self,
         work: impl FnOnce(&mut ApplyGuard<'_, S, R, Ranges<M>>) -> Result<T> + MaybeSend + 'static,
     ) -> Result<T> {
-        let result_slot = Arc::new(Mutex::new(None));
-        let result = Arc::clone(&result_slot);
+        let slot = Arc::new(Mutex::new(None));
+        let result = Arc::clone(&slot);
         self.core.spawn(Work::Ring, move |core| async move {
-            let outcome = core
-                .begin_apply()
-                .await
-                .and_then(|mut applying| work(&mut applying));
+            let applying = core.begin_apply().await;
+            let outcome = applying.and_then(|mut applying| work(&mut applying));
             *result.lock() = Some(outcome);
         });
-        self.core
-            .context
-            .wait_until(|| result_slot.lock().take())
-            .await
+        self.core.context.wait_until(|| slot.lock().take()).await
     }
 
     /// Bytes appended to the WAL since the store was opened.
@@ -414,12 +394,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Returns the number of flushes and replacements so far, and each range's last flushed index.
     pub fn flushed(&self) -> (u64, Vec<(u32, u64)>) {
         let table = self.core.layer.table.lock();
-        let indexes = table.progress().into_iter();
-        (
-            table.flushes(),
-            indexes
-                .map(|(range, progress)| (range, progress.flushed))
-                .collect(),
-        )
+        let ranges = table.progress().into_iter();
+        let indexes = ranges.map(|(range, progress)| (range, progress.flushed));
+        (table.flushes(), indexes.collect())
     }
 }

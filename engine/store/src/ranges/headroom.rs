@@ -32,8 +32,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             if now < probe.valid_until && position < probe.valid_upto {
                 return;
             }
-            (probe.valid_until, probe.valid_upto) =
-                (now + PROBE_INTERVAL, position + PROBE_INTERVAL_BYTES);
+            probe.valid_until = now + PROBE_INTERVAL;
+            probe.valid_upto = position + PROBE_INTERVAL_BYTES;
         }
         let has_headroom = core.has_headroom().await;
         let mut probe = core.layer.probe.lock();

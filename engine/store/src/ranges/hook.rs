@@ -40,8 +40,7 @@ pub trait ApplyHook: MaybeSend + MaybeSync {
     /// Called before an entry with range deletes takes effect, if the hook wants its journal.
     fn before_range_delete(&self, range: u32, entry: &Entry, changes: &Changes);
 
-    /// Called before an entry whose journal [has placeholders](Changes::has_placeholders) takes effect, if the hook wants
-    /// it.
+    /// Like [`Self::before_range_delete`], for an entry whose journal [has placeholders](Changes::has_placeholders).
     fn before_placeholders(&self, range: u32, entry: &Entry, changes: &Changes);
 
     /// Called after the entries of an apply batch have taken effect.

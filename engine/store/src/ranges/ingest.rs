@@ -131,14 +131,9 @@ impl<S: Storage, R: Runtime> Ingest<S, R> {
 
     /// Returns the snapshot's key counts. Fails if parts are missing.
     pub(super) fn check_complete(&self) -> Result<Counts> {
-        match self.is_complete {
-            true => Ok(self.finished.counts),
-            false => Err(Error::new(
-                ErrorKind::Invalid,
-                ERROR_CONTEXT,
-                "parts are missing",
-            )),
-        }
+        let missing = || Error::new(ErrorKind::Invalid, ERROR_CONTEXT, "parts are missing");
+        let counts = self.is_complete.then_some(self.finished.counts);
+        counts.ok_or_else(missing)
     }
 
     /// Returns the manifest edit that adds the SSTables, with the range delete at `seq` and the records at `seq + 1`.
@@ -191,10 +186,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
                 start: Bytes::copy_from_slice(&ingest.finished.next_key),
                 end: ingest.span.end.clone(),
             };
-            (
-                self.ingest_outputs(&[rest], DELETE_SEQ),
-                ingest.finished.clone(),
-            )
+            let outputs = self.ingest_outputs(&[rest], DELETE_SEQ);
+            (outputs, ingest.finished.clone())
         });
         let written = self.write_part(&mut outputs, &mut progress, &ingest.span, part);
         match written.await {

@@ -53,11 +53,8 @@ impl<S: Storage, R: Runtime, M: Machine> InitialLoad<S, R, M> {
             return self.outputs.add(record, is_full).await;
         }
         self.values_bytes += value.len() as u64;
-        Box::pin(
-            self.outputs
-                .add_large(record, Bytes::copy_from_slice(value), is_full),
-        )
-        .await
+        let value = Bytes::copy_from_slice(value);
+        Box::pin(self.outputs.add_large(record, value, is_full)).await
     }
 
     /// Adds the SSTables to the store.
@@ -66,16 +63,12 @@ impl<S: Storage, R: Runtime, M: Machine> InitialLoad<S, R, M> {
     /// Storage errors.
     pub async fn commit(self) -> Result<()> {
         let (core, mut edit) = (&self.db.core, self.outputs.finish(Ok(())).await?);
-        edit.add
-            .iter_mut()
-            .for_each(|(level, _)| *level = LAST_LEVEL);
+        for (level, _) in &mut edit.add {
+            *level = LAST_LEVEL;
+        }
         let opened = core.tree.open_added(&edit).await?;
-        drop(
-            core.edit_manifest()
-                .await
-                .commit_tables(&edit, opened, &[])
-                .await?,
-        );
+        let manifest = core.edit_manifest().await;
+        drop(manifest.commit_tables(&edit, opened, &[]).await?);
         core.tree.on_tables_changed();
         Ok(())
     }

@@ -29,9 +29,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// for the hash table's locks, so this does not run at low priority.
     pub(super) async fn invalidate_spans(&self, spans: Vec<Span>, seq: u64) -> Result<()> {
         // A reader that began before this sequence number was visible may have read the old state.
-        let newest = self
-            .with_apply_lock(|applying| Ok(applying.reserve(1)))
-            .await?;
+        let reserving = self.with_apply_lock(|applying| Ok(applying.reserve(1)));
+        let newest = reserving.await?;
         let stale_spans = Spans::new(spans);
         let is_done = Arc::new(AtomicBool::new(false));
         let done = Arc::clone(&is_done);
@@ -55,14 +54,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         mut spans: Vec<Span>,
         reservation: &Reservation,
     ) -> Result<()> {
-        let (destroyed, destroyed_spans): (Vec<u32>, Vec<Span>) = {
-            let table = self.core.layer.table.lock();
-            table
-                .stale_spans()
-                .map(|(range, span)| (range, span.clone()))
-                .unzip()
-        };
-        spans.extend(destroyed_spans);
+        let mut destroyed = Vec::new();
+        for (range, span) in self.core.layer.table.lock().stale_spans() {
+            destroyed.push(range);
+            spans.push(span.clone());
+        }
         self.invalidate_spans(spans, reservation.seq).await?;
         let mut table = self.core.layer.table.lock();
         for range in destroyed {
@@ -92,11 +88,8 @@ mod tests {
         ];
         let covered = |spans: &[Span]| -> String {
             let spans = Spans::new(spans.to_vec());
-            let keys = "abcdefghijklmnopqrstuvwxyz".char_indices();
-            let is_covered = |index: usize| spans.covers(&[b'a' + index as u8]);
-            keys.filter(|&(index, _)| is_covered(index))
-                .map(|(_, key)| key)
-                .collect()
+            let is_covered = |&key: &char| spans.covers(&[key as u8]);
+            ('a'..='z').filter(is_covered).collect()
         };
         assert_eq!(covered(&spans), "bcdmnopqrstuvwxyz");
         assert_eq!(covered(&spans[1..2]), "bc");

@@ -16,14 +16,13 @@ use super::relog::{copy_log, relog_entries};
 use super::replace_queue::PendingRequests;
 use super::table::{RangeTable, RelogOutcome, Replay, Settings};
 use super::{ApplyHook, Machine, RangeCore, Submission, storage_full};
-use crate::db::AccessTable;
-use crate::db::context::{OnFull, Policy};
+use crate::db::context::{FLUSH, OnFull, Policy};
 use crate::db::tree::FrozenMemtable;
 use crate::db::wal::{AppendResult, Pending};
-use crate::db::{Applier, Layer, ReplayEnd, Sync};
+use crate::db::{AccessTable, Applier, Layer, ReplayEnd, Sync};
 use crate::log::ReplayedRecord;
 use crate::lsm::manifest::Manifest;
-use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage, Work};
+use crate::{Contents, Error, ErrorKind, MaybeSend, Object, Result, Runtime, Storage, Work};
 
 /// With more WAL segments than this, the memtable is flushed even if little has changed.
 const MAX_SEGMENTS: usize = 4;
@@ -36,7 +35,7 @@ pub struct Ranges<M> {
     pub(super) blind_writes: BlindWrites,
     pub(super) accesses: AccessTable,
     pub(super) requests: PendingRequests,
-    pub(super) max_apply_batch_entries: AtomicUsize,
+    pub(super) max_batch_entries: AtomicUsize,
     /// Whether a task is scanning for dead records.
     pub(super) is_reclaiming: AtomicBool,
     /// A copy of [`Settings::single_range`].
@@ -59,7 +58,7 @@ impl<M> Ranges<M> {
             blind_writes: BlindWrites::default(),
             accesses: AccessTable::default(),
             requests: PendingRequests::default(),
-            max_apply_batch_entries: AtomicUsize::new(MAX_APPLY_BATCH_ENTRIES),
+            max_batch_entries: AtomicUsize::new(MAX_APPLY_BATCH_ENTRIES),
             is_reclaiming: AtomicBool::new(false),
             single_range: AtomicBool::new(false),
             log_retention: AtomicU64::new(0),
@@ -105,12 +104,8 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         };
         self.single_range.store(settings.single_range, Relaxed);
         let rewritten = Object::Segment(settings.rewritten_segment);
-        if settings.rewritten_segment != 0
-            && contents
-                .objects
-                .iter()
-                .any(|(object, _)| *object == rewritten)
-        {
+        let mut objects = contents.objects.iter().map(|(object, _)| object);
+        if settings.rewritten_segment != 0 && objects.any(|object| *object == rewritten) {
             // A rewritten segment is complete before it is renamed.
             manifest.log_start = settings.rewritten_segment;
         }
@@ -159,8 +154,9 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             rewritten_segment: 0,
             ..settings
         };
-        (manifest.settings, manifest.ranges, manifest.typed) =
-            (next.encode(), table.records(), true);
+        manifest.settings = next.encode();
+        manifest.ranges = table.records();
+        manifest.typed = true;
         let end = ReplayEnd {
             next_index: 0,
             time_ms: table.last_time_ms(),
@@ -178,13 +174,8 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         if core.keeps_reserve() {
             core.grow_reserve_for(appended.ticket.position);
         }
-        if appended.segments <= MAX_SEGMENTS
-            || core
-                .layer
-                .last_trim_segment
-                .fetch_max(appended.segment, Relaxed)
-                >= appended.segment
-        {
+        let (last_trim, segment) = (&core.layer.last_trim_segment, appended.segment);
+        if appended.segments <= MAX_SEGMENTS || last_trim.fetch_max(segment, Relaxed) >= segment {
             return;
         }
         core.spawn(Work::Upkeep, |core| async move {
@@ -214,7 +205,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         let wal = core.wal.lock();
         // Opening waits for free space, but not for a failing disk, nor for a WAL repair, which begins only after replay.
         if core.wal.is_replaying()
-            && let Some(error) = core.context.counters.flush_error()
+            && let Some(error) = core.context.counters.error_of(FLUSH)
             && (error.kind() != ErrorKind::Full || wal.is_repairing())
         {
             return Some(Err(error));
@@ -224,9 +215,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     }
 
     /// The flush waits for exact key counts, and only the holder of the apply lock can correct them.
-    fn before_stall(
-        core: &RangeCore<S, R, M>,
-    ) -> impl Future<Output = Result<()>> + crate::MaybeSend {
+    fn before_stall(core: &RangeCore<S, R, M>) -> impl Future<Output = Result<()>> + MaybeSend {
         Box::pin(blind_writes::recount_locked(core))
     }
 
@@ -234,7 +223,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         core: &RangeCore<S, R, M>,
         applier: &mut Applier<Self::Scratch>,
         entries: &[Pending<Self::Waiter>],
-    ) -> impl Future<Output = Result<usize>> + crate::MaybeSend {
+    ) -> impl Future<Output = Result<usize>> + MaybeSend {
         apply::apply_queued(core, applier, entries)
     }
 
@@ -247,9 +236,8 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
                 true => wal.durable().position,
                 false => wal.end().position,
             };
-            wal.pending()
-                .front()
-                .map_or(end, |next| next.start.min(end))
+            let next = wal.pending().front();
+            next.map_or(end, |next| next.start.min(end))
         };
         let hook_position = core.layer.hook.get().map_or(0, |hook| hook.position());
         core.layer.table.lock().freeze(memtable, hook_position);
@@ -257,9 +245,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     }
 
     /// Waits for exact key counts, because the manifest records them.
-    fn before_flush(
-        core: &RangeCore<S, R, M>,
-    ) -> impl Future<Output = Result<()>> + crate::MaybeSend {
+    fn before_flush(core: &RangeCore<S, R, M>) -> impl Future<Output = Result<()>> + MaybeSend {
         blind_writes::await_counts(core)
     }
 
@@ -280,17 +266,15 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         relogged: RelogOutcome,
         manifest: &mut Manifest,
     ) {
-        core.layer
-            .table
-            .lock()
-            .record_flush(frozen.memtable.id, &relogged, manifest);
+        let table = core.layer.table.lock();
+        table.record_flush(frozen.memtable.id, &relogged, manifest);
     }
 
     fn on_flushed(&self, frozen: &FrozenMemtable) {
         self.table.lock().on_flushed(frozen.memtable.id);
     }
 
-    fn log_retention(core: &RangeCore<S, R, M>) -> impl Future<Output = u64> + crate::MaybeSend {
+    fn log_retention(core: &RangeCore<S, R, M>) -> impl Future<Output = u64> + MaybeSend {
         super::retained::retention_bytes(core)
     }
 
@@ -336,9 +320,8 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             Err(error) => {
                 // A renamed segment is intact and may already be the WAL, so remove it only if the disk was full.
                 let renamed = (error.kind() == ErrorKind::Full).then_some(Object::Segment(segment));
-                core.context
-                    .discard([temporary].into_iter().chain(renamed).collect())
-                    .await;
+                let objects = [temporary].into_iter().chain(renamed).collect();
+                core.context.discard(objects).await;
                 return Err(error);
             }
         };
@@ -360,16 +343,12 @@ pub(super) async fn sync_hook<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     position: u64,
 ) {
-    if let Some(hook) = core
-        .layer
-        .hook
-        .get()
-        .filter(|hook| !hook.is_synced(position))
+    if let Some(hook) = core.layer.hook.get()
+        && !hook.is_synced(position)
     {
         hook.request_sync(position);
-        core.context
-            .wait_until(|| hook.is_synced(position).then_some(()))
-            .await;
+        let check = || hook.is_synced(position).then_some(());
+        core.context.wait_until(check).await;
     }
 }
 

@@ -26,9 +26,8 @@ pub trait Records {
 
     /// Returns the value length and metadata of `key`.
     fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Abort> {
-        Ok(self
-            .get(key)?
-            .map(|(value, meta)| (value.len() as u64, meta)))
+        let found = self.get(key)?;
+        Ok(found.map(|(value, meta)| (value.len() as u64, meta)))
     }
 
     /// Returns a range's exact key counts.
@@ -40,8 +39,7 @@ pub trait Records {
     }
 
     /// Whether `key` has no entry in memory. A blind write assumes that such a key is absent, and is counted later.
-    fn is_uncached(&self, key: &[u8]) -> bool {
-        let _ = key;
+    fn is_uncached(&self, _key: &[u8]) -> bool {
         false
     }
 
@@ -53,22 +51,12 @@ pub trait Records {
     }
 
     /// Hints that the keys with these [hashes](hash_key) are about to be read. Affects only the CPU cache.
-    fn prefetch_hashes(&self, hashes: &[u64]) {
-        let _ = hashes;
-    }
+    fn prefetch_hashes(&self, _hashes: &[u64]) {}
 
     /// Aborts with a single cache miss for all of `keys` for which [`meta`](Self::meta) would miss.
     fn prefetch_metas(&self, keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Abort> {
-        let keys: Vec<Bytes> = keys
-            .filter(|key| matches!(self.meta(key), Err(Abort::CacheMiss(_))))
-            .collect();
-        match keys.is_empty() {
-            true => Ok(()),
-            false => Err(Abort::CacheMiss(Box::new(CacheMiss {
-                keys,
-                with_value: false,
-            }))),
-        }
+        let is_miss = |key: &Bytes| matches!(self.meta(key), Err(Abort::CacheMiss(_)));
+        abort_if_any(keys.filter(is_miss).collect(), false)
     }
 }
 
@@ -127,7 +115,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
         let Some(found) = self.find(hash, key, true)? else {
             return Ok(None);
         };
-        let meta = found.meta();
+        let meta = found.meta;
         let value = self.core.tree.value_now(found);
         Ok(Some((value.ok_or_else(|| cache_miss(key, true))?, meta)))
     }
@@ -136,7 +124,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     #[inline]
     pub(super) fn meta_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<Meta>, Abort> {
         let found = match self.loaded.get(key) {
-            Some(loaded) => Some(loaded.as_ref().map(KeyVersion::meta)),
+            Some(loaded) => Some(loaded.as_ref().map(|version| version.meta)),
             None => self.core.tree.meta_now(hash, key, self.seq)?,
         };
         if let Some(Some(_)) = found {
@@ -190,8 +178,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
             }
             self.loaded_bytes -= self.loaded.get(&key).map_or(0, value_len);
             let found = loop {
-                let previous = self.loaded.remove(&key);
-                let found = match previous {
+                let found = match self.loaded.remove(&key) {
                     Some(found) => found,
                     None => self.core.tree.find(&key, self.seq, &mut ()).await?,
                 };
@@ -223,7 +210,7 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
 
     fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Abort> {
         let found = self.find(hash_key(key), key, false)?;
-        Ok(found.map(|found| (found.value_len(), found.meta())))
+        Ok(found.map(|found| (found.value_len(), found.meta)))
     }
 
     fn counts(&self, range: u32) -> Result<Counts, Abort> {
@@ -254,20 +241,19 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
             return Ok(());
         }
         let is_miss = |key: &Bytes| matches!(self.get(key), Err(Abort::CacheMiss(_)));
-        let keys: Vec<Bytes> = keys.filter(is_miss).collect();
-        match keys.is_empty() {
-            true => Ok(()),
-            false => Err(Abort::CacheMiss(Box::new(CacheMiss {
-                keys,
-                with_value: true,
-            }))),
-        }
+        abort_if_any(keys.filter(is_miss).collect(), true)
     }
 }
 
 fn cache_miss(key: &[u8], with_value: bool) -> Abort {
-    Abort::CacheMiss(Box::new(CacheMiss {
-        keys: vec![Bytes::copy_from_slice(key)],
-        with_value,
-    }))
+    let keys = vec![Bytes::copy_from_slice(key)];
+    Abort::CacheMiss(Box::new(CacheMiss { keys, with_value }))
+}
+
+/// Aborts with one cache miss for all of `keys`, unless there are none.
+fn abort_if_any(keys: Vec<Bytes>, with_value: bool) -> Result<(), Abort> {
+    match keys.is_empty() {
+        true => Ok(()),
+        false => Err(Abort::CacheMiss(Box::new(CacheMiss { keys, with_value }))),
+    }
 }

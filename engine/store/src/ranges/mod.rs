@@ -187,9 +187,6 @@ fn out_of_order(range: u32) -> Error {
 }
 
 fn no_such_range(range: u32, detail: &'static str) -> Error {
-    Error::new(
-        ErrorKind::Invalid,
-        "accessing a replica",
-        format!("range {range}: {detail}"),
-    )
+    let detail = format!("range {range}: {detail}");
+    Error::new(ErrorKind::Invalid, "accessing a replica", detail)
 }

@@ -3,8 +3,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::{Machine, RangeDb};
-use crate::Result;
-use crate::{Runtime, Storage, Work};
+use crate::{Result, Runtime, Storage, Work};
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Estimates how many of the [stored bytes](Self::stored_bytes) belong to deleted or overwritten records.
@@ -33,10 +32,9 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     async fn schedule_reclaim(&self) -> Result<()> {
         let tables = self.core.tree.refresh_estimates().await?;
-        let seq = if tables.is_empty() {
-            0
-        } else {
-            self.flush_applied().await?
+        let seq = match tables.is_empty() {
+            true => 0,
+            false => self.flush_applied().await?,
         };
         self.core.tree.schedule_purge(tables, seq);
         Ok(())

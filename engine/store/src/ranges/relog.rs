@@ -39,11 +39,10 @@ pub(super) async fn relog_entries<S: Storage, R: Runtime, M: Machine>(
     core.sync_upto(ticket.position).await?;
     // If the WAL has failed meanwhile, the repair restores these entries, and no segment may be removed.
     let is_synced = core.wal.lock().is_intact_since(ticket);
-    Ok(if is_synced {
-        relogged
-    } else {
-        RelogOutcome::default()
-    })
+    match is_synced {
+        true => Ok(relogged),
+        false => Ok(RelogOutcome::default()),
+    }
 }
 
 /// Copies all hard state and every unflushed entry to `temporary`, and makes that file the only WAL segment.

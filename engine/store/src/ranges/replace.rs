@@ -92,21 +92,17 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     ) -> Result<()> {
         self.core.context.health.check_writable()?;
         replacement.counts = ingest.check_complete()?;
-        let has_keys = self
-            .core
-            .layer
-            .table
-            .lock()
-            .may_have_keys(replacement.range)?;
+        let (table, range) = (&self.core.layer.table, replacement.range);
+        let has_keys = table.lock().may_have_keys(range)?;
         let below_memtable = match has_keys {
             true => None,
-            false => self.reserve_below_memtable(replacement.range).await?,
+            false => self.reserve_below_memtable(range).await?,
         };
         let reservation = match below_memtable {
             Some(reservation) => reservation,
             None => self.request_reservation(replacement.clone()).await?,
         };
-        let _guard = ReplacementGuard::new(&self.core.layer.table, vec![replacement.range]);
+        let _guard = ReplacementGuard::new(table, vec![range]);
         let edit = ingest.edit_at(reservation.seq);
         self.commit_ranges(&[replacement], reservation, &edit)
             .await?;
@@ -172,15 +168,9 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Fails if the WAL was repaired since the reservation, because the voided records were then rewritten after its
     /// position.
     fn check_epoch(&self, reservation: &Reservation) -> Result<()> {
-        let Reservation {
-            epoch, position, ..
-        } = *reservation;
-        if self
-            .core
-            .wal
-            .lock()
-            .is_intact_since(Ticket { epoch, position })
-        {
+        let (epoch, position) = (reservation.epoch, reservation.position);
+        let ticket = Ticket { epoch, position };
+        if self.core.wal.lock().is_intact_since(ticket) {
             return Ok(());
         }
         let detail = "the WAL is being repaired; try again";
@@ -189,10 +179,9 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     /// Returns SSTable outputs whose range deletes cover `spans` at `seq`.
     pub(super) fn ingest_outputs(&self, spans: &[Span], seq: u64) -> OutputWriter<S, R> {
-        let spans = spans
-            .iter()
-            .map(|span| (&span.start[..], span.end.as_deref()));
-        self.core.tree.ingest(spans, seq)
+        let spans = spans.iter();
+        let bounds = spans.map(|span| (&span.start[..], span.end.as_deref()));
+        self.core.tree.ingest(bounds, seq)
     }
 
     /// Commits the new states with their SSTables. Removes the SSTables if the commit has definitely failed.
@@ -215,20 +204,12 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         reservation: Reservation,
         edit: &Edit,
     ) -> Result<()> {
-        let (
-            core,
-            Ranges {
-                machine,
-                table,
-                hook,
-                ..
-            },
-        ) = (&*self.core, &self.core.layer);
+        let (core, layer) = (&*self.core, &self.core.layer);
+        let (machine, table, hook) = (&layer.machine, &layer.table, &layer.hook);
         let opened = core.tree.open_added(edit).await?;
         if let Some(hook) = hook.get() {
-            let changes = replacements
-                .iter()
-                .map(|replacement| (replacement.range, table.lock().changes_keys(replacement)));
+            let changes_keys = |new: &Replacement| (new.range, table.lock().changes_keys(new));
+            let changes = replacements.iter().map(changes_keys);
             let position = hook.before_replace(&changes.collect::<Vec<_>>());
             sync_hook(core, position).await;
         }

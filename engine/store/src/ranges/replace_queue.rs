@@ -6,10 +6,8 @@
 //! range, so those requests are delayed to form larger batches.
 
 use std::sync::Arc;
-use std::sync::atomic::{
-    AtomicBool,
-    Ordering::{Relaxed, SeqCst},
-};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -28,20 +26,20 @@ const MAX_DESTROY_DELAY: Duration = Duration::from_secs(2);
 /// The queue of pending requests, and the lock held by the task that serves them.
 #[derive(Default)]
 pub(super) struct PendingRequests {
-    waiting: Mutex<Vec<Arc<PendingRequest>>>,
+    waiting: Mutex<Vec<Arc<Request>>>,
     turn: FifoLock,
 }
 
 /// A request to replace the state of some ranges atomically.
-struct PendingRequest {
+struct Request {
     replacements: Vec<Replacement>,
-    kind: ReplacementKind,
+    kind: Kind,
     /// Whether the request is still waiting for others to batch with.
     is_delayed: AtomicBool,
     result: Mutex<Option<Result<Reservation>>>,
 }
 
-enum ReplacementKind {
+enum Kind {
     /// Creates empty ranges.
     Create,
     /// Destroys the range whose keys are in this span.
@@ -50,19 +48,26 @@ enum ReplacementKind {
     Reserve,
 }
 
-impl PendingRequest {
+impl Request {
+    fn ranges(&self) -> impl Iterator<Item = u32> {
+        self.replacements.iter().map(|new| new.range)
+    }
+
     /// Fails if a range to create already exists, or any other range does not.
     fn check(&self, table: &RangeTable) -> Result<()> {
         for replacement in &self.replacements {
             match self.kind {
-                ReplacementKind::Create => table.check_absent(replacement)?,
-                ReplacementKind::Destroy(_) | ReplacementKind::Reserve => {
-                    table.status(replacement.range).map(drop)?
-                }
+                Kind::Create => table.check_absent(replacement)?,
+                Kind::Destroy(_) | Kind::Reserve => table.status(replacement.range).map(drop)?,
             }
         }
         Ok(())
     }
+}
+
+fn ranges_of(requests: &[&Arc<Request>]) -> Vec<u32> {
+    let ranges = requests.iter().flat_map(|request| request.ranges());
+    ranges.collect()
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
@@ -71,17 +76,13 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         if replacements.is_empty() {
             return Ok(());
         }
-        self.request(replacements, ReplacementKind::Create)
-            .await
-            .map(|_reservation| ())
+        self.request(replacements, Kind::Create).await.map(drop)
     }
 
     /// Destroys the range whose keys are in `span`. None of its entries may be applied meanwhile.
     pub async fn destroy_range(&self, replacement: Replacement, span: Span) -> Result<()> {
-        let destroyed = self
-            .request(vec![replacement], ReplacementKind::Destroy(span))
-            .await;
-        destroyed.map(|_reservation| ())
+        self.request(vec![replacement], Kind::Destroy(span)).await?;
+        Ok(())
     }
 
     /// Ends the delay of all pending requests to destroy ranges.
@@ -93,39 +94,27 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Delays a destroy request until the oldest one has waited long enough, or another task expedites them.
-    async fn await_batch(&self, request: &PendingRequest) {
+    async fn await_batch(&self, request: &Request) {
         // A joining node takes replicas from all other nodes at once. Jitter keeps them from flushing simultaneously.
-        let jitter = self
-            .core
-            .context
-            .jitter(self.core.context.counters.flushes.load(Relaxed));
+        let context = &self.core.context;
+        let jitter = context.jitter(context.counters.flushes.load(Relaxed));
+        let delay = MAX_DESTROY_DELAY.mul_f64(jitter);
         let is_expedited = || !request.is_delayed.load(SeqCst);
-        self.core
-            .context
-            .sleep_unless(MAX_DESTROY_DELAY.mul_f64(jitter), is_expedited)
-            .await;
+        context.sleep_unless(delay, is_expedited).await;
         if request.is_delayed.load(SeqCst) {
             self.expedite_destroys();
         }
     }
 
     /// Reserves sequence numbers for a range's new state, and marks the range as being replaced.
-    pub(super) async fn request_reservation(
-        &self,
-        replacement: Replacement,
-    ) -> Result<Reservation> {
-        self.request(vec![replacement], ReplacementKind::Reserve)
-            .await
+    pub(super) async fn request_reservation(&self, new: Replacement) -> Result<Reservation> {
+        self.request(vec![new], Kind::Reserve).await
     }
 
-    async fn request(
-        &self,
-        replacements: Vec<Replacement>,
-        kind: ReplacementKind,
-    ) -> Result<Reservation> {
+    async fn request(&self, replacements: Vec<Replacement>, kind: Kind) -> Result<Reservation> {
         self.core.context.health.check_writable()?;
-        let is_delayed = matches!(kind, ReplacementKind::Destroy(_));
-        let request = Arc::new(PendingRequest {
+        let is_delayed = matches!(kind, Kind::Destroy(_));
+        let request = Arc::new(Request {
             replacements,
             kind,
             is_delayed: AtomicBool::new(is_delayed),
@@ -153,13 +142,9 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         let mut accepted = Vec::new();
         {
             let table = self.core.layer.table.lock();
-            let mut seen_ranges = SortedSet::new();
+            let mut seen = SortedSet::new();
             for request in &waiting {
-                if !request
-                    .replacements
-                    .iter()
-                    .all(|replacement| seen_ranges.insert(replacement.range))
-                {
+                if !request.ranges().all(|range| seen.insert(range)) {
                     continue;
                 }
                 match request.check(&table) {
@@ -179,19 +164,13 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Creates and destroys ranges. Returns the reservation for the ranges whose new state the requesting tasks install.
-    async fn replace_all(&self, pending: &[&Arc<PendingRequest>]) -> Result<Reservation> {
-        let ranges_of = |requests: &[&Arc<PendingRequest>]| -> Vec<u32> {
-            let replacements = requests.iter().flat_map(|request| &request.replacements);
-            replacements.map(|replacement| replacement.range).collect()
-        };
-        let is_reserve =
-            |request: &&Arc<PendingRequest>| matches!(request.kind, ReplacementKind::Reserve);
-        let (reserve_requests, others): (Vec<_>, Vec<_>) =
-            pending.iter().copied().partition(is_reserve);
+    async fn replace_all(&self, pending: &[&Arc<Request>]) -> Result<Reservation> {
+        let is_reserve = |request: &&Arc<Request>| matches!(request.kind, Kind::Reserve);
+        let (reserving, others): (Vec<_>, Vec<_>) = pending.iter().copied().partition(is_reserve);
         let spans = self.spans_with_keys(&others);
-        let has_tables = !spans.is_empty() || !reserve_requests.is_empty();
+        let has_tables = !spans.is_empty() || !reserving.is_empty();
         let reservation = self.reserve(&ranges_of(pending), has_tables).await?;
-        let mut guard = ReplacementGuard::new(&self.core.layer.table, ranges_of(&reserve_requests));
+        let mut guard = ReplacementGuard::new(&self.core.layer.table, ranges_of(&reserving));
         if !others.is_empty() {
             self.create_and_destroy(&others, &spans, reservation)
                 .await?;
@@ -203,7 +182,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Commits create and destroy requests, whose only new SSTable is the one that deletes `spans`.
     async fn create_and_destroy(
         &self,
-        pending: &[&Arc<PendingRequest>],
+        pending: &[&Arc<Request>],
         spans: &[Span],
         reservation: Reservation,
     ) -> Result<()> {
@@ -211,20 +190,12 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         let replacements: Vec<Replacement> = (pending.iter())
             .flat_map(|request| request.replacements.iter().cloned())
             .collect();
-        let _guard = ReplacementGuard::new(
-            &self.core.layer.table,
-            replacements
-                .iter()
-                .map(|replacement| replacement.range)
-                .collect(),
-        );
-        let edit = match spans.is_empty() {
-            true => Edit::default(),
-            false => {
-                self.ingest_outputs(spans, reservation.seq)
-                    .finish(Ok(()))
-                    .await?
-            }
+        let _guard = ReplacementGuard::new(&self.core.layer.table, ranges_of(pending));
+        let edit = if spans.is_empty() {
+            Edit::default()
+        } else {
+            let outputs = self.ingest_outputs(spans, reservation.seq);
+            outputs.finish(Ok(())).await?
         };
         self.install_ranges(&replacements, reservation, &edit)
             .await?;
@@ -237,45 +208,37 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     /// Records that the hash table may have stale records of the destroyed ranges. They are never read, and a sweep is
     /// slow, so it is deferred until one of the ranges is created again.
-    fn record_stale_spans(&self, pending: &[&Arc<PendingRequest>]) {
+    fn record_stale_spans(&self, pending: &[&Arc<Request>]) {
         let mut table = self.core.layer.table.lock();
         for request in pending {
-            let ReplacementKind::Destroy(span) = &request.kind else {
-                continue;
-            };
-            for replacement in &request.replacements {
-                table.set_stale_span(replacement.range, Some(span.clone()));
+            if let Kind::Destroy(span) = &request.kind {
+                for range in request.ranges() {
+                    table.set_stale_span(range, Some(span.clone()));
+                }
             }
         }
     }
 
     /// Returns the spans in which the hash table may have stale records from earlier replicas of the ranges being created.
-    fn stale_spans_of_created(&self, pending: &[&Arc<PendingRequest>]) -> Vec<Span> {
+    fn stale_spans_of_created(&self, pending: &[&Arc<Request>]) -> Vec<Span> {
         let table = self.core.layer.table.lock();
-        let creates = pending
-            .iter()
-            .filter(|request| matches!(request.kind, ReplacementKind::Create));
-        let created: Vec<u32> = creates
-            .flat_map(|request| &request.replacements)
-            .map(|replacement| replacement.range)
-            .collect();
-        let stale = table
-            .stale_spans()
-            .filter(|(range, _)| created.contains(range));
+        let is_create = |request: &&Arc<Request>| matches!(request.kind, Kind::Create);
+        let creates: Vec<_> = pending.iter().copied().filter(is_create).collect();
+        let created = ranges_of(&creates);
+        let spans = table.stale_spans();
+        let stale = spans.filter(|(range, _)| created.contains(range));
         stale.map(|(_, span)| span.clone()).collect()
     }
 
     /// Returns the spans of the ranges to be destroyed that may contain keys.
-    fn spans_with_keys(&self, pending: &[&Arc<PendingRequest>]) -> Vec<Span> {
+    fn spans_with_keys(&self, pending: &[&Arc<Request>]) -> Vec<Span> {
         let table = self.core.layer.table.lock();
-        let span = |request: &&Arc<PendingRequest>| match &request.kind {
-            ReplacementKind::Destroy(span) => {
-                let has_keys = table
-                    .may_have_keys(request.replacements.first()?.range)
-                    .ok()?;
+        let span = |request: &&Arc<Request>| match &request.kind {
+            Kind::Destroy(span) => {
+                let has_keys = table.may_have_keys(request.ranges().next()?).ok()?;
                 has_keys.then(|| span.clone())
             }
-            ReplacementKind::Create | ReplacementKind::Reserve => None,
+            Kind::Create | Kind::Reserve => None,
         };
         pending.iter().filter_map(span).collect()
     }

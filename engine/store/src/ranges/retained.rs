@@ -148,9 +148,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
                 && collector.terms.at(record.index) == Some(record.term);
             if is_next {
                 collector.bytes += record.payload.len() + ENTRY_OVERHEAD_BYTES;
-                collector
-                    .entries
-                    .push(Arc::new(Entry::from_record(&record)));
+                let entry = Entry::from_record(&record);
+                collector.entries.push(Arc::new(entry));
             }
             if collector.is_done() || record.position >= positions.end {
                 break;

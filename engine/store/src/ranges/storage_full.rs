@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::{Machine, RangeCore, RangeDb, Submission};
-use crate::db::context::SpaceEffect;
+use crate::db::context::{FLUSH, SpaceEffect};
 use crate::db::{Ticket, ignore_full};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -40,13 +40,11 @@ pub(super) async fn truncate_wal<S: Storage, R: Runtime, M: Machine>(
     }
     let voided = core.wal.lock().void_non_durable();
     voided.iter().for_each(Submission::set_void);
-    core.context
-        .sleep(if has_progressed {
-            RELOG_DELAY
-        } else {
-            RELOG_RETRY_DELAY
-        })
-        .await;
+    let delay = match has_progressed {
+        true => RELOG_DELAY,
+        false => RELOG_RETRY_DELAY,
+    };
+    core.context.sleep(delay).await;
     core.await_space_after_truncation().await;
     if core.context.is_stopping() {
         return Err(cause.clone());
@@ -118,10 +116,9 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     #[inline]
     pub async fn admit(&self, bytes: usize) -> Result<()> {
         let core = &*self.core;
-        let effect = if self.is_delete_only() {
-            SpaceEffect::Frees
-        } else {
-            SpaceEffect::Grows
+        let effect = match self.is_delete_only() {
+            true => SpaceEffect::Frees,
+            false => SpaceEffect::Grows,
         };
         let admitted = core.admit(bytes, effect).await;
         if admitted.is_err()
@@ -145,7 +142,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     /// Returns the error of a failing flush, unless the storage is full and deletes can resolve it.
     pub(super) fn flush_error(&self) -> Option<Error> {
-        let error = self.core.context.counters.flush_error()?;
+        let error = self.core.context.counters.error_of(FLUSH)?;
         (error.kind() != ErrorKind::Full || !self.keeps_reserve()).then_some(error)
     }
 }

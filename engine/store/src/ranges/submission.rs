@@ -22,10 +22,9 @@ pub struct SubmissionState<S: Storage, R: Runtime, M: Machine> {
 
 impl<S: Storage, R: Runtime, M: Machine> Submission<S, R, M> {
     pub fn new(requests: M::Requests) -> Self {
-        let pins = Vec::new();
         Self(Arc::new(Mutex::new(SubmissionState {
             requests,
-            pins,
+            pins: Vec::new(),
             is_void: false,
         })))
     }

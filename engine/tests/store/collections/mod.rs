@@ -27,9 +27,8 @@ async fn open(storage: &FaultyStorage, runtime: &TestRuntime) -> Node {
         large_value_bytes: 512,
         ..Options::default()
     };
-    Node::open(storage.clone(), runtime.clone(), options)
-        .await
-        .unwrap()
+    let opening = Node::open(storage.clone(), runtime.clone(), options);
+    opening.await.unwrap()
 }
 
 /// Flattens a reply into space-separated text. Unordered replies are sorted.
@@ -60,34 +59,27 @@ async fn run(node: &Node, operations: &[Operation]) -> Result<(), String> {
             .in_database(operation.key.database)
     });
     let replies = node.run(commands.collect()).await;
-    match operations
-        .iter()
-        .zip(replies.iter().map(flatten_reply))
-        .find(|(operation, found)| operation.reply != *found)
-    {
-        Some((Operation { key, line, reply }, found)) => {
-            Err(format!("{key:?} {line}: {found} instead of {reply}"))
+    for (operation, found) in operations.iter().zip(replies.iter().map(flatten_reply)) {
+        let Operation { key, line, reply } = operation;
+        if found != *reply {
+            return Err(format!("{key:?} {line}: {found} instead of {reply}"));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 async fn compare_with_model(node: &Node, model: &Model) -> Result<(), String> {
+    let count_in = |database| {
+        let keys = model.keys.keys();
+        keys.filter(|key| key.database == database).count()
+    };
     let sizes = DATABASES.map(|database| Operation {
         key: Key::all().find(|key| key.database == database).unwrap(),
         line: "DBSIZE".into(),
-        reply: model
-            .keys
-            .keys()
-            .filter(|key| key.database == database)
-            .count()
-            .to_string(),
+        reply: count_in(database).to_string(),
     });
-    run(
-        node,
-        &Vec::from_iter(Key::all().map(|key| model.read(key)).chain(sizes)),
-    )
-    .await
+    let reads = Key::all().map(|key| model.read(key));
+    run(node, &Vec::from_iter(reads.chain(sizes))).await
 }
 
 /// Runs random commands, and may abandon the last in flight. If so, returns the model from before that command; otherwise
@@ -181,18 +173,14 @@ fn run_model_test(seed: u64, limits: &[(usize, usize)]) -> u8 {
         // The comparison loads every chunk. It runs in a separate process, so that the next writes encounter uncached
         // chunks.
         storage.set_cold_reads(random.coin_flip());
-        run_then_crash(
-            &runtime,
-            &mut storage,
-            CrashMode::ProcessKilled,
-            async |node| {
-                if compare_with_model(node, &model).await.is_err() {
-                    model = before;
-                    compare_with_model(node, &model).await.unwrap();
-                }
-                levels = levels.max(inspect_chunks(node).await.1);
-            },
-        );
+        let mode = CrashMode::ProcessKilled;
+        run_then_crash(&runtime, &mut storage, mode, async |node| {
+            if compare_with_model(node, &model).await.is_err() {
+                model = before;
+                compare_with_model(node, &model).await.unwrap();
+            }
+            levels = levels.max(inspect_chunks(node).await.1);
+        });
     }
     run_then_crash(&runtime, &mut storage, CrashMode::PowerLoss, async |node| {
         assert!(inspect_chunks(node).await.0 > 0);
@@ -201,12 +189,10 @@ fn run_model_test(seed: u64, limits: &[(usize, usize)]) -> u8 {
             line: "PEXPIRE @ 50".into(),
             reply: "1".into(),
         };
-        run(node, &Vec::from_iter(model.keys.keys().map(expire)))
-            .await
-            .unwrap();
-        runtime
-            .sleep(Duration::from_millis(random.below(300)))
-            .await;
+        let operations = Vec::from_iter(model.keys.keys().map(expire));
+        run(node, &operations).await.unwrap();
+        let delay = Duration::from_millis(random.below(300));
+        runtime.sleep(delay).await;
     });
     run_then_crash(&runtime, &mut storage, CrashMode::PowerLoss, async |node| {
         runtime.sleep(Duration::from_secs(20)).await;

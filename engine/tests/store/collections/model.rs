@@ -13,6 +13,9 @@ const PREFIXES: [&str; 3] = ["{a}", "{a}other-", "{b}"];
 /// A number (a score, a hash field's value or a stream ID) and an element name.
 type Element = (u64, String);
 
+/// A command line and its expected reply: see [`Operation`].
+type Exchange = (String, String);
+
 /// A model key. Each key always has the same type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
@@ -23,9 +26,8 @@ pub struct Key {
 
 impl Key {
     pub fn all() -> impl Iterator<Item = Self> {
-        let names = DATABASES
-            .into_iter()
-            .flat_map(|database| PREFIXES.map(|prefix| (database, prefix)));
+        let in_database = |database| PREFIXES.map(|prefix| (database, prefix));
+        let names = DATABASES.into_iter().flat_map(in_database);
         names.flat_map(|(database, prefix)| {
             (1..Type::ALL.len()).map(move |type_index| Self {
                 database,
@@ -37,10 +39,9 @@ impl Key {
 
     /// Picks a random key, usually from a small subset so that those collections grow.
     fn sample(random: &mut Random) -> Self {
-        let candidates = if random.below(4) == 0 {
-            Self::all().count()
-        } else {
-            Type::ALL.len() - 1
+        let candidates = match random.below(4) {
+            0 => Self::all().count(),
+            _ => Type::ALL.len() - 1,
         };
         Self::all().nth(random.index(candidates)).unwrap()
     }
@@ -93,50 +94,38 @@ impl Model {
         let mut key = Key::sample(random);
         let (line, reply) = if random.below(20) == 0 {
             key = Key::all().nth(random.index(Key::all().count())).unwrap();
-            self.random_key_command(key, random)
+            self.key_command(key, random)
         } else {
             let existed = self.keys.contains_key(&key);
             let elements = self.keys.entry(key).or_default();
             self.last_id += 1;
-            let line_and_reply = match key.key_type() {
-                Type::Hash => {
-                    random_map_command(elements, random, ["HSET", "HDEL", "HEXISTS"], "$ #")
-                }
-                Type::Set => {
-                    random_map_command(elements, random, ["SADD", "SREM", "SISMEMBER"], "$")
-                }
-                Type::List => random_list_command(elements, random),
-                Type::SortedSet => random_sorted_set_command(elements, random),
-                _ => random_stream_command(elements, random, self.last_id),
+            let exchange = match key.key_type() {
+                Type::Hash => map_command(elements, random, ["HSET", "HDEL", "HEXISTS"], "$ #"),
+                Type::Set => map_command(elements, random, ["SADD", "SREM", "SISMEMBER"], "$"),
+                Type::List => list_command(elements, random),
+                Type::SortedSet => sorted_set_command(elements, random),
+                _ => stream_command(elements, random, self.last_id),
             };
             if elements.is_empty() && !(existed && key.key_type() == Type::Stream) {
                 self.keys.remove(&key);
             }
-            line_and_reply
+            exchange
         };
         Operation { key, line, reply }
     }
 
-    fn random_key_command(&mut self, key: Key, random: &mut Random) -> (String, String) {
+    fn key_command(&mut self, key: Key, random: &mut Random) -> Exchange {
         let (database, prefix) = (DATABASES[random.index(3)], PREFIXES[random.index(3)]);
         let Some(elements) = self.keys.remove(&key) else {
             return ("EXISTS @".into(), "0".into());
         };
-        let (copy, renamed, moved) = (
-            Key {
-                database,
-                prefix,
-                ..key
-            },
-            Key { prefix, ..key },
-            Key { database, ..key },
-        );
-        let (line, reply, resulting_keys) = match random.below(12) {
-            0..4 if copy != key => (
-                format!("COPY @ {} DB {database} REPLACE", copy.name()),
-                "1",
-                vec![key, copy],
-            ),
+        let (renamed, moved) = (Key { prefix, ..key }, Key { database, ..key });
+        let copy = Key { prefix, ..moved };
+        let (line, reply, targets) = match random.below(12) {
+            0..4 if copy != key => {
+                let line = format!("COPY @ {} DB {database} REPLACE", copy.name());
+                (line, "1", vec![key, copy])
+            }
             4..6 => (format!("RENAME @ {}", renamed.name()), "OK", vec![renamed]),
             6..9 if moved != key && !self.keys.contains_key(&moved) => {
                 (format!("MOVE @ {database}"), "1", vec![moved])
@@ -149,23 +138,20 @@ impl Model {
             11 => ("DEL @".into(), "1", vec![]),
             _ => ("EXPIRE @ 1000000".into(), "1", vec![key]),
         };
-        self.keys.extend(
-            resulting_keys
-                .into_iter()
-                .map(|target| (target, elements.clone())),
-        );
+        for target in targets {
+            self.keys.insert(target, elements.clone());
+        }
         (line, reply.into())
     }
 }
 
 /// Formats each element with `template`, in which `#` stands for its number and `$` for its name.
 fn format_elements<'a>(elements: impl IntoIterator<Item = &'a Element>, template: &str) -> String {
-    let formatted = elements.into_iter().map(|(number, name)| {
-        template
-            .replace('#', &number.to_string())
-            .replace('$', name)
-    });
-    formatted.collect::<Vec<_>>().join(" ")
+    let format = |(number, name): &Element| {
+        let text = template.replace('#', &number.to_string());
+        text.replace('$', name)
+    };
+    Vec::from_iter(elements.into_iter().map(format)).join(" ")
 }
 
 /// Generates 1 to 16 elements. Some are long enough to need an overflow chunk and a value file.
@@ -173,11 +159,8 @@ fn random_elements(random: &mut Random) -> Vec<Element> {
     let count = 1 + random.below(16);
     let element = |_| {
         let name = random.below(1500);
-        let width = if name.is_multiple_of(50) {
-            600
-        } else {
-            name as usize % 20
-        };
+        let is_long = name.is_multiple_of(50);
+        let width = if is_long { 600 } else { name as usize % 20 };
         (random.below(100), format!("{name:x>width$}"))
     };
     (0..count).map(element).collect()
@@ -187,25 +170,22 @@ fn position(elements: &[Element], name: &str) -> Option<usize> {
     elements.iter().position(|element| element.1 == name)
 }
 
-fn random_map_command(
+fn map_command(
     elements: &mut Vec<Element>,
     random: &mut Random,
     [add, remove, lookup]: [&str; 3],
     template: &str,
-) -> (String, String) {
+) -> Exchange {
     let (sampled, len) = (random_elements(random), elements.len());
     let choice = random.below(5);
     if choice == 0 {
         let found = position(elements, &sampled[0].1);
-        let reply = if lookup == "ZRANK" {
-            found
-        } else {
-            Some(found.is_some().into())
+        let reply = match lookup {
+            "ZRANK" => found,
+            _ => Some(found.is_some().into()),
         };
-        return (
-            format!("{lookup} @ {}", sampled[0].1),
-            reply.map(|number| number.to_string()).unwrap_or_default(),
-        );
+        let reply = reply.map(|number| number.to_string()).unwrap_or_default();
+        return (format!("{lookup} @ {}", sampled[0].1), reply);
     }
     let is_add = choice > 1;
     for element in &sampled {
@@ -213,51 +193,38 @@ fn random_map_command(
         elements.extend(is_add.then(|| element.clone()));
     }
     elements.sort();
-    let (name, template) = if is_add {
-        (add, template)
-    } else {
-        (remove, "$")
+    let line = match is_add {
+        true => format!("{add} @ {}", format_elements(&sampled, template)),
+        false => format!("{remove} @ {}", format_elements(&sampled, "$")),
     };
-    (
-        format!("{name} @ {}", format_elements(&sampled, template)),
-        elements.len().abs_diff(len).to_string(),
-    )
+    (line, elements.len().abs_diff(len).to_string())
 }
 
-fn random_sorted_set_command(elements: &mut Vec<Element>, random: &mut Random) -> (String, String) {
+fn sorted_set_command(elements: &mut Vec<Element>, random: &mut Random) -> Exchange {
     let (len, score) = (elements.len(), random.below(100));
     match random.below(10) {
-        0 => (
-            "ZPOPMAX @ 3".into(),
-            format_elements(
-                elements.split_off(len.saturating_sub(3)).iter().rev(),
-                "$ #",
-            ),
-        ),
+        0 => {
+            let popped = elements.split_off(len.saturating_sub(3));
+            let reply = format_elements(popped.iter().rev(), "$ #");
+            ("ZPOPMAX @ 3".into(), reply)
+        }
         1 => {
             elements.retain(|element| element.0 != score);
-            (
-                format!("ZREMRANGEBYSCORE @ {score} {score}"),
-                (len - elements.len()).to_string(),
-            )
+            let line = format!("ZREMRANGEBYSCORE @ {score} {score}");
+            (line, (len - elements.len()).to_string())
         }
         2 => {
             let above = elements.iter().filter(|element| element.0 > score);
-            (
-                format!("ZRANGEBYSCORE @ ({score} +inf LIMIT 2 9"),
-                format_elements(above.skip(2).take(9), "$"),
-            )
+            let line = format!("ZRANGEBYSCORE @ ({score} +inf LIMIT 2 9");
+            (line, format_elements(above.skip(2).take(9), "$"))
         }
-        _ => random_map_command(elements, random, ["ZADD", "ZREM", "ZRANK"], "# $"),
+        _ => map_command(elements, random, ["ZADD", "ZREM", "ZRANK"], "# $"),
     }
 }
 
-fn random_list_command(elements: &mut Vec<Element>, random: &mut Random) -> (String, String) {
-    let (sampled, len, at) = (
-        random_elements(random),
-        elements.len(),
-        random.index(elements.len()),
-    );
+fn list_command(elements: &mut Vec<Element>, random: &mut Random) -> Exchange {
+    let sampled = random_elements(random);
+    let (len, at) = (elements.len(), random.index(elements.len()));
     let (new, old) = (&sampled[0].1, format_elements(elements.get(at), "$"));
     match if len == 0 { 11 } else { random.below(12) } {
         0 => (
@@ -274,17 +241,13 @@ fn random_list_command(elements: &mut Vec<Element>, random: &mut Random) -> (Str
         }
         3 => {
             elements.insert(position(elements, &old).unwrap(), sampled[0].clone());
-            (
-                format!("LINSERT @ BEFORE {old} {new}"),
-                elements.len().to_string(),
-            )
+            let line = format!("LINSERT @ BEFORE {old} {new}");
+            (line, elements.len().to_string())
         }
         4 => {
             elements.retain(|element| element.1 != old);
-            (
-                format!("LREM @ 0 {old}"),
-                (len - elements.len()).to_string(),
-            )
+            let removed = len - elements.len();
+            (format!("LREM @ 0 {old}"), removed.to_string())
         }
         5 => {
             elements.truncate(len.saturating_sub(6));
@@ -293,26 +256,18 @@ fn random_list_command(elements: &mut Vec<Element>, random: &mut Random) -> (Str
         6 => (format!("LINDEX @ {at}"), old),
         7 | 8 => {
             elements.splice(..0, sampled.iter().rev().cloned());
-            (
-                format!("LPUSH @ {}", format_elements(&sampled, "$")),
-                elements.len().to_string(),
-            )
+            let line = format!("LPUSH @ {}", format_elements(&sampled, "$"));
+            (line, elements.len().to_string())
         }
         _ => {
             elements.extend_from_slice(&sampled);
-            (
-                format!("RPUSH @ {}", format_elements(&sampled, "$")),
-                elements.len().to_string(),
-            )
+            let line = format!("RPUSH @ {}", format_elements(&sampled, "$"));
+            (line, elements.len().to_string())
         }
     }
 }
 
-fn random_stream_command(
-    elements: &mut Vec<Element>,
-    random: &mut Random,
-    new_id: u64,
-) -> (String, String) {
+fn stream_command(elements: &mut Vec<Element>, random: &mut Random, new_id: u64) -> Exchange {
     let (len, at) = (elements.len(), random.index(elements.len()));
     match if len == 0 { 11 } else { random.below(12) } {
         0 => (format!("XDEL @ {}", elements.remove(at).0), "1".into()),
@@ -326,10 +281,8 @@ fn random_stream_command(
         }
         _ => {
             elements.push((new_id, random_elements(random).remove(0).1));
-            (
-                format_elements(elements.last(), "XADD @ #-0 f $"),
-                format!("{new_id}-0"),
-            )
+            let line = format_elements(elements.last(), "XADD @ #-0 f $");
+            (line, format!("{new_id}-0"))
         }
     }
 }

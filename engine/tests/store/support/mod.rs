@@ -8,11 +8,35 @@ pub mod workload;
 
 use std::time::Duration;
 
-use trilith::storage::faulty::{CrashMode, Plan};
-use trilith::{FaultyStorage, Runtime};
+use trilith::storage::faulty::{CrashMode, Op, OpKind, Plan, When};
+use trilith::{FaultyStorage, Object, Options, Runtime, Sync};
 use trilith_store::sim::TestRuntime;
 
 use model::World;
+
+pub fn small_options(sync: Sync) -> Options {
+    Options {
+        sync,
+        memory_bytes: 1 << 20,
+        memtable_bytes: Some(16 << 10),
+        segment_bytes: 64 << 10,
+        large_value_bytes: 1024,
+        ..Options::default()
+    }
+}
+
+pub fn table_creations() -> When {
+    When::kind(OpKind::Create).matching(|op| matches!(op.objects[..], [Object::Table(_)]))
+}
+
+/// Returns the IDs of the WAL segments that were created in `storage`, in order.
+pub fn created_segments(storage: &FaultyStorage) -> Vec<u64> {
+    let segment = |op: &Op| match (op.kind, &op.objects[..]) {
+        (OpKind::Create, &[Object::Segment(id)]) => Some(id),
+        _ => None,
+    };
+    storage.log().iter().filter_map(segment).collect()
+}
 
 /// A [`World`] with in-memory, fault-injecting storage and virtual time.
 pub struct SimulatedWorld {
@@ -33,10 +57,6 @@ impl SimulatedWorld {
             plan: Plan::new(),
             cold_reads: false,
         }
-    }
-
-    pub fn test_runtime(&self) -> TestRuntime {
-        self.runtime.clone()
     }
 }
 

@@ -1,7 +1,8 @@
 //! A single node, for running Redis commands on a store.
 
-use bytes::Bytes;
 use std::sync::Arc;
+
+use bytes::Bytes;
 use trilith::{FaultyStorage, Options, Result};
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, StartMode};

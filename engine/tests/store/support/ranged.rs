@@ -38,12 +38,8 @@ impl Machine for PlainMachine {
         let mut rest = next.entry.payload().clone();
         let (tag, deadline_ms, key_len) = (rest.get_u8(), rest.get_u64(), rest.get_u8());
         let key = rest.split_to(key_len.into());
-        let meta = Meta {
-            deadline_ms,
-            ..Meta::default()
-        };
         let action = match tag {
-            0 => WriteOp::Put(rest, meta),
+            0 => put(&rest, deadline_ms),
             1 => WriteOp::Delete,
             _ => WriteOp::DeleteRange(rest),
         };
@@ -131,9 +127,8 @@ impl RangedStore {
         let ranges = opening.ranges();
         let db = opening.finish().await?;
         if ranges.stored().is_empty() {
-            ranges
-                .create_ranges((0..3).map(empty_range).collect())
-                .await?;
+            let empty = (0..3).map(empty_range).collect();
+            ranges.create_ranges(empty).await?;
         }
         let last_indexes = ranges.stored().into_iter().map(|range| {
             assert!(range.entries.is_empty(), "not applied: {range:?}");
@@ -150,11 +145,8 @@ impl RangedStore {
     /// Logs the actions as one atomic batch, and waits until they are applied.
     pub async fn write(&self, actions: &[(Vec<u8>, WriteOp)]) -> Result<()> {
         if let Some(error) = self.ranges.write_error() {
-            return Err(Error::new(
-                ErrorKind::ReadOnly,
-                "writing",
-                error.to_string(),
-            ));
+            let detail = error.to_string();
+            return Err(Error::new(ErrorKind::ReadOnly, "writing", detail));
         }
         let parts = actions.iter().flat_map(|(key, action)| split(key, action));
         let parts: Vec<_> = parts.collect();
@@ -162,25 +154,22 @@ impl RangedStore {
             return Ok(());
         };
         let time_ms = self.db.runtime().wall_ms();
-        let entries = parts
-            .into_iter()
-            .enumerate()
-            .map(|(number, (range, payload))| {
-                let last_index = &mut self.last_indexes.borrow_mut()[range as usize];
-                *last_index += 1;
-                let entry = Entry {
-                    term: 1,
-                    index: *last_index,
-                    time_ms,
-                    seed: 0,
-                    content: Content::Command(payload),
-                };
-                LocalEntry {
-                    range,
-                    entry,
-                    continues: number < last_part,
-                }
-            });
+        let entries = (0..).zip(parts).map(|(number, (range, payload))| {
+            let last_index = &mut self.last_indexes.borrow_mut()[range as usize];
+            *last_index += 1;
+            let entry = Entry {
+                term: 1,
+                index: *last_index,
+                time_ms,
+                seed: 0,
+                content: Content::Command(payload),
+            };
+            LocalEntry {
+                range,
+                entry,
+                continues: number < last_part,
+            }
+        });
         let ticket = self.ranges.append_local(entries, &Submission::default())?;
         // As on a node, the caller gets an unknown outcome while a background task keeps waiting for the write.
         let interrupted = async {
@@ -188,11 +177,8 @@ impl RangedStore {
             let ranges = self.ranges.clone();
             let finish = async move { drop(ranges.finish(ticket).await) };
             self.db.runtime().spawn(trilith::Work::Ring, finish);
-            Err(Error::new(
-                ErrorKind::Unknown,
-                "writing",
-                "the log is interrupted",
-            ))
+            let detail = "the log is interrupted";
+            Err(Error::new(ErrorKind::Unknown, "writing", detail))
         };
         future::or(self.ranges.finish(ticket), interrupted).await
     }

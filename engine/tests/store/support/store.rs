@@ -65,9 +65,8 @@ impl Store {
     pub async fn write(&self, changes: &[Change]) -> Result<()> {
         match (self, changes) {
             (Self::Ranged(store), _) => {
-                store
-                    .write(&Vec::from_iter(changes.iter().map(action)))
-                    .await
+                let actions: Vec<_> = changes.iter().map(action).collect();
+                store.write(&actions).await
             }
             (Self::Embedded(db), [Change::Put(key, value)]) => db.put(key, value).await,
             (Self::Embedded(db), [Change::Delete(key)]) => db.delete(key).await,
@@ -101,6 +100,11 @@ impl Store {
 
     pub async fn verify(&self) -> Result<Verified> {
         with_db!(self, db => db.verify().await)
+    }
+
+    pub async fn assert_intact(&self) {
+        let verified = self.verify().await.unwrap();
+        assert!(verified.is_sound(), "{:?}", verified.problems);
     }
 
     pub async fn close(&self) -> Result<()> {

@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fmt::{self, Display};
 use std::time::Duration;
 
 use trilith::{FaultyStorage, Options, Range, Result, Runtime, Stats, Sync};
@@ -43,7 +44,6 @@ pub async fn open(
     Store::open(kind, storage.clone(), runtime.clone(), options(sync)).await
 }
 
-/// A change to one key or key range.
 #[derive(Clone, Debug)]
 pub enum Change {
     Put(Vec<u8>, Vec<u8>),
@@ -51,7 +51,6 @@ pub enum Change {
     DeleteRange(Vec<u8>, Vec<u8>),
 }
 
-/// One action of the workload.
 #[derive(Clone, Debug)]
 pub enum Action {
     /// An atomic write of one or more changes.
@@ -68,7 +67,6 @@ pub enum Action {
 }
 
 impl Change {
-    /// Applies the change to a model state.
     pub fn apply(&self, state: &mut State) {
         match self {
             Self::Put(key, value) => _ = state.insert(key.clone(), value.clone()),
@@ -106,13 +104,9 @@ pub fn generate_actions(seed: u64, rounds: usize) -> Vec<Action> {
     let mut actions = Vec::new();
     for round in 0..rounds {
         for n in 0..24 {
-            let changes = if n % 8 == 5 { 4 } else { 1 };
-            let n = round * 24 + n;
-            actions.push(Action::Write(
-                (0..changes)
-                    .map(|_| random_change(&mut random, n))
-                    .collect(),
-            ));
+            let len = if n % 8 == 5 { 4 } else { 1 };
+            let changes = (0..len).map(|_| random_change(&mut random, round * 24 + n));
+            actions.push(Action::Write(changes.collect()));
         }
         actions.extend(match round % 5 {
             0 => vec![Action::Flush],
@@ -138,7 +132,6 @@ pub fn expected_states(actions: &[Action]) -> Vec<State> {
     states
 }
 
-/// The progress of a workload run.
 #[derive(Default)]
 pub struct Progress {
     /// The number of writes started.
@@ -163,9 +156,7 @@ pub async fn run_workload(
 ) -> Result<Store> {
     let mut db = open(kind, storage, runtime, sync).await?;
     for (index, action) in actions.iter().enumerate() {
-        let _case = CaseLabel(std::fmt::from_fn(move |f| {
-            write!(f, "act {index}: {action:?}")
-        }));
+        let _case = label_action(index, action);
         match action {
             Action::Write(changes) => {
                 progress.submitted.set(progress.submitted.get() + 1);
@@ -176,10 +167,8 @@ pub async fn run_workload(
             Action::Compact => db.compact().await?,
             Action::Checkpoint => {
                 let checkpoint = FaultyStorage::new();
-                progress
-                    .checkpoints
-                    .borrow_mut()
-                    .push((checkpoint.clone(), progress.submitted.get()));
+                let entry = (checkpoint.clone(), progress.submitted.get());
+                progress.checkpoints.borrow_mut().push(entry);
                 db.checkpoint(checkpoint).await?;
             }
             Action::Read => _ = contents(&db).await?,
@@ -212,24 +201,25 @@ pub async fn contents(db: &Store) -> Result<State> {
     let state: State = forward.into_iter().collect();
     for key_id in 0..70 {
         let key = key(key_id);
-        assert_eq!(
-            db.get(&key).await?.as_deref(),
-            state.get(&key).map(Vec::as_slice),
-            "get of {key_id}"
-        );
+        let (found, expected) = (db.get(&key).await?, state.get(&key).map(Vec::as_slice));
+        assert_eq!(found.as_deref(), expected, "get of {key_id}");
     }
     Ok(state)
 }
 
 /// A guard that prints the current test case if the test panics while the guard is alive.
-pub struct CaseLabel<T: std::fmt::Display>(pub T);
+pub struct CaseLabel<T: Display>(pub T);
 
-impl<T: std::fmt::Display> Drop for CaseLabel<T> {
+impl<T: Display> Drop for CaseLabel<T> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("in this case: {}", self.0);
         }
     }
+}
+
+pub fn label_action(index: usize, action: &Action) -> CaseLabel<impl Display> {
+    CaseLabel(fmt::from_fn(move |f| write!(f, "act {index}: {action:?}")))
 }
 
 /// Whether `TRILITH_LONG=1` selects the whole test matrix.

@@ -9,11 +9,9 @@ use crate::Error;
 use crate::sorted::SortedMap;
 use crate::striped::Striped;
 
-/// The key for flush errors in [`Counters::set_background_error`].
+// The kinds of background work, as keys for `Counters::set_background_error`.
 pub(crate) const FLUSH: &str = "flush";
-/// The key for compaction errors.
 pub(crate) const COMPACTION: &str = "compaction";
-/// The key for errors while applying entries.
 pub(crate) const APPLY: &str = "apply";
 
 /// Cumulative counters since the store was opened.
@@ -49,11 +47,6 @@ impl Counters {
     /// Returns an error that blocks background work of any kind.
     pub(crate) fn background_error(&self) -> Option<Error> {
         self.errors.lock().values().next().cloned()
-    }
-
-    /// Returns the error that blocks flushing, if any. Compaction errors do not block it.
-    pub(crate) fn flush_error(&self) -> Option<Error> {
-        self.errors.lock().get(FLUSH).cloned()
     }
 
     /// Returns the error that blocks `work`, if any.

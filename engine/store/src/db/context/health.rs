@@ -54,9 +54,7 @@ impl Health {
     /// Fails once the storage is lost, as the values in memory may have been deleted with it.
     #[inline]
     pub(crate) fn check_readable(&self) -> Result<()> {
-        self.storage_lost
-            .get()
-            .map_or(Ok(()), |error| Err(error.clone()))
+        self.storage_lost.get().cloned().map_or(Ok(()), Err)
     }
 
     /// Fails unless the store accepts all writes.
@@ -75,7 +73,6 @@ impl Health {
         }
     }
 
-    /// Returns which writes the store currently accepts.
     pub(crate) fn access(&self) -> Access {
         match self.state.load(Ordering::Acquire) {
             HEALTHY => Access::ReadWrite,
@@ -107,11 +104,8 @@ impl Health {
     /// Returns the reason for rejecting some or all writes, if any.
     pub(crate) fn write_error(&self) -> Option<Error> {
         let reasons = self.reasons.lock();
-        reasons
-            .read_only
-            .as_ref()
-            .or(reasons.delete_only.as_ref())
-            .cloned()
+        let reason = reasons.read_only.as_ref().or(reasons.delete_only.as_ref());
+        reason.cloned()
     }
 
     /// Returns the reason for rejecting all writes, if any.
@@ -147,10 +141,8 @@ impl Health {
         let mut reasons = self.reasons.lock();
         if self.state.load(Ordering::Acquire) == READ_ONLY {
             reasons.read_only = None;
-            let state = reasons
-                .delete_only
-                .as_ref()
-                .map_or(HEALTHY, |_| DELETE_ONLY);
+            let is_full = reasons.delete_only.is_some();
+            let state = if is_full { DELETE_ONLY } else { HEALTHY };
             self.state.store(state, Ordering::Release);
         }
     }
@@ -166,7 +158,6 @@ impl Health {
         self.fail(reason);
     }
 
-    /// Marks the store as closed.
     pub(crate) fn close(&self) {
         let reason = Error::new(ErrorKind::Closed, "using the store", "the store is closed");
         self.escalate(CLOSED, reason);

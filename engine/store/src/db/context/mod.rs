@@ -204,7 +204,6 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         self.wakeup.wait_timeout(timer, check).await;
     }
 
-    /// Waits until shutdown is requested.
     pub(crate) fn await_stop(&self) -> impl Future<Output = ()> {
         self.wakeup.wait(|| self.is_stopping().then_some(()))
     }
@@ -233,7 +232,6 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         self.changed.notify();
     }
 
-    /// Waits until all background tasks have finished.
     pub(crate) async fn await_tasks(&self) {
         let _urgent = [Work::Compaction, Work::Copies, Work::Dump, Work::Warm]
             .map(|work| self.runtime.expedite(work));
@@ -263,14 +261,13 @@ mod tests {
         let sizes = |store| (1..=100).map(move |memtable| jitter(store, memtable));
         assert!(sizes(7).all(|size| (0.75..=1.0).contains(&size)));
         // Count the first store's flushes that fall within 1% of a memtable of one of the second's.
-        let flush_points = |store| {
+        let flushes = |store| {
             sizes(store).scan(0.0, |sum, size| {
                 *sum += size;
                 Some(*sum)
             })
         };
-        let coinciding =
-            flush_points(7).filter(|at| flush_points(8).any(|other| (at - other).abs() < 0.01));
-        assert!(coinciding.count() < 10);
+        let coincides = |at: &f64| flushes(8).any(|other| (at - other).abs() < 0.01);
+        assert!(flushes(7).filter(coincides).count() < 10);
     }
 }

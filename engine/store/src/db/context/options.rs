@@ -121,16 +121,12 @@ impl Options {
         arena_bytes: usize,
         cache_bytes: usize,
     ) -> Budget {
-        let max_memtable_bytes = arena_bytes / 5;
+        let memtable_bytes = self.memtable_bytes.unwrap_or(64 << 20);
         Budget {
             table_bytes,
             arena_bytes,
             cache_bytes,
-            memtable_bytes: self
-                .memtable_bytes
-                .unwrap_or(64 << 20)
-                .min(max_memtable_bytes)
-                .max(4096),
+            memtable_bytes: memtable_bytes.min(arena_bytes / 5).max(4096),
             pending_bytes: (arena_bytes / 16).max(64 << 10),
         }
     }
@@ -146,11 +142,9 @@ mod tests {
             memory_bytes,
             ..Options::default()
         };
-        assert_eq!(options(1 << 20).compaction(false).table_bytes, 1 << 20);
-        assert!(options(1 << 20).compaction(true).table_bytes < 64 << 10);
-        assert_eq!(
-            options(1 << 30).compaction(false),
-            options(1 << 30).compaction(true)
-        );
+        let (small, large) = (options(1 << 20), options(1 << 30));
+        assert_eq!(small.compaction(false).table_bytes, 1 << 20);
+        assert!(small.compaction(true).table_bytes < 64 << 10);
+        assert_eq!(large.compaction(false), large.compaction(true));
     }
 }

@@ -7,9 +7,7 @@ use std::ops::Range;
 use bytes::{Buf, Bytes};
 
 use crate::codec::Decoder;
-use crate::crc32;
-use crate::storage::{Reader, Storage};
-use crate::{Error, Result};
+use crate::{Error, Reader, Result, Storage, crc32};
 
 /// An iterator over a sorter's records in key order.
 pub struct SortedRecords<'a, S: Storage> {
@@ -57,10 +55,8 @@ impl RunReader<'_> {
                 None => reader.read_at(start, len).await?,
             };
             if block.split_off(block.len() - size_of::<u32>()).get_u32_le() != crc32::hash(&block) {
-                return Err(Error::corrupt(
-                    "reading a temporary file",
-                    "checksum mismatch",
-                ));
+                let detail = "checksum mismatch";
+                return Err(Error::corrupt("reading a temporary file", detail));
             }
             (self.block, self.offsets) = (block, &self.offsets[1..]);
         }
@@ -127,10 +123,8 @@ impl<'a, S: Storage> SortedRecords<'a, S> {
         {
             PeekMut::pop(cursor);
         }
-        Ok(self
-            .cursors
-            .peek()
-            .map(|cursor| (cursor.key(), &cursor.block[cursor.value.clone()])))
+        let cursor = self.cursors.peek();
+        Ok(cursor.map(|cursor| (cursor.key(), &cursor.block[cursor.value.clone()])))
     }
 
     /// Advances past the record that [`Self::peek`] returned.

@@ -16,10 +16,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::Context;
-use crate::Result;
-use crate::crc32;
-use crate::runtime::{Runtime, Work};
-use crate::storage::{Durability, Object, Storage, Writer};
+use crate::storage::{Durability, Writer};
+use crate::{Object, Result, Runtime, Storage, Work, crc32};
 pub use merge::SortedRecords;
 use run::Run;
 
@@ -88,11 +86,8 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
         if !self.is_full() {
             return Ok(());
         }
-        let (mut file, returned, block_bytes) = (
-            self.take_file().await?,
-            Arc::clone(&self.returned),
-            self.block_bytes,
-        );
+        let mut file = self.take_file().await?;
+        let (returned, block_bytes) = (Arc::clone(&self.returned), self.block_bytes);
         std::mem::swap(&mut file.run, &mut self.run);
         self.spilled_runs += 1;
         self.context.check_running()?;
@@ -108,9 +103,8 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
             Some(file) => Ok(file),
             None if self.spilled_runs == 0 => ScratchFile::create(Arc::clone(&self.context)).await,
             None => {
-                self.context
-                    .wait_until(|| self.returned.lock().take())
-                    .await
+                let take = || self.returned.lock().take();
+                self.context.wait_until(take).await
             }
         }
     }
@@ -121,12 +115,9 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
     /// Fails on a storage error.
     pub async fn sorted(&mut self) -> Result<SortedRecords<'_, S>> {
         if self.spilled_runs == 0 {
-            let all = self
-                .run
-                .sorted_blocks(usize::MAX)
-                .next()
-                .unwrap_or_default();
-            return SortedRecords::new(None, vec![(all.into(), &[][..])]).await;
+            let all = self.run.sorted_blocks(usize::MAX).next();
+            let runs = vec![(all.unwrap_or_default().into(), &[][..])];
+            return SortedRecords::new(None, runs).await;
         }
         let mut file = self.take_file().await?;
         file.run = std::mem::take(&mut self.run);
@@ -146,9 +137,8 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
 fn fan_in(runs: &[Vec<u64>], mut bytes: u64) -> usize {
     let fitting = runs.iter().map_while(|offsets| {
         let largest = offsets.windows(2).map(|block| block[1] - block[0]).max();
-        bytes
-            .checked_sub(largest.unwrap_or(0))
-            .map(|remaining| bytes = remaining)
+        bytes = bytes.checked_sub(largest.unwrap_or(0))?;
+        Some(())
     });
     fitting.count().max(8).min(runs.len())
 }
@@ -159,11 +149,8 @@ async fn merge<'a, S: Storage, R: Runtime>(
     runs: &'a [Vec<u64>],
 ) -> Result<SortedRecords<'a, S>> {
     let reader = context.storage().open(file.clone()).await?;
-    let runs = runs
-        .iter()
-        .map(|offsets| (Bytes::new(), &offsets[..]))
-        .collect();
-    SortedRecords::new(Some(reader), runs).await
+    let runs = runs.iter().map(|offsets| (Bytes::new(), &offsets[..]));
+    SortedRecords::new(Some(reader), runs.collect()).await
 }
 
 impl<S: Storage, R: Runtime> ScratchFile<S, R> {
@@ -228,10 +215,8 @@ impl<S: Storage, R: Runtime> Drop for ScratchFile<S, R> {
     fn drop(&mut self) {
         if !self.context.is_stopping() {
             let (context, object) = (Arc::clone(&self.context), self.object.clone());
-            self.context.spawn(
-                Work::Upkeep,
-                async move { context.discard(vec![object]).await },
-            );
+            let discard = async move { context.discard(vec![object]).await };
+            self.context.spawn(Work::Upkeep, discard);
         }
     }
 }

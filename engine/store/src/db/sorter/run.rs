@@ -1,5 +1,7 @@
 //! A run of records in memory.
 
+use std::iter;
+
 use crate::codec::{Decoder, put_varint};
 use crate::prefetch::prefetch_all;
 use crate::sorted::sort_unstable;
@@ -16,13 +18,11 @@ impl Run {
     pub fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) {
         self.index.push((0, self.records.len()));
         for parts in [key, value] {
-            put_varint(
-                &mut self.records,
-                parts.iter().map(|part| part.len() as u64).sum(),
-            );
-            parts
-                .iter()
-                .for_each(|part| self.records.extend_from_slice(part));
+            let len = parts.iter().map(|part| part.len() as u64).sum();
+            put_varint(&mut self.records, len);
+            for part in parts {
+                self.records.extend_from_slice(part);
+            }
         }
     }
 
@@ -39,10 +39,8 @@ impl Run {
     /// Sorts the records, and returns them in blocks of just over `bytes`.
     pub fn sorted_blocks(&mut self, bytes: usize) -> impl Iterator<Item = Vec<u8>> {
         sort(&self.records, &mut self.index, 0);
-        let (records, mut remaining) = (&self.records, &self.index[..]);
-        std::iter::from_fn(move || {
-            (!remaining.is_empty()).then(|| take_block(records, &mut remaining, bytes))
-        })
+        let (records, mut rest) = (&self.records, &self.index[..]);
+        iter::from_fn(move || (!rest.is_empty()).then(|| take_block(records, &mut rest, bytes)))
     }
 }
 

@@ -16,14 +16,15 @@ use crate::lsm::compaction::filter::{Decision, FilterRules, RecordFilter};
 use crate::lsm::compaction::leveled::reclaim::ReclaimRequests;
 use crate::lsm::compaction::split::OutputSplitter;
 use crate::lsm::compaction::{Choice, CompactionOptions, Merge, StoreState, leveled, manual};
-use crate::lsm::cursor::{Cursor, Direction, Position};
+use crate::lsm::cursor::Direction::Forward;
+use crate::lsm::cursor::{Cursor, Position};
 use crate::lsm::level_cursor::LevelCursor;
 use crate::lsm::levels::{Edit, LAST_LEVEL};
 use crate::lsm::merge::MergeCursor;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::skip::SkipDeleted;
 use crate::lsm::sstable::CursorOptions;
-use crate::record::{Kind, Record};
+use crate::record::{Kind, RangeDelete, Record};
 use crate::signal::Signal;
 use crate::sorted::SortedSet;
 use crate::{Error, MaybeSync, Result, Runtime, Storage, Work};
@@ -34,8 +35,7 @@ const CLOCK_MARGIN_MS: u64 = 1000;
 /// The state of the single compaction task.
 pub(super) struct Compactions {
     options: CompactionOptions,
-    /// The IDs of corrupt SSTables. They are excluded from compaction, which would fail again, so that other merges
-    /// continue.
+    /// The IDs of corrupt SSTables. They are excluded from compaction, which would fail again and block other merges.
     corrupt: Mutex<SortedSet<u64>>,
     /// Whether the last check found nothing to compact.
     is_idle: AtomicBool,
@@ -65,8 +65,7 @@ impl Compactions {
         }
     }
 
-    /// Returns the SSTables that are scheduled for compaction of their dead records, and unschedules those not in
-    /// `present`.
+    /// Returns the SSTables that are scheduled for a purge of dead records, after unscheduling those not in `present`.
     pub(super) fn retain_scheduled(&self, present: &SortedSet<u64>) -> SortedSet<u64> {
         let tables = &mut self.reclaim.lock().tables;
         tables.retain(|id, _| present.contains(id));
@@ -158,18 +157,16 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let below_active = self.complete_upto.load(Acquire);
         let reserved = oldest_ingest().map(|seq| seq - 1);
         let unflushed = self.frozen.lock().front().map(|frozen| frozen.seq);
-        [reserved, unflushed]
-            .into_iter()
-            .flatten()
-            .fold(below_active, u64::min)
+        let limits = reserved.into_iter().chain(unflushed);
+        limits.fold(below_active, u64::min)
     }
 
     /// Returns the oldest sequence number pinned by a reader, and a lower bound on all readers' clocks.
     fn oldest_reader(&self) -> (u64, u64) {
         // The host's clock may be coarse, and differ slightly between threads.
         let now_ms = self.context.runtime.wall_ms();
-        self.snapshots
-            .oldest(now_ms.saturating_sub(CLOCK_MARGIN_MS))
+        let earliest_ms = now_ms.saturating_sub(CLOCK_MARGIN_MS);
+        self.snapshots.oldest(earliest_ms)
     }
 
     /// Excludes the inputs of a compaction that hit corruption from later compactions.
@@ -220,11 +217,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     /// Schedules the compaction of SSTables whose records are shadowed by flushed ones up to `seq`. Also retries purges
     /// that a snapshot has blocked.
     pub(crate) fn schedule_purge(&self, tables: Vec<u64>, seq: u64) {
-        self.compactions
-            .reclaim
-            .lock()
-            .tables
-            .extend(tables.into_iter().map(|id| (id, seq)));
+        let requests = tables.into_iter().map(|id| (id, seq));
+        self.compactions.reclaim.lock().tables.extend(requests);
         self.compactions.wake();
     }
 
@@ -238,9 +232,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             if reclaim.lock().full.is_none() {
                 return Some(Ok(()));
             }
-            let error = self
-                .blocking_error()
-                .or(self.context.check_running().err())?;
+            let error = self.blocking_error();
+            let error = error.or(self.context.check_running().err())?;
             reclaim.lock().full = None;
             Some(Err(error))
         };
@@ -255,14 +248,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             Choice::Nothing | Choice::Drop { .. } => {}
             Choice::Move { tables, to } => {
                 counters.moves.fetch_add(1, Relaxed);
-                edit.add
-                    .extend(tables.iter().map(|(_, meta)| (*to, Arc::clone(meta))));
+                let moved = tables.iter().map(|(_, meta)| (*to, Arc::clone(meta)));
+                edit.add.extend(moved);
             }
             Choice::Merge(merge) => {
                 counters.compactions.fetch_add(1, Relaxed);
-                counters
-                    .compaction_read_bytes
-                    .fetch_add(merge.bytes(), Relaxed);
+                let bytes = merge.bytes();
+                counters.compaction_read_bytes.fetch_add(bytes, Relaxed);
                 edit = self.merge(merge).await?;
             }
         }
@@ -272,33 +264,25 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     async fn merge(self: &Arc<Self>, merge: &Merge) -> Result<Edit> {
         let view = self.view();
-        let range_deletes = collect_range_deletes(merge_range_deletes(&view, merge)?.iter());
+        let deletes = collect_range_deletes(merge_range_deletes(&view, merge)?.iter());
         let (_, oldest_clock_ms) = self.oldest_reader();
+        let expires = self.compactions.options.expire;
         let rules = FilterRules {
             snapshots: self.snapshots.seqs(),
-            expire_at_ms: if self.compactions.options.expire {
-                oldest_clock_ms
-            } else {
-                0
-            },
+            expire_at_ms: if expires { oldest_clock_ms } else { 0 },
             zero_seqs: merge.to == LAST_LEVEL,
-            deletes: range_deletes.clone(),
+            deletes,
         };
         let below = TablesBelow::new(&view.levels, merge);
-        let kept = OutputRangeDeletes::new(
-            RecordFilter::new(rules.clone()),
-            range_deletes,
-            Some(below.clone()),
-        );
+        let deletes = OutputRangeDeletes::new(rules.clone(), Some(below.clone()));
         let large_values = LargeValues::Tables {
             view: Arc::clone(&view),
             rewrite: merge.rewrite_values.iter().copied().collect(),
         };
-        let mut outputs = OutputWriter::new(self, merge.to, large_values, kept);
-        let mut cursor = MergeCursor::new(merge_sources(&view, merge)?, Direction::Forward);
-        let result = self
-            .merge_into(merge, &mut cursor, rules, below, &mut outputs)
-            .await;
+        let mut outputs = OutputWriter::new(self, merge.to, large_values, deletes);
+        let mut cursor = MergeCursor::new(merge_sources(&view, merge)?, Forward);
+        let merging = self.merge_into(merge, &mut cursor, rules, below, &mut outputs);
+        let result = merging.await;
         outputs.finish(result).await
     }
 
@@ -310,9 +294,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         mut below: TablesBelow,
         outputs: &mut OutputWriter<S, R>,
     ) -> Result<()> {
-        let mut retain = RecordFilter::new(rules);
+        let mut filter = RecordFilter::new(rules);
         let options = self.compaction_options();
-        let mut cutter = OutputSplitter::new(merge, &options);
+        let mut splitter = OutputSplitter::new(merge, &options);
         let mut position = cursor.seek(None)?;
         loop {
             match position {
@@ -324,7 +308,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 Position::Record => {}
             }
             let record = cursor.record();
-            let kept = match retain.decide(record, |key| below.may_contain(key)) {
+            let kept = match filter.decide(record, |key| below.may_contain(key)) {
                 Decision::Keep => Some(record),
                 Decision::KeepZeroed => Some(Record { seq: 0, ..record }),
                 Decision::Tombstone => Some(Record {
@@ -336,18 +320,16 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 Decision::Drop => None,
             };
             if let Some(record) = kept {
-                let cut = outputs.is_new_key(record.key)
-                    && cutter.should_split_before(record.key, outputs.table_bytes());
-                outputs.add(record, cut).await?;
+                let is_split = outputs.is_new_key(record.key)
+                    && splitter.should_split_before(record.key, outputs.table_bytes());
+                outputs.add(record, is_split).await?;
             }
             position = cursor.step()?;
         }
     }
 }
 
-fn collect_range_deletes<'a>(
-    ranges: impl Iterator<Item = &'a crate::record::RangeDelete>,
-) -> RangeDeletes {
+fn collect_range_deletes<'a>(ranges: impl Iterator<Item = &'a RangeDelete>) -> RangeDeletes {
     let mut deletes = RangeDeletes::default();
     for range in ranges {
         deletes.add(&range.start, range.end.as_deref(), range.seq);
@@ -355,16 +337,10 @@ fn collect_range_deletes<'a>(
     deletes
 }
 
-fn merge_range_deletes<S: Storage>(
-    view: &View<S>,
-    merge: &Merge,
-) -> Result<Vec<crate::record::RangeDelete>> {
+fn merge_range_deletes<S: Storage>(view: &View<S>, merge: &Merge) -> Result<Vec<RangeDelete>> {
     let mut ranges = Vec::new();
-    for (_, meta) in merge
-        .inputs
-        .iter()
-        .filter(|(_, meta)| meta.range_deletes > 0)
-    {
+    let inputs = merge.inputs.iter();
+    for (_, meta) in inputs.filter(|(_, meta)| meta.range_deletes > 0) {
         ranges.extend_from_slice(view.tables.get(meta.id)?.range_deletes());
     }
     Ok(ranges)
@@ -373,38 +349,17 @@ fn merge_range_deletes<S: Storage>(
 /// Returns one cursor per input SSTable of level 0, and one per other input level.
 fn merge_sources<S: Storage>(view: &View<S>, merge: &Merge) -> Result<Vec<Source<S::Reader>>> {
     let options = CursorOptions::whole_table();
-    let no_deletes = RangeDeletes::default;
     let mut sources = Vec::new();
-    let mut at = 0;
-    while let Some((level, meta)) = merge.inputs.get(at) {
-        if *level == 0 {
-            let cursor = view
-                .tables
-                .get(meta.id)?
-                .cursor(Direction::Forward, options);
-            sources.push(Source::Table(SkipDeleted::new(
-                cursor,
-                Direction::Forward,
-                no_deletes(),
-                0,
-                0,
-            )));
-            at += 1;
-            continue;
-        }
-        let same_level = merge.inputs[at..]
-            .iter()
-            .take_while(|(other, _)| other == level);
-        let metas: Vec<_> = same_level.map(|(_, meta)| Arc::clone(meta)).collect();
-        at += metas.len();
-        let cursor = LevelCursor::new(metas.into(), &view.tables, Direction::Forward, options);
-        sources.push(Source::Level(SkipDeleted::new(
-            cursor,
-            Direction::Forward,
-            no_deletes(),
-            0,
-            0,
-        )));
+    for inputs in merge.inputs.chunk_by(|(a, _), (b, _)| a == b && *a > 0) {
+        let no_deletes = RangeDeletes::default();
+        sources.push(if let [(0, meta)] = inputs {
+            let cursor = view.tables.get(meta.id)?.cursor(Forward, options);
+            Source::Table(SkipDeleted::new(cursor, Forward, no_deletes, 0, 0))
+        } else {
+            let metas: Vec<_> = inputs.iter().map(|(_, meta)| Arc::clone(meta)).collect();
+            let cursor = LevelCursor::new(metas.into(), &view.tables, Forward, options);
+            Source::Level(SkipDeleted::new(cursor, Forward, no_deletes, 0, 0))
+        });
     }
     Ok(sources)
 }

@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use super::Tree;
 use super::read::liveness::Liveness;
-use crate::Result;
 use crate::lsm::levels::TableMeta;
 use crate::random::Random;
 use crate::sorted::{SortedMap, SortedSet, sort_cold_by_key};
-use crate::{Runtime, Storage};
+use crate::{Result, Runtime, Storage};
 
 const SAMPLES_PER_TABLE: u64 = 32;
 
@@ -48,31 +47,26 @@ impl Estimate {
     /// while the store is idle, because ordinary compactions remove them otherwise.
     fn gain(&self, is_idle: bool) -> u64 {
         let bytes = self.deleted + if is_idle { self.overwritten } else { 0 };
-        if bytes * 100 >= self.total * MIN_DEAD_PERCENT {
-            bytes
-        } else {
-            0
-        }
+        let is_worthwhile = bytes * 100 >= self.total * MIN_DEAD_PERCENT;
+        if is_worthwhile { bytes } else { 0 }
     }
 }
 
 /// Returns the size of an SSTable's separated values, unless it is negligible relative to the SSTable.
 fn values_bytes(meta: &TableMeta) -> Option<u64> {
-    Some(meta.values.iter().map(|values| values.bytes).sum())
-        .filter(|&bytes| bytes > meta.bytes / 4)
+    let bytes = meta.values.iter().map(|values| values.bytes).sum();
+    (bytes > meta.bytes / 4).then_some(bytes)
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
     /// Estimates the bytes in SSTables and value files that are invisible to new readers.
     pub(crate) fn dead_bytes(&self) -> u64 {
         let (levels, estimates) = (Arc::clone(&self.view().levels), self.estimates.lock());
-        let tables = levels
-            .all()
-            .filter_map(|(_, meta)| estimates.tables.get(&meta.id));
+        let ids = levels.all().map(|(_, meta)| meta.id);
+        let tables = ids.filter_map(|id| estimates.tables.get(&id));
         let in_tables = tables.map(|table| table.deleted + table.overwritten + table.tombstones);
-        in_tables
-            .chain(levels.values().values().map(|file| file.garbage()))
-            .sum()
+        let in_values = levels.values().values().map(|file| file.garbage());
+        in_tables.chain(in_values).sum()
     }
 
     /// Refreshes some estimates. Returns the unscheduled SSTables that are worth compacting, if their total gain also
@@ -92,9 +86,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             self.estimates.lock().tables.insert(meta.id, estimate);
             // Sampling that finds dead records is not charged: its cost is proportional to the deleted data.
             if estimate.gain(is_idle) == 0 {
-                budget = budget.saturating_sub(
-                    1 + values_bytes(&meta).map_or(0, |_| meta.bytes / BYTES_PER_COST_UNIT),
-                );
+                let scan_cost = values_bytes(&meta).map_or(0, |_| meta.bytes / BYTES_PER_COST_UNIT);
+                budget = budget.saturating_sub(1 + scan_cost);
             }
             if budget == 0 {
                 break;
@@ -106,32 +99,23 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// Returns the SSTables whose estimates are stale, oldest first.
     fn stale_tables(&self, min_age: Duration) -> Vec<Arc<TableMeta>> {
-        let (now, seq, view) = (
-            self.context.runtime.monotonic(),
-            self.visible_seq(),
-            self.view(),
-        );
+        let now = self.context.runtime.monotonic();
+        let (seq, view) = (self.visible_seq(), self.view());
         let estimates = &self.estimates.lock().tables;
         let is_stale = |old: &Estimate| old.seq < seq && now >= old.time + min_age;
         let all = view.levels.all().map(|(_, meta)| meta);
-        let mut stale: Vec<_> = all
-            .filter(|meta| estimates.get(&meta.id).is_none_or(is_stale))
-            .cloned()
-            .collect();
+        let stale = all.filter(|meta| estimates.get(&meta.id).is_none_or(is_stale));
+        let mut stale: Vec<_> = stale.cloned().collect();
         // New SSTables must not starve the others while compactions keep replacing them.
         let default_time = now.saturating_sub(2 * min_age);
-        sort_cold_by_key(&mut stale, |meta| {
-            (
-                estimates.get(&meta.id).map_or(default_time, |old| old.time),
-                meta.id,
-            )
-        });
+        let time_of = |id| estimates.get(&id).map_or(default_time, |old| old.time);
+        sort_cold_by_key(&mut stale, |meta| (time_of(meta.id), meta.id));
         stale
     }
 
     fn worth_compacting(&self, is_idle: bool) -> Vec<u64> {
-        let present =
-            SortedSet::from_vec(self.view().levels.all().map(|(_, meta)| meta.id).collect());
+        let ids = self.view().levels.all().map(|(_, meta)| meta.id).collect();
+        let present = SortedSet::from_vec(ids);
         let scheduled = self.compactions.retain_scheduled(&present);
         let tables = &mut self.estimates.lock().tables;
         tables.retain(|id, _| present.contains(id));
@@ -142,13 +126,10 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         } else {
             memtable_bytes
         };
-        let dead = || {
-            tables
-                .iter()
-                .filter(|(id, table)| table.gain(is_idle) > 0 && !scheduled.contains(id))
-        };
-        match dead().map(|(_, table)| table.gain(is_idle)).sum::<u64>() >= min_gain {
-            true => dead().map(|(&id, _)| id).collect(),
+        let gains = || tables.iter().map(|(&id, table)| (id, table.gain(is_idle)));
+        let dead = || gains().filter(|(id, gain)| *gain > 0 && !scheduled.contains(id));
+        match dead().map(|(_, gain)| gain).sum::<u64>() >= min_gain {
+            true => dead().map(|(id, _)| id).collect(),
             false => Vec::new(),
         }
     }
@@ -157,18 +138,12 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     async fn estimate(&self, meta: &TableMeta) -> Option<Estimate> {
         let table = self.view().tables.get(meta.id).ok()?.clone();
         let (seq, values_bytes) = (self.visible_seq(), values_bytes(meta));
+        let samples = table.sample(SAMPLES_PER_TABLE, values_bytes, Random::new(meta.id).next());
         let mut results = Vec::new();
         // Ignore errors: reads and compactions report a corrupt SSTable, and it must not prevent sampling the others.
-        for sample in table
-            .sample(SAMPLES_PER_TABLE, values_bytes, Random::new(meta.id).next())
-            .await
-            .unwrap_or_default()
-        {
-            results.push(
-                self.liveness(meta.id, &sample)
-                    .await
-                    .unwrap_or(Liveness::Live),
-            );
+        for sample in samples.await.unwrap_or_default() {
+            let liveness = self.liveness(meta.id, &sample).await;
+            results.push(liveness.unwrap_or(Liveness::Live));
         }
         let total = meta.bytes + values_bytes.unwrap_or(0);
         let bytes = |kind| {

@@ -11,21 +11,15 @@ use crate::lsm::trace::{BlockRead, BlockSource, Trace};
 pub(crate) trait DbTrace: Trace {
     /// Called after the hash table is probed.
     #[inline(always)]
-    fn on_hash_lookup(&mut self, lookup: &MemoryLookup) {
-        let _ = lookup;
-    }
+    fn on_hash_lookup(&mut self, _lookup: &MemoryLookup) {}
 
     /// Called after a memtable is searched.
     #[inline(always)]
-    fn on_memtable_lookup(&mut self, memtable: u64, found: bool) {
-        let _ = (memtable, found);
-    }
+    fn on_memtable_lookup(&mut self, _memtable: u64, _found: bool) {}
 
     /// Called before searching an SSTable whose key range covers the key.
     #[inline(always)]
-    fn on_table_lookup(&mut self, table: u64, level: usize) {
-        let _ = (table, level);
-    }
+    fn on_table_lookup(&mut self, _table: u64, _level: usize) {}
 }
 
 impl DbTrace for () {}
@@ -129,14 +123,14 @@ impl<R: Runtime> Trace for TimedTrace<R> {
 
 impl<R: Runtime> DbTrace for TimedTrace<R> {
     fn on_hash_lookup(&mut self, lookup: &MemoryLookup) {
-        let result = match lookup {
-            MemoryLookup::Inline { .. } => "hit",
-            MemoryLookup::Separated { .. } => "apart",
+        let answer = match lookup {
+            MemoryLookup::Inline(_) => "hit",
+            MemoryLookup::Separated(..) => "apart",
             MemoryLookup::Absent => "deleted",
             MemoryLookup::TooNew => "older",
             MemoryLookup::Miss => "miss",
         };
-        self.record(Step::HashTable { answer: result });
+        self.record(Step::HashTable { answer });
     }
 
     fn on_memtable_lookup(&mut self, memtable: u64, found: bool) {
@@ -173,18 +167,14 @@ impl fmt::Display for Step {
                 write!(f, "hash table: {description}")
             }
             Self::Memtable { memtable, found } => {
-                write!(
-                    f,
-                    "memtable {memtable}: {}",
-                    if *found { "hit" } else { "miss" }
-                )
+                let description = if *found { "hit" } else { "miss" };
+                write!(f, "memtable {memtable}: {description}")
             }
             Self::Table { table, level } => write!(f, "SSTable {table} (level {level})"),
             Self::Filter { table, may_hold } => {
-                let description = if *may_hold {
-                    "possible match"
-                } else {
-                    "no match"
+                let description = match may_hold {
+                    true => "possible match",
+                    false => "no match",
                 };
                 write!(f, "  Bloom filter of SSTable {table}: {description}")
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Tree;
 use super::outputs::{LargeValues, OutputRangeDeletes, OutputWriter};
 use super::sources::Source;
+use crate::db::context::FLUSH;
 use crate::lsm::compaction::filter::{Decision, FilterRules, RecordFilter};
 use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::levels::Edit;
@@ -70,55 +71,45 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             if (self.frozen.lock().front()).is_none_or(|first| first.seq >= seq) {
                 return Some(Ok(()));
             }
-            let error = context.counters.flush_error();
-            error
-                .or_else(|| context.health.failure())
-                .or(context.check_running().err())
-                .map(Err)
+            let error = context.counters.error_of(FLUSH);
+            let error = error.or_else(|| context.health.failure());
+            error.or(context.check_running().err()).map(Err)
         };
         context.wait_until(check).await
     }
 
     /// Returns the retention rules for level 0 SSTables with the given range deletes.
-    pub(super) fn level0_rules(&self, deletes: &RangeDeletes) -> FilterRules {
+    pub(super) fn level0_rules(&self, deletes: RangeDeletes) -> FilterRules {
         FilterRules {
             snapshots: self.snapshots.seqs(),
             // Expired records are left to compaction, which can check the lower levels.
             expire_at_ms: 0,
             zero_seqs: false,
-            deletes: deletes.clone(),
+            deletes,
         }
     }
 
     /// Writes the oldest frozen memtables, given oldest first, to level 0 SSTables.
-    pub(crate) async fn write_level0(
-        self: &Arc<Self>,
-        memtables: &[FrozenMemtable],
-    ) -> Result<Edit> {
-        let mut deletes = memtables
-            .iter()
-            .map(|frozen| frozen.memtable.range_deletes());
-        let mut range_deletes: RangeDeletes =
-            deletes.next().as_deref().cloned().unwrap_or_default();
-        range_deletes.extend(deletes.flat_map(|newer| newer.clip(&[], None)));
-        let rules = self.level0_rules(&range_deletes);
+    pub(crate) async fn write_level0(self: &Arc<Self>, frozen: &[FrozenMemtable]) -> Result<Edit> {
+        let mut sets = frozen.iter().map(|frozen| frozen.memtable.range_deletes());
+        let mut deletes: RangeDeletes = sets.next().as_deref().cloned().unwrap_or_default();
+        deletes.extend(sets.flat_map(|newer| newer.clip(&[], None)));
+        let rules = self.level0_rules(deletes);
         let sort = |frozen: &FrozenMemtable| {
             // Later snapshots see only the memtable's newest version of each key.
-            let earlier_snapshots = rules.snapshots.iter().filter(|&&seq| seq < frozen.seq);
-            frozen
-                .memtable
-                .sort(earlier_snapshots.copied().max().unwrap_or(0))
+            let earlier = rules.snapshots.iter().filter(|&&seq| seq < frozen.seq);
+            frozen.memtable.sort(earlier.copied().max().unwrap_or(0))
         };
-        let retain = RecordFilter::new(rules.clone());
-        let kept = OutputRangeDeletes::new(retain.clone(), range_deletes, None);
-        let mut outputs =
-            OutputWriter::new(self, 0, LargeValues::Memtables(memtables.to_vec()), kept);
-        let written = if let [only] = memtables {
-            self.flush_into(sort(only), retain, &mut outputs).await
+        let filter = RecordFilter::new(rules.clone());
+        let large_values = LargeValues::Memtables(frozen.to_vec());
+        let deletes = OutputRangeDeletes::new(rules.clone(), None);
+        let mut outputs = OutputWriter::new(self, 0, large_values, deletes);
+        let written = if let [only] = frozen {
+            self.flush_into(sort(only), filter, &mut outputs).await
         } else {
-            let runs = memtables.iter().map(sort).map(Source::<S::Reader>::Run);
+            let runs = frozen.iter().map(sort).map(Source::<S::Reader>::Run);
             let merged = MergeCursor::new(runs.collect(), Direction::Forward);
-            self.flush_into(merged, retain, &mut outputs).await
+            self.flush_into(merged, filter, &mut outputs).await
         };
         outputs.finish(written).await
     }
@@ -126,13 +117,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     async fn flush_into(
         &self,
         mut cursor: impl Cursor,
-        mut retain: RecordFilter,
+        mut filter: RecordFilter,
         outputs: &mut OutputWriter<S, R>,
     ) -> Result<()> {
         let mut position = cursor.seek(None)?;
         while position == Position::Record {
             let record = cursor.record();
-            if retain.decide(record, |_| true) != Decision::Drop {
+            if filter.decide(record, |_| true) != Decision::Drop {
                 outputs.add(record, false).await?;
             }
             position = cursor.step()?;
@@ -148,16 +139,14 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 "memtables are flushed in order"
             );
         }
-        for frozen in memtables
-            .iter()
-            .filter(|frozen| frozen.memtable.has_large())
-        {
-            frozen.memtable.for_each_large(|addr, record| {
+        let flushed = || memtables.iter().map(|frozen| &frozen.memtable);
+        for memtable in flushed().filter(|memtable| memtable.has_large()) {
+            memtable.for_each_large(|addr, record| {
                 self.memory.remove_if(hash_key(record.key), addr);
             });
         }
-        for frozen in memtables {
-            let ranges = frozen.memtable.range_deletes();
+        for memtable in flushed() {
+            let ranges = memtable.range_deletes();
             if ranges.is_empty() {
                 continue;
             }

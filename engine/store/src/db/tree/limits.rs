@@ -42,34 +42,24 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// Rejects an entry that could not be applied within the memory budget.
-    pub(crate) fn check_size(
-        &self,
-        payload_bytes: usize,
-        footprint: &EntryFootprint,
-    ) -> Result<()> {
-        let invalid = |detail| Err(Error::new(ErrorKind::Invalid, "writing a batch", detail));
-        if payload_bytes > crate::log::MAX_PAYLOAD_BYTES {
-            return invalid(format!(
-                "batch of {payload_bytes} bytes is too large; split it"
-            ));
-        }
-        let (chunk, slots) = (self.memory.chunk_bytes(), self.memory.slots());
-        let max_bytes = self.max_entry_bytes();
-        if footprint.bytes > max_bytes || footprint.records > slots / 5 {
-            return invalid(format!(
-                "batch is too large ({} records, {} bytes): the memory budget allows {} records, {max_bytes} bytes; \
-                 split it",
-                footprint.records,
-                footprint.bytes,
-                slots / 5
-            ));
-        }
-        if footprint.largest_bytes > chunk {
-            return invalid(format!(
-                "record is too large ({} bytes): the memory budget allows {chunk}",
-                footprint.largest_bytes
-            ));
-        }
-        Ok(())
+    pub(crate) fn check_size(&self, payload_bytes: usize, entry: &EntryFootprint) -> Result<()> {
+        let (records, bytes, largest_bytes) = (entry.records, entry.bytes, entry.largest_bytes);
+        let (max_records, max_bytes) = (self.memory.slots() / 5, self.max_entry_bytes());
+        let chunk_bytes = self.memory.chunk_bytes();
+        let detail = if payload_bytes > crate::log::MAX_PAYLOAD_BYTES {
+            format!("batch of {payload_bytes} bytes is too large; split it")
+        } else if bytes > max_bytes || records > max_records {
+            format!(
+                "batch is too large ({records} records, {bytes} bytes): the memory budget allows {max_records} records, \
+                 {max_bytes} bytes; split it"
+            )
+        } else if largest_bytes > chunk_bytes {
+            format!(
+                "record is too large ({largest_bytes} bytes): the memory budget allows {chunk_bytes}"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(ErrorKind::Invalid, "writing a batch", detail))
     }
 }

@@ -3,8 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use super::view::View;
-use super::{FrozenMemtable, Tree};
+use super::{FrozenMemtable, Tree, View};
 use crate::fifo_lock::FifoMutexGuard;
 use crate::lsm::levels::{Edit, TableMeta};
 use crate::lsm::manifest::Manifest;
@@ -125,11 +124,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(crate) async fn open_added(&self, edit: &Edit) -> Result<OpenedFiles<S>> {
         let view = self.view();
         let tables = edit.add.iter().map(|(_, meta)| &**meta);
-        let tables = tables
-            .filter(|meta| !view.tables.contains(meta.id))
-            .collect();
+        let tables = tables.filter(|meta| !view.tables.contains(meta.id));
         let values = edit.values.iter().map(|file| file.id).collect();
-        self.open_files(tables, values).await
+        self.open_files(tables.collect(), values).await
     }
 
     pub(super) async fn open_files(

@@ -130,7 +130,6 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         Ok((tree, writer))
     }
 
-    /// Returns the current set of memtables and SSTables.
     pub(crate) fn view(&self) -> Arc<View<S>> {
         self.view.get()
     }
@@ -162,13 +161,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.corrupt_reads.summary(is_in_use)
     }
 
-    /// The highest sequence number that is visible to readers.
     #[inline]
     pub(crate) fn visible_seq(&self) -> u64 {
         self.visible.load(Acquire)
     }
 
-    /// Whether any memtable may contain range deletes.
     pub(crate) fn has_unflushed_range_deletes(&self) -> bool {
         self.unflushed_deletes.any()
     }

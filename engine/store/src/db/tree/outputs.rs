@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Tree;
-use super::flush::FrozenMemtable;
-use super::view::View;
 use super::writer::IN_MEMTABLE;
+use super::{FrozenMemtable, Tree, View};
 use crate::lsm::compaction::below::TablesBelow;
-use crate::lsm::compaction::filter::RecordFilter;
+use crate::lsm::compaction::filter::{FilterRules, RecordFilter};
 use crate::lsm::compaction::targets;
 use crate::lsm::levels::{Deadlines, Edit, LAST_LEVEL, Span, TableMeta, ValuesFile, ValuesRef};
 use crate::lsm::range_deletes::RangeDeletes;
@@ -41,32 +39,25 @@ pub(super) enum LargeValues<S: Storage> {
 
 /// The range deletes to write, clipped to each output SSTable's key range.
 pub(super) struct OutputRangeDeletes {
-    retain: RecordFilter,
+    filter: RecordFilter,
     deletes: RangeDeletes,
     /// The key ranges in lower levels. `None` assumes that they may contain any key.
     below: Option<TablesBelow>,
 }
 
 impl OutputRangeDeletes {
-    pub(super) fn new(
-        retain: RecordFilter,
-        deletes: RangeDeletes,
-        below: Option<TablesBelow>,
-    ) -> Self {
+    pub(super) fn new(rules: FilterRules, below: Option<TablesBelow>) -> Self {
         Self {
-            retain,
-            deletes,
+            deletes: rules.deletes.clone(),
+            filter: RecordFilter::new(rules),
             below,
         }
     }
 
     fn clip(&self, start: &[u8], end: Option<&[u8]>) -> Vec<RangeDelete> {
-        self.retain
-            .range_deletes(&self.deletes, start, end, |span| {
-                self.below
-                    .as_ref()
-                    .is_none_or(|below| below.may_overlap(span))
-            })
+        let below = self.below.as_ref();
+        let may_overlap = |span: Span<'_>| below.is_none_or(|below| below.may_overlap(span));
+        (self.filter).range_deletes(&self.deletes, start, end, may_overlap)
     }
 }
 
@@ -115,9 +106,7 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
 
     /// Whether `key` differs from the last record's key. An SSTable may end only at such a boundary.
     pub(crate) fn is_new_key(&self, key: &[u8]) -> bool {
-        self.table
-            .as_ref()
-            .is_none_or(|table| table.last_key() != key)
+        (self.table.as_ref()).is_none_or(|table| table.last_key() != key)
     }
 
     /// Adds a record whose value is large enough to be separated.
@@ -171,13 +160,8 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
         let Some(table) = &mut self.table else {
             return Ok(());
         };
-        match rewritten {
-            Some(reference) => table.add(Record {
-                value: &reference,
-                ..record
-            })?,
-            None => table.add(record)?,
-        }
+        let value = rewritten.as_deref().unwrap_or(record.value);
+        table.add(Record { value, ..record })?;
         let bytes = table.appended_bytes();
         if bytes >= self.table_written + WRITE_BUFFER_BYTES {
             self.write_buffered().await?;
@@ -254,9 +238,8 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
     /// Whether a new SSTable is in one of the top two levels, which are small and constantly rewritten, so that a node
     /// skips compression. It must overlap the last level; otherwise it could be moved there without a rewrite.
     fn is_short_lived(&self, first_key: &[u8]) -> bool {
-        if self.tree.context.policy.saves_space
-            || matches!(self.large_values, LargeValues::Supplied(_))
-        {
+        let is_ingest = matches!(self.large_values, LargeValues::Supplied(_));
+        if self.tree.context.policy.saves_space || is_ingest {
             return false;
         }
         let (levels, options) = (&self.tree.view().levels, &self.tree.compaction_options());
@@ -266,10 +249,9 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
     }
 
     fn compression(&self) -> Compression {
-        if self.tree.context.options.compress {
-            Compression::Lz4
-        } else {
-            Compression::None
+        match self.tree.context.options.compress {
+            true => Compression::Lz4,
+            false => Compression::None,
         }
     }
 
@@ -284,9 +266,8 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
         let written = self.table_written;
         let summary = table.finish().await?;
         self.count_written(summary.file_bytes.saturating_sub(written));
-        self.edit
-            .add
-            .push((self.level, Arc::new(table_meta(&summary))));
+        let meta = Arc::new(table_meta(&summary));
+        self.edit.add.push((self.level, meta));
         self.table_start = end.unwrap_or_default().to_vec();
         Ok(())
     }
@@ -301,33 +282,26 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
         self.table_written = table.appended_bytes();
         self.last_yield_bytes = self.table_written;
         self.count_written(bytes);
-        self.tree.context.runtime.breathe().await;
-        if self.tree.context.is_stopping() {
-            return Err(Error::new(
-                ErrorKind::Closed,
-                "writing an SSTable",
-                "the store is closing",
-            ));
+        let context = &self.tree.context;
+        context.runtime.breathe().await;
+        if context.is_stopping() {
+            let detail = "the store is closing";
+            return Err(Error::new(ErrorKind::Closed, "writing an SSTable", detail));
         }
-        if let (Some(rate), true) = (
-            self.tree.context.options.compaction_bytes_per_second,
-            self.level > 0,
-        ) {
-            self.tree
-                .context
-                .runtime
-                .sleep(Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64))
-                .await;
+        if let Some(rate) = context.options.compaction_bytes_per_second
+            && self.level > 0
+        {
+            let delay = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+            context.runtime.sleep(delay).await;
         }
         Ok(())
     }
 
     fn count_written(&self, bytes: u64) {
         let counters = &self.tree.context.counters;
-        let counter = if self.level == 0 {
-            &counters.flush_bytes
-        } else {
-            &counters.compaction_write_bytes
+        let counter = match self.level {
+            0 => &counters.flush_bytes,
+            _ => &counters.compaction_write_bytes,
         };
         counter.fetch_add(bytes, Relaxed);
     }
@@ -338,17 +312,13 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
         let reference = ValueRef::decode_in(reference, IN_MEMTABLE)?;
         let value = match &self.large_values {
             LargeValues::Supplied(value) => value.clone(),
-            LargeValues::Memtables(memtables) => memtables
-                .iter()
-                .find(|frozen| seq <= frozen.seq)
-                .and_then(|frozen| {
-                    frozen
-                        .memtable
-                        .large_value(reference.offset & u64::from(u32::MAX))
-                })
-                .ok_or_else(|| {
-                    Error::corrupt("flushing", "large value not found in its memtable")
-                })?,
+            LargeValues::Memtables(memtables) => {
+                let owner = memtables.iter().find(|frozen| seq <= frozen.seq);
+                let index = reference.offset & u64::from(u32::MAX);
+                let value = owner.and_then(|frozen| frozen.memtable.large_value(index));
+                let detail = "large value not found in its memtable";
+                value.ok_or_else(|| Error::corrupt("flushing", detail))?
+            }
             LargeValues::Tables { rewrite, .. } if !rewrite.contains(&reference.file) => {
                 return Ok(None);
             }
@@ -382,15 +352,8 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
 
     /// Removes the outputs after a failure. Files that cannot be removed now are removed on the next open.
     pub(crate) async fn abandon(self) {
-        let Self {
-            tree,
-            created,
-            table,
-            values,
-            ..
-        } = self;
-        drop((table, values));
-        tree.context.discard(created).await;
+        drop((self.table, self.values));
+        self.tree.context.discard(self.created).await;
     }
 }
 
@@ -404,6 +367,10 @@ fn table_meta(summary: &TableSummary) -> TableMeta {
     let ranges = summary.range_delete_span.as_ref();
     let ranges = ranges.map(|span| Span::between(&span.start, span.end.as_deref()));
     let span = Span::join_all(records.into_iter().chain(ranges)).unwrap_or(Span::ALL);
+    let values = properties.values_files.iter().map(|values| ValuesRef {
+        id: values.file,
+        bytes: values.bytes,
+    });
     TableMeta {
         id: summary.table,
         bytes: summary.file_bytes,
@@ -419,14 +386,7 @@ fn table_meta(summary: &TableSummary) -> TableMeta {
             min_ms: properties.smallest_deadline_ms,
             max_ms: properties.largest_deadline_ms,
         },
-        values: properties
-            .values_files
-            .iter()
-            .map(|values| ValuesRef {
-                id: values.file,
-                bytes: values.bytes,
-            })
-            .collect(),
+        values: values.collect(),
     }
 }
 
@@ -437,15 +397,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         spans: impl Iterator<Item = (&'k [u8], Option<&'k [u8]>)>,
         seq: u64,
     ) -> OutputWriter<S, R> {
-        let mut range_deletes = RangeDeletes::default();
+        let mut deletes = RangeDeletes::default();
         for (start, end) in spans {
-            range_deletes.add(start, end, seq);
+            deletes.add(start, end, seq);
         }
-        let kept = OutputRangeDeletes::new(
-            RecordFilter::new(self.level0_rules(&range_deletes)),
-            range_deletes,
-            None,
-        );
-        OutputWriter::new(self, 0, LargeValues::Supplied(Bytes::new()), kept)
+        let deletes = OutputRangeDeletes::new(self.level0_rules(deletes), None);
+        OutputWriter::new(self, 0, LargeValues::Supplied(Bytes::new()), deletes)
     }
 }

@@ -23,7 +23,6 @@ const MIN_LOOKAHEAD_BYTES: usize = 8 << 20;
 /// need them, so this also avoids the low priority of long-running work.
 const POPULATE_BATCH_BYTES: usize = 2 << 20;
 
-/// Whether an arena of this size uses huge pages.
 pub(super) fn uses_huge_pages(arena_bytes: usize) -> bool {
     arena_bytes >= MIN_HUGE_ARENA_BYTES
 }
@@ -65,8 +64,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             return;
         };
         while !self.context.is_stopping() {
-            self.populate(Memory::arena_region, progress.next_range(&self.memory))
-                .await;
+            let range = progress.next_range(&self.memory);
+            self.populate(Memory::arena_region, range).await;
             self.context.sleep(POPULATE_INTERVAL).await;
         }
     }

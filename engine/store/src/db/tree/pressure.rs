@@ -77,30 +77,24 @@ impl WriteBacklog {
         if self.l0_runs <= limits.l0_slow {
             return 1.0;
         }
-        (self.flush_bytes as f64 * MEMTABLES_PER_SECOND / MIN_BYTES_PER_SECOND)
-            .clamp(MIN_RATE_SCALE, 1.0)
+        let max_rate = self.flush_bytes as f64 * MEMTABLES_PER_SECOND;
+        (max_rate / MIN_BYTES_PER_SECOND).clamp(MIN_RATE_SCALE, 1.0)
     }
 
     /// Returns the pressure, from 0 (no throttling) to 1 (stall).
     pub(crate) fn pressure(&self, limits: &Limits) -> f64 {
-        let ramp =
-            |value: f64, slow: f64, stop: f64| ((value - slow) / (stop - slow)).clamp(0.0, 1.0);
         if self.pinned {
             return 1.0;
         }
-        let memtables = self.frozen as f64 + self.active;
-        let stop = limits.frozen_stop as f64 + 1.0;
-        ramp(memtables, stop - 1.0, stop)
-            .max(ramp(
-                self.l0_runs as f64,
-                limits.l0_slow as f64,
-                limits.l0_stop as f64,
-            ))
-            .max(ramp(
-                self.debt_bytes as f64,
-                limits.debt_slow_bytes as f64,
-                limits.debt_stop_bytes as f64,
-            ))
+        let ramp =
+            |value: f64, slow: f64, stop: f64| ((value - slow) / (stop - slow)).clamp(0.0, 1.0);
+        let frozen = limits.frozen_stop as f64;
+        let memtables = ramp(self.frozen as f64 + self.active, frozen, frozen + 1.0);
+        let (slow, stop) = (limits.l0_slow as f64, limits.l0_stop as f64);
+        let runs = ramp(self.l0_runs as f64, slow, stop);
+        let (slow, stop) = (limits.debt_slow_bytes as f64, limits.debt_stop_bytes as f64);
+        let debt = ramp(self.debt_bytes as f64, slow, stop);
+        memtables.max(runs).max(debt)
     }
 }
 
@@ -122,15 +116,11 @@ pub(crate) struct Pressure {
 impl Pressure {
     fn set(&self, backlog: WriteBacklog, limits: &Limits) {
         let pressure = backlog.pressure(limits);
-        self.rate.store(
-            rate_at(pressure, backlog.rate_scale(limits)).to_bits(),
-            Relaxed,
-        );
+        let rate = rate_at(pressure, backlog.rate_scale(limits));
+        let is_active = pressure > 0.0 || backlog.frozen >= limits.frozen_stop;
+        self.rate.store(rate.to_bits(), Relaxed);
         self.pressure.store(pressure.to_bits(), Relaxed);
-        self.is_active.store(
-            pressure > 0.0 || backlog.frozen >= limits.frozen_stop,
-            Relaxed,
-        );
+        self.is_active.store(is_active, Relaxed);
     }
 
     /// The pressure, from 0 to 1.
@@ -153,14 +143,10 @@ impl Pressure {
         let now_ns = now.as_nanos() as u64;
         // Bytes admitted at a low rate must not delay the writes that come after the rate has risen again.
         let cost_ns = ((bytes as f64 / rate * 1e9) as u64).min(MAX_DELAY_NS);
-        let clamp = |drained_at: u64| drained_at.clamp(now_ns, now_ns + MAX_DELAY_NS);
-        let before = self
-            .drained_at_ns
-            .fetch_update(Relaxed, Relaxed, |drained_at| {
-                Some(clamp(drained_at) + cost_ns)
-            })
-            .unwrap_or_else(|drained_at| drained_at);
-        let wait = Duration::from_nanos((clamp(before) + cost_ns).saturating_sub(now_ns));
+        let drained_at = |before: u64| before.clamp(now_ns, now_ns + MAX_DELAY_NS) + cost_ns;
+        let update = |before| Some(drained_at(before));
+        let (Ok(before) | Err(before)) = self.drained_at_ns.fetch_update(Relaxed, Relaxed, update);
+        let wait = Duration::from_nanos(drained_at(before).saturating_sub(now_ns));
         (wait >= MIN_DELAY).then_some(wait)
     }
 }
@@ -230,18 +216,8 @@ mod tests {
         assert_eq!(pressure_at(12), 0.0);
         assert!(pressure_at(20) > 0.0 && pressure_at(20) < pressure_at(30));
         assert_eq!(pressure_at(36), 1.0);
-        let full = WriteBacklog {
-            frozen: 2,
-            active: 1.0,
-            ..WriteBacklog::default()
-        };
-        assert_eq!(full.pressure(&limits), 1.0);
-        let half = WriteBacklog {
-            frozen: 2,
-            active: 0.5,
-            ..WriteBacklog::default()
-        };
-        assert_eq!(half.pressure(&limits), 0.5);
+        assert_eq!(backlog_with_fill(1.0).pressure(&limits), 1.0);
+        assert_eq!(backlog_with_fill(0.5).pressure(&limits), 0.5);
     }
 
     fn backlog_with_fill(active: f64) -> WriteBacklog {
@@ -254,17 +230,14 @@ mod tests {
 
     #[test]
     fn the_rate_falls_smoothly_to_its_minimum() {
-        let pressure = Pressure::default();
+        let (pressure, limits) = (Pressure::default(), Limits::default());
         let mut last = f64::INFINITY;
         for percent in 1..100 {
-            pressure.set(
-                backlog_with_fill(f64::from(percent) / 100.0),
-                &Limits::default(),
-            );
+            pressure.set(backlog_with_fill(f64::from(percent) / 100.0), &limits);
             assert!(pressure.rate() < last && pressure.rate() >= MIN_BYTES_PER_SECOND);
             last = pressure.rate();
         }
-        pressure.set(backlog_with_fill(1.0), &Limits::default());
+        pressure.set(backlog_with_fill(1.0), &limits);
         assert_eq!(pressure.rate(), 0.0);
     }
 
@@ -289,10 +262,7 @@ mod tests {
     #[test]
     fn short_delays_accumulate_until_they_reach_the_minimum() {
         let pressure = Pressure::default();
-        let mut delayed = 0;
-        for _ in 0..100 {
-            delayed += u32::from(pressure.delay(Duration::ZERO, 100, 1e6).is_some());
-        }
-        assert_eq!(delayed, 91);
+        let delays = (0..100).filter_map(|_| pressure.delay(Duration::ZERO, 100, 1e6));
+        assert_eq!(delays.count(), 91);
     }
 }

@@ -12,12 +12,9 @@ use std::sync::atomic::Ordering::Acquire;
 
 use bytes::Bytes;
 
-use super::Tree;
 use super::explain::DbTrace;
-use super::snapshot::ScopedPin;
-use super::view::View;
 use super::writer::IN_MEMTABLE;
-use crate::lsm::directory::DirectoryEntry;
+use super::{ScopedPin, Tree, View};
 use crate::lsm::values::ValueRef;
 use crate::memory::{Probe, ValueSink};
 use crate::record::{Kind, MAX_SEQ, hash_key};
@@ -44,13 +41,9 @@ enum VisibleProbe {
 
 /// Returns a large value from its memtable, or `None` if that memtable has since been flushed.
 fn large_in_memtable<S: Storage>(view: &View<S>, reference: &ValueRef) -> Option<Bytes> {
-    let (memtable, index) = (
-        reference.offset >> 32,
-        reference.offset & u64::from(u32::MAX),
-    );
-    let mut memtables = view.memtables();
-    let owner = memtables.find(|candidate| candidate.id == memtable)?;
-    owner.large_value(index)
+    let id = reference.offset >> 32;
+    let owner = view.memtables().find(|memtable| memtable.id == id)?;
+    owner.large_value(reference.offset & u64::from(u32::MAX))
 }
 
 /// How many times a reader re-probes a key whose entry is still being applied, before it takes a pin. Most entries are
@@ -75,18 +68,12 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             VisibleProbe::Missing => return Ok(MemoryLookup::Miss),
         };
         match kind {
-            Kind::Put(value_type) => Ok(MemoryLookup::Inline {
-                value_type,
-                deadline_ms,
-            }),
+            Kind::Put(value_type) => Ok(MemoryLookup::Inline(Meta::new(value_type, deadline_ms))),
             Kind::PutSeparated(value_type) => {
                 let reference = ValueRef::decode_in(&out[start..], IN_MEMTABLE);
                 out.truncate(start);
-                Ok(MemoryLookup::Separated {
-                    value_type,
-                    deadline_ms,
-                    reference: reference?,
-                })
+                let meta = Meta::new(value_type, deadline_ms);
+                Ok(MemoryLookup::Separated(meta, reference?))
             }
             Kind::Delete => {
                 out.truncate(start);
@@ -145,10 +132,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             else {
                 return;
             };
-            match self
-                .unflushed_deletes
-                .covers(stamp, keys[i].1, seq, seq_max)
-            {
+            let (_, key) = keys[i];
+            match self.unflushed_deletes.covers(stamp, key, seq, seq_max) {
                 Some(false) if matches!(kind, Kind::Put(_)) => {
                     on_result(i, Some((std::mem::take(value).into(), deadline_ms)));
                 }
@@ -180,7 +165,6 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.find_in_lsm(search, search_memtables, trace).await
     }
 
-    /// The newest visible version of `key`.
     pub(crate) async fn find_latest<T: DbTrace>(
         &self,
         key: &[u8],
@@ -225,8 +209,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.find_in_tables(&view, &mut search, trace).await
     }
 
-    /// Returns the version of `key` in the SSTables that is visible at `seq_max`, ignoring the memtables. Does not cache it
-    /// in the hash table.
+    /// Like [`Self::find`], but searches only the SSTables, and does not cache the result in the hash table.
     pub(crate) async fn find_flushed(
         &self,
         view: &View<S>,
@@ -270,15 +253,12 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         trace: &mut T,
     ) -> Result<Option<KeyVersion>> {
         let (hash, key, seq_max) = (search.hash, search.key, search.seq_max);
-        for DirectoryEntry {
-            level, meta, table, ..
-        } in view.tables.directory.covering(hash, key)
-        {
-            if !search.enter_table(table, meta, *level, trace) {
+        for entry in view.tables.directory.covering(hash, key) {
+            if !search.enter_table(entry, trace) {
                 break;
             }
-            if let Some(found) = table.get(hash, key, seq_max, trace).await? {
-                return search.finish(self, found, meta.id);
+            if let Some(found) = entry.table.get(hash, key, seq_max, trace).await? {
+                return search.finish(self, found, entry.meta.id);
             }
         }
         Ok(None)
@@ -286,16 +266,10 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// Returns `found` with its value inline, fetching it if it is separated, or `None` if the value has since moved.
     pub(crate) async fn with_inline_value(&self, found: KeyVersion) -> Result<Option<KeyVersion>> {
-        let Meta {
-            value_type,
-            deadline_ms,
-        } = found.meta();
+        let meta = found.meta;
         let value = self.value(found).await?;
-        Ok(value.map(|(value, _)| KeyVersion {
-            value_type,
-            deadline_ms,
-            location: ValueLocation::Inline(value),
-        }))
+        let location = value.map(|(value, _)| ValueLocation::Inline(value));
+        Ok(location.map(|location| KeyVersion { meta, location }))
     }
 
     /// Returns the value and deadline of `key` at the pinned sequence number `seq_max`. The value may have expired.
@@ -341,7 +315,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         if value.is_none() {
             self.context.runtime.breathe().await;
         }
-        Ok(value.map(|value| (value, found.deadline_ms)))
+        Ok(value.map(|value| (value, found.meta.deadline_ms)))
     }
 
     /// Fetches a separated value. Returns `None` if `view` does not contain it.

@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::snapshot::Pin;
 use super::sources::Source;
-use super::view::View;
 use super::writer::IN_MEMTABLE;
+use super::{Pin, View};
 use crate::lsm::cursor::{Direction, Position};
 use crate::lsm::merge::MergeCursor;
 use crate::lsm::values::ValueRef;
 use crate::lsm::visible::{self, VisibleCursor};
-use crate::record::{Record, ValueType};
+use crate::record::ValueType;
 use crate::task::yield_now;
-use crate::{Result, Runtime, Storage};
+use crate::{Error, Result, Runtime, Storage};
 
 /// A scan checks for a newer view this often, because a stale view keeps memory and files from being freed.
 const RECORDS_PER_VIEW_REFRESH: u32 = 1024;
@@ -40,9 +39,8 @@ impl Range {
     /// Returns the range from `start` (inclusive) to `end` (exclusive).
     pub fn between(start: &[u8], end: &[u8]) -> Self {
         Self {
-            start: Some(Bytes::copy_from_slice(start)),
             end: Some(Bytes::copy_from_slice(end)),
-            reverse: false,
+            ..Self::from(start)
         }
     }
 
@@ -74,9 +72,8 @@ impl Range {
             Bytes::from(end)
         });
         Self {
-            start: Some(Bytes::copy_from_slice(prefix)),
             end,
-            reverse: false,
+            ..Self::from(prefix)
         }
     }
 
@@ -144,18 +141,13 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
         }
         if self.cursor.record().kind.is_separated() {
             self.fetched = self.fetch().await?;
-            let Record {
-                key, deadline_ms, ..
-            } = self.cursor.record();
-            return Ok(Some((key, &self.fetched, deadline_ms)));
         }
-        let Record {
-            key,
-            value,
-            deadline_ms,
-            ..
-        } = self.cursor.record();
-        Ok(Some((key, value, deadline_ms)))
+        let record = self.cursor.record();
+        let value = match record.kind.is_separated() {
+            true => &self.fetched,
+            false => record.value,
+        };
+        Ok(Some((record.key, value, record.deadline_ms)))
     }
 
     /// Returns the next key and whether it is live, without fetching its value. Unlike [`Scan::next`], one call never skips
@@ -189,13 +181,13 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
 
     /// Moves to the next record. Returns `false` at the end of the range.
     #[inline]
-    async fn advance(&mut self, stops_at_dead: bool) -> Result<bool> {
+    async fn advance(&mut self, include_dead: bool) -> Result<bool> {
         self.pin.tree().readable()?;
         if self.until_refresh == 0 {
             self.refresh_view()?;
         }
         self.until_refresh -= 1;
-        self.cursor.include_dead = stops_at_dead;
+        self.cursor.include_dead = include_dead;
         let mut position = self.cursor.advance_now()?;
         if position == Position::Refill {
             position = self.cursor.refill().await?;
@@ -247,12 +239,8 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
         let reference = ValueRef::decode_in(self.cursor.record().value, IN_MEMTABLE)?;
         // The view that the record came from keeps its value readable.
         let value = self.pin.tree().fetch(&self.view, &reference).await?;
-        value.ok_or_else(|| {
-            crate::Error::corrupt(
-                "reading a large value",
-                "record refers to a missing values file",
-            )
-        })
+        let detail = "record refers to a missing values file";
+        value.ok_or_else(|| Error::corrupt("reading a large value", detail))
     }
 
     /// Switches to the current view, and resumes after the last key. The pin keeps every version that this scan can see.
@@ -281,10 +269,9 @@ fn open_cursor<S: Storage, R: Runtime>(
     range: &Range,
     pin: &Pin<S, R>,
 ) -> Result<VisibleCursor<MergeCursor<Source<S::Reader>>>> {
-    let direction = if range.reverse {
-        Direction::Backward
-    } else {
-        Direction::Forward
+    let direction = match range.reverse {
+        true => Direction::Backward,
+        false => Direction::Forward,
     };
     let (start, end) = (range.start.as_deref(), range.end.as_deref());
     let inputs = view.sources(start, end, direction, pin.seq())?;
@@ -295,9 +282,6 @@ fn open_cursor<S: Storage, R: Runtime>(
         end: end.map(Into::into),
         deletes: inputs.deletes,
     };
-    Ok(VisibleCursor::new(
-        MergeCursor::new(inputs.sources, direction),
-        direction,
-        reader,
-    ))
+    let merged = MergeCursor::new(inputs.sources, direction);
+    Ok(VisibleCursor::new(merged, direction, reader))
 }

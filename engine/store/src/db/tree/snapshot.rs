@@ -63,12 +63,8 @@ impl Snapshots {
     pub(crate) fn oldest(&self, now_ms: u64) -> (u64, u64) {
         let pins = self.0.lock();
         let seq = pins.keys().next().copied().unwrap_or(u64::MAX);
-        (
-            seq,
-            pins.values()
-                .map(|&(_, clock_ms)| clock_ms)
-                .fold(now_ms, u64::min),
-        )
+        let clocks = pins.values().map(|&(_, clock_ms)| clock_ms);
+        (seq, clocks.fold(now_ms, u64::min))
     }
 }
 
@@ -128,22 +124,19 @@ pub struct Pin<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> Pin<S, R> {
     /// Pins the currently visible state.
     pub(crate) fn new(tree: &Arc<Tree<S, R>>) -> Self {
-        let now_ms = tree.context.runtime.wall_ms();
-        let seq = tree.snapshots.pin(&tree.visible, now_ms);
-        Self {
-            tree: Arc::clone(tree),
-            seq,
-            now_ms,
-        }
+        Self::at_time(tree, tree.context.runtime.wall_ms())
     }
 
     /// Like [`Pin::new`], but expired records remain visible.
     pub(crate) fn including_expired(tree: &Arc<Tree<S, R>>) -> Self {
-        let seq = tree.snapshots.pin(&tree.visible, 0);
+        Self::at_time(tree, 0)
+    }
+
+    fn at_time(tree: &Arc<Tree<S, R>>, now_ms: u64) -> Self {
         Self {
+            seq: tree.snapshots.pin(&tree.visible, now_ms),
             tree: Arc::clone(tree),
-            seq,
-            now_ms: 0,
+            now_ms,
         }
     }
 
@@ -216,9 +209,8 @@ impl<S: Storage, R: Runtime, L> Snapshot<S, R, L> {
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let tree = self.pin.tree.readable()?;
         let found = tree.get(key, self.pin.seq, &mut ()).await?;
-        let alive =
-            found.filter(|&(_, deadline_ms)| deadline_ms == 0 || deadline_ms > self.pin.now_ms);
-        Ok(alive.map(|(value, _)| value))
+        let is_alive = |deadline_ms| deadline_ms == 0 || deadline_ms > self.pin.now_ms;
+        Ok(found.and_then(|(value, deadline_ms)| is_alive(deadline_ms).then_some(value)))
     }
 
     /// Starts a scan over `range` in this snapshot.

@@ -1,7 +1,6 @@
 //! The input cursors of a scan or compaction: memtable runs, level 0 SSTables and whole levels.
 
 use super::view::View;
-use crate::Storage;
 use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::level_cursor::LevelCursor;
 use crate::lsm::levels::{LEVELS, Span};
@@ -10,7 +9,7 @@ use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::skip::SkipDeleted;
 use crate::lsm::sstable::{CursorOptions, TableCursor};
 use crate::record::{MAX_SEQ, RangeDelete, Record};
-use crate::{Reader, Result};
+use crate::{Reader, Result, Storage};
 
 /// A cursor over one memtable run, SSTable or level.
 pub enum Source<R: Reader> {
@@ -68,20 +67,16 @@ impl<S: Storage> View<S> {
         let deletes = self.range_deletes(start, end, seq);
         let mut sources = Vec::new();
         for memtable in self.memtables() {
-            sources.extend(
-                memtable
-                    .cursors(direction, seq)
-                    .into_iter()
-                    .map(Source::Run),
-            );
+            let runs = memtable.cursors(direction, seq);
+            sources.extend(runs.into_iter().map(Source::Run));
         }
         let (span, options) = (Span::between(start, end), CursorOptions::default());
         let level_0 = self.levels.tables(0).iter();
         for meta in level_0.filter(|meta| meta.span().overlaps(span)) {
             let cursor = self.tables.get(meta.id)?.cursor(direction, options);
-            let filtered =
+            let cursor =
                 SkipDeleted::new(cursor, direction, deletes.clone(), seq, meta.largest_seq);
-            sources.push(Source::Table(filtered));
+            sources.push(Source::Table(cursor));
         }
         for run in (1..LEVELS).filter_map(|level| self.levels.shared_run(level, span)) {
             // Finding the highest sequence number visits every SSTable, and is needed only to skip range-deleted records.
@@ -90,8 +85,8 @@ impl<S: Storage> View<S> {
                 false => run.iter().map(|meta| meta.largest_seq).fold(0, u64::max),
             };
             let cursor = LevelCursor::new(run, &self.tables, direction, options);
-            let filtered = SkipDeleted::new(cursor, direction, deletes.clone(), seq, newest);
-            sources.push(Source::Level(filtered));
+            let cursor = SkipDeleted::new(cursor, direction, deletes.clone(), seq, newest);
+            sources.push(Source::Level(cursor));
         }
         Ok(ScanSources { sources, deletes })
     }

@@ -80,12 +80,9 @@ impl UnflushedRangeDeletes {
     /// set only, under its lock, because a delete that is being added may not be in a memtable yet.
     pub(crate) fn remove_upto(&self, flushed_upto: u64) {
         let mut ranges = self.ranges.write();
-        let mut kept = RangeDeletes::default();
-        for range in ranges.clip(&[], None) {
-            if range.seq > flushed_upto {
-                kept.add(&range.start, range.end.as_deref(), range.seq);
-            }
-        }
+        let mut remaining = ranges.clip(&[], None);
+        remaining.retain(|range| range.seq > flushed_upto);
+        let kept = RangeDeletes::from_iter(remaining);
         self.generation.fetch_add(1, Ordering::Release);
         self.newest.store(kept.newest_seq(), Ordering::Release);
         *ranges = Arc::new(kept);

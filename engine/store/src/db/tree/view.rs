@@ -41,7 +41,6 @@ impl<S: Storage> CurrentView<S> {
         }
     }
 
-    /// Returns an owned reference to the current view.
     pub(crate) fn get(&self) -> Arc<View<S>> {
         self.view.load_full()
     }

@@ -45,7 +45,6 @@ impl MemtableWriter {
         }
     }
 
-    /// The last sequence number assigned.
     #[inline]
     pub(crate) fn seq(&self) -> u64 {
         self.seq
@@ -100,13 +99,8 @@ impl MemtableWriter {
         if value.len() >= tree.context.options.large_value_bytes {
             return self.put_large(&tree.memory, key, shared(), meta);
         }
-        self.write(
-            &tree.memory,
-            key,
-            Kind::Put(meta.value_type),
-            meta.deadline_ms,
-            value,
-        );
+        let kind = Kind::Put(meta.value_type);
+        self.write(&tree.memory, key, kind, meta.deadline_ms, value);
     }
 
     pub(crate) fn delete<S: Storage, R>(&mut self, tree: &Tree<S, R>, key: &[u8]) {
@@ -140,13 +134,8 @@ impl MemtableWriter {
         };
         let mut encoded = Vec::with_capacity(24);
         reference.encode(&mut encoded);
-        self.write(
-            memory,
-            key,
-            Kind::PutSeparated(meta.value_type),
-            meta.deadline_ms,
-            &encoded,
-        );
+        let kind = Kind::PutSeparated(meta.value_type);
+        self.write(memory, key, kind, meta.deadline_ms, &encoded);
     }
 
     #[inline]

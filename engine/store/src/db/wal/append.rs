@@ -6,9 +6,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 
 use super::{Content, Entry, Ticket, WalGuard, atomic};
+use crate::db::as_rejection;
 use crate::db::context::OnFull;
 use crate::log::LogRecord;
-use crate::{Error, ErrorKind, Result, Runtime, Storage};
+use crate::{Error, Result, Runtime, Storage};
 
 /// The position assigned to a record that is missing from the WAL because of a failure.
 pub(crate) const NOT_LOGGED: u64 = u64::MAX;
@@ -149,9 +150,8 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
             }
             let position = tail.log.stage(&entry.record(range));
             positions.push(position);
-            if positions.len() == entries.len()
-                || position - written_upto >= MAX_STAGED_BYTES as u64
-            {
+            let is_last = positions.len() == entries.len();
+            if is_last || position - written_upto >= MAX_STAGED_BYTES as u64 {
                 match tail.log.write_staged() {
                     Ok(_) => (written, written_upto) = (positions.len(), position),
                     Err(error) => tail.append_error = Some(error),
@@ -211,8 +211,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         }
     }
 
-    /// Handles a failed append. Returns the error for the writer if its entry is rejected, and the cause if a repair
-    /// begins.
+    /// Handles a failed append. Returns the writer's error if its entry is rejected, and the cause if a repair begins.
     #[cold]
     fn on_append_error(&mut self, error: Error) -> (Option<Error>, Option<Error>) {
         let mut rejection = None;
@@ -222,10 +221,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
             // No part of the entry has reached the storage.
             self.wal.release(last.payload_len());
             self.tail.next_index -= 1;
-            rejection = Some(match error.kind() {
-                ErrorKind::Full => error.clone(),
-                _ => error.clone().into_kind(ErrorKind::ReadOnly),
-            });
+            rejection = Some(as_rejection(error.clone()));
         }
         (rejection, self.begin_repair(&error).then_some(error))
     }

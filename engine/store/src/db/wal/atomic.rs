@@ -15,13 +15,8 @@ use crate::log::{LogKind, LogRecord, ReplayedRecord};
 use crate::{Error, Result};
 
 fn encode_entry(out: &mut Vec<u8>, range: u32, entry: &Entry) {
-    for number in [
-        u64::from(range),
-        entry.term,
-        entry.index,
-        entry.time_ms,
-        entry.seed,
-    ] {
+    put_varint(out, u64::from(range));
+    for number in [entry.term, entry.index, entry.time_ms, entry.seed] {
         put_varint(out, number);
     }
     put_bytes(out, entry.payload());

@@ -72,12 +72,8 @@ impl<S: Storage, T> Tail<S, T> {
         if ticket.position <= rollback.kept_upto {
             return Some(Ok(TicketStatus::Durable));
         }
-        Some(
-            rollback
-                .error
-                .clone()
-                .map_or(Ok(TicketStatus::Repairing), Err),
-        )
+        let error = rollback.error.clone();
+        Some(error.map_or(Ok(TicketStatus::Repairing), Err))
     }
 }
 
@@ -129,8 +125,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
                 }
             };
             let Some((target, is_current, write)) = wait else {
-                self.wait_while(ticket, |status| matches!(status, TicketStatus::Held))
-                    .await;
+                let is_held = |status| matches!(status, TicketStatus::Held);
+                self.wait_while(ticket, is_held).await;
                 continue;
             };
             let result = write.await;
@@ -155,8 +151,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
 
     /// Waits until the ticket no longer depends on a running repair.
     pub(crate) async fn await_repair(&self, ticket: Ticket) {
-        self.wait_while(ticket, |status| matches!(status, TicketStatus::Repairing))
-            .await;
+        let is_repairing = |status| matches!(status, TicketStatus::Repairing);
+        self.wait_while(ticket, is_repairing).await;
     }
 
     async fn wait_while(&self, ticket: Ticket, should_wait: fn(TicketStatus) -> bool) {

@@ -40,7 +40,6 @@ impl Entry {
         }
     }
 
-    /// Returns the entry's WAL record.
     pub(crate) fn record(&self, range: u32) -> LogRecord<'_> {
         LogRecord {
             kind: match self.content {

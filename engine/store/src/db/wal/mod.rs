@@ -19,10 +19,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::ReplayEnd;
 use super::context::Context;
 use crate::log::{Cut, SegmentWriter};
 use crate::sorted::SortedSet;
-use crate::{Error, Runtime, Storage};
+use crate::{Error, Result, Runtime, Storage, Writer};
 
 pub(crate) use append::NOT_LOGGED;
 pub use append::{AppendResult, Pending};
@@ -48,6 +49,13 @@ pub(crate) struct Segment {
     pub id: u64,
     /// The WAL position of the segment's first byte.
     pub start: u64,
+}
+
+impl Segment {
+    fn of(log: &SegmentWriter<impl Writer>) -> Self {
+        let (id, start) = (log.segment(), log.start());
+        Self { id, start }
+    }
 }
 
 /// The write-ahead log and its queue of unapplied entries. `T` receives an entry's result.
@@ -178,30 +186,20 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         let mut tail = self.tail.lock();
         debug_assert!(tail.pending.is_empty() && self.is_replaying());
         std::mem::swap(&mut tail.pending, entries);
-        tail.durable_upto = tail
-            .pending
-            .back()
-            .map_or(tail.durable_upto, |last| last.position);
+        if let Some(last) = tail.pending.back() {
+            tail.durable_upto = last.position;
+        }
         tail.durable_upto
     }
 
     /// Resumes appending to `log` after replay. Unless `is_writable`, it must be repaired first.
-    pub(crate) fn resume(
-        &self,
-        log: SegmentWriter<S::Writer>,
-        is_writable: bool,
-        next_index: u64,
-        time_ms: u64,
-    ) {
+    pub(crate) fn resume(&self, log: SegmentWriter<S::Writer>, is_writable: bool, end: &ReplayEnd) {
         let mut tail = self.tail.lock();
         if (tail.segments.back()).is_none_or(|last| last.id != log.segment()) {
-            tail.segments.push_back(Segment {
-                id: log.segment(),
-                start: log.start(),
-            });
+            tail.segments.push_back(Segment::of(&log));
         }
         (tail.durable_upto, tail.opened_at) = (log.end(), log.end());
-        (tail.next_index, tail.last_time_ms) = (next_index, time_ms);
+        (tail.next_index, tail.last_time_ms) = (end.next_index, end.time_ms);
         tail.is_repairing = !is_writable;
         let applied = tail.pending.front().map_or(log.end(), |first| first.start);
         self.applied.store(applied, Release);
@@ -223,7 +221,6 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         self.truncations.lock().clone()
     }
 
-    /// The position after the last applied entry.
     #[inline]
     pub(crate) fn applied(&self) -> u64 {
         self.applied.load(Acquire)
@@ -289,7 +286,6 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         &self.tail.pending
     }
 
-    /// The timestamp of the last entry.
     pub(crate) fn last_time_ms(&self) -> u64 {
         self.tail.last_time_ms
     }
@@ -304,7 +300,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     }
 
     /// Fails if a WAL repair has failed permanently.
-    pub(crate) fn check_not_broken(&self) -> crate::Result<()> {
+    pub(crate) fn check_not_broken(&self) -> Result<()> {
         self.tail.fatal_error.clone().map_or(Ok(()), Err)
     }
 }

@@ -50,25 +50,18 @@ impl<'a, S: Storage, R: Runtime, T> WalReader<'a, S, R, T> {
     }
 
     async fn open_segment(&mut self, segment: u64) -> Result<()> {
+        let context = &self.wal.context;
         let previous = self.previous.as_ref().map(|(_, end)| end);
+        let watermark = Some(self.watermark).filter(|watermark| watermark.segment == segment);
         let expected = ExpectedSegment {
             segment,
-            store_id: self.wal.context.store_id,
+            store_id: context.store_id,
             start: previous.map(|end| end.position),
             synced_upto: previous.map_or(0, |end| end.synced_upto),
-            synced_offset: if self.watermark.segment == segment {
-                self.watermark.offset
-            } else {
-                0
-            },
+            synced_offset: watermark.map_or(0, |watermark| watermark.offset),
             is_last: self.remaining.is_empty(),
         };
-        let reader = self
-            .wal
-            .context
-            .storage
-            .open(Object::Segment(segment))
-            .await?;
+        let reader = context.storage.open(Object::Segment(segment)).await?;
         let reader = SegmentReader::open(reader, expected).await?;
         self.wal.tail.lock().segments.push_back(Segment {
             id: segment,
@@ -84,12 +77,11 @@ impl<'a, S: Storage, R: Runtime, T> WalReader<'a, S, R, T> {
         };
         let end = reader.finish();
         if let Some(cut) = &end.torn_tail {
-            let (offset, discarded_bytes, reason) = (cut.offset, cut.bytes, &cut.why);
             tracing::warn!(
                 segment,
-                offset,
-                discarded_bytes,
-                why = reason,
+                offset = cut.offset,
+                discarded_bytes = cut.bytes,
+                why = &cut.why,
                 "truncated a torn WAL tail; any writes after this offset are lost"
             );
             self.wal.truncations.lock().push(cut.clone());

@@ -80,10 +80,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         debug_assert!(tail.is_repairing && !tail.is_rotating);
         let old = tail.retained.drain(..).chain(tail.segments.drain(..));
         let old = old.map(|old| Object::Segment(old.id)).collect();
-        tail.segments.push_back(Segment {
-            id: log.segment(),
-            start: log.start(),
-        });
+        tail.segments.push_back(Segment::of(&log));
         for pending in &mut tail.pending {
             (pending.start, pending.position) = (log.start(), log.end());
         }
@@ -116,10 +113,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
     ) -> Result<SegmentWriter<S::Writer>> {
         let writer = self.context.storage.create(object).await?;
         let tail = self.tail.lock();
-        let mut log = SegmentWriter::begin(
-            writer,
-            self.segment_start(id, tail.log.end(), tail.last_time_ms),
-        )?;
+        let start = self.segment_start(id, tail.log.end(), tail.last_time_ms);
+        let mut log = SegmentWriter::begin(writer, start)?;
         log.release()?;
         Ok(log)
     }
@@ -192,19 +187,15 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         Ok(())
     }
 
-    /// Truncates and syncs the previous segment after a failed rotation, unless it is fully synced. Returns its end
-    /// position.
+    /// Truncates and syncs the previous segment after a failed rotation, unless it is fully synced. Returns its end.
     async fn truncate_previous_segment(&self, cause: &Error) -> Result<u64> {
         let (id, start, len) = {
             let tail = self.tail.lock();
             let Some(previous) = &tail.previous else {
                 return Ok(tail.log.start());
             };
-            (
-                previous.segment(),
-                previous.start(),
-                tail.durable_bytes_of(previous),
-            )
+            let len = tail.durable_bytes_of(previous);
+            (previous.segment(), previous.start(), len)
         };
         let truncate = || async move {
             match self.context.storage.resume(Object::Segment(id), len).await {
@@ -229,9 +220,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             let tail = self.tail.lock();
             (tail.log.segment(), tail.last_time_ms)
         };
-        let log = self
-            .retry(|| self.create_segment(id, start, time_ms))
-            .await?;
+        let create = || self.create_segment(id, start, time_ms);
+        let log = self.retry(create).await?;
         let mut tail = self.tail.lock();
         tail.segments.pop_back();
         tail.segments.push_back(Segment { id, start });

@@ -19,10 +19,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     }
 
     pub(crate) fn current_segment(&self) -> Segment {
-        Segment {
-            id: self.tail.log.segment(),
-            start: self.tail.log.start(),
-        }
+        Segment::of(&self.tail.log)
     }
 
     /// Returns the oldest segment with data after `position`. This also applies during a repair: until the last memtable is
@@ -84,8 +81,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         end.saturating_sub(self.oldest_position())
     }
 
-    /// Returns the live or retained segment that contains the durable record at `position`, and the end of its durable
-    /// part.
+    /// Returns the live or retained segment with the durable record at `position`, and the end of its durable part.
     pub(crate) fn segment_at(&self, position: u64) -> Option<(Segment, u64)> {
         let mut end = self.tail.durable_upto;
         for segment in self.tail.retained.iter().chain(&self.tail.segments).rev() {
@@ -136,16 +132,11 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         Ok(log)
     }
 
-    pub(super) fn segment_start(
-        &self,
-        segment: u64,
-        start: u64,
-        base_time_ms: u64,
-    ) -> SegmentStart {
+    pub(super) fn segment_start(&self, segment: u64, start: u64, time_ms: u64) -> SegmentStart {
         SegmentStart {
             segment,
             start,
-            base_time_ms,
+            base_time_ms: time_ms,
             store_id: self.context.store_id,
             synced_upto: start,
         }
@@ -183,8 +174,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             tail.durable_upto = tail.durable_upto.max(start);
             tail.previous = None;
             tail.log.write_header()?;
-            tail.log
-                .persist(start + HEADER_BYTES as u64, Durability::Synced)
+            let header_end = start + HEADER_BYTES as u64;
+            tail.log.persist(header_end, Durability::Synced)
         };
         self.context.notify();
         header_synced.await?;
@@ -211,12 +202,11 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             return None;
         }
         let start = tail.log.end();
-        let segment_start = SegmentStart {
+        let header = SegmentStart {
             synced_upto: tail.log.synced_upto(),
             ..self.segment_start(id, start, tail.last_time_ms)
         };
-        let previous =
-            std::mem::replace(&mut tail.log, SegmentWriter::prepare(writer, segment_start));
+        let previous = std::mem::replace(&mut tail.log, SegmentWriter::prepare(writer, header));
         tail.segments.push_back(Segment { id, start });
         let synced = previous.persist(start, Durability::Synced);
         tail.previous = Some(previous);
@@ -242,12 +232,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             if !tail.log.is_held() {
                 return Some(Ok(()));
             }
-            let repairing = || {
-                self.context
-                    .health
-                    .read_only_error()
-                    .filter(|_| tail.is_repairing)
-            };
+            let health = &self.context.health;
+            let repairing = || health.read_only_error().filter(|_| tail.is_repairing);
             tail.fatal_error.clone().or_else(repairing).map(Err)
         };
         self.context.wait_until(check).await
@@ -261,9 +247,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             tail.retained.push_back(oldest);
         }
         let end = tail.segments.front().map_or(0, |first| first.start);
-        let exceeds_retention =
-            |oldest: &mut Segment| end.saturating_sub(oldest.start) >= max_bytes;
-        std::iter::from_fn(|| tail.retained.pop_front_if(exceeds_retention))
+        let is_excess = |oldest: &mut Segment| end.saturating_sub(oldest.start) >= max_bytes;
+        std::iter::from_fn(|| tail.retained.pop_front_if(is_excess))
             .map(|oldest| Object::Segment(oldest.id))
             .collect()
     }

@@ -1,14 +1,13 @@
 //! Resumes a node's WAL after it was [truncated](super::Wal::truncate). Positions after the truncation point are reused.
 
-use super::{Content, Ticket, WalGuard};
+use super::{Content, Pending, Ticket, WalGuard};
 use crate::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     /// The queue index of the first entry that is not durable.
     fn first_non_durable(&self) -> usize {
-        let tail = &*self.tail;
-        tail.pending
-            .partition_point(|pending| pending.position <= tail.durable_upto)
+        let is_durable = |pending: &Pending<T>| pending.position <= self.tail.durable_upto;
+        self.tail.pending.partition_point(is_durable)
     }
 
     /// Replaces the non-durable entries with no-ops, and returns their waiters.

@@ -9,6 +9,9 @@
 //!          2: body is the number of all keys u64; the file ends here
 //! ```
 
+use bytes::Bytes;
+
+use crate::archive::draft_of;
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::crc32;
 use crate::record::MAX_KEY_BYTES;
@@ -31,11 +34,15 @@ const KIND_END: u8 = 2;
 
 const ERROR_CONTEXT: &str = "reading the hot-key list";
 
-pub(super) const FILE_NAME: &str = "warm/hot.keys";
+const FILE_NAME: &str = "warm/hot.keys";
 
-/// Returns the storage object of the hot-key file.
-pub(crate) fn object() -> Object {
+pub(super) fn object() -> Object {
     Object::Archive(FILE_NAME.into())
+}
+
+/// The temporary file that replaces [`object`] once it is complete.
+pub(super) fn draft() -> Object {
+    draft_of(FILE_NAME)
 }
 
 /// Incrementally encodes sorted keys as a hot-key file.
@@ -180,14 +187,13 @@ impl<R: Reader> KeysReader<R> {
         }
     }
 
-    /// Reads exactly `len` bytes.
-    async fn read_exact(&mut self, len: usize) -> Result<bytes::Bytes> {
+    async fn read_exact(&mut self, len: usize) -> Result<Bytes> {
         let remaining = self.reader.len().saturating_sub(self.offset);
         if remaining < len as u64 {
             return Err(corrupt("unexpected end of file", self.offset));
         }
         if len == 0 {
-            return Ok(bytes::Bytes::new());
+            return Ok(Bytes::new());
         }
         // A section or header is smaller than 4 GiB.
         let data = self.reader.read_at(self.offset, len as u32).await?;
@@ -204,14 +210,14 @@ fn corrupt(detail: &'static str, offset: u64) -> Error {
 
 /// An iterator over the sorted keys of one section.
 pub(crate) struct Section {
-    body: bytes::Bytes,
+    body: Bytes,
     /// The offset of the next key in `body`.
     offset: usize,
     key: Vec<u8>,
 }
 
 impl Section {
-    fn new(body: bytes::Bytes) -> Self {
+    fn new(body: Bytes) -> Self {
         Self {
             body,
             offset: 0,

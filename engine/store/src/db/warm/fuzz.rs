@@ -10,22 +10,15 @@ use crate::storage::{Durability, MemoryStorage, Reader, Storage, Writer};
 /// The file is invalid.
 pub async fn keys<R: Reader>(reader: R) -> Result<()> {
     let mut file = KeysReader::open(reader).await?;
-    let mut last = Vec::new();
-    loop {
-        match file.next().await? {
-            FilePart::Keys(mut section) => {
-                last.clear();
-                let mut is_first = true;
-                while let Some(key) = section.next() {
-                    assert!(is_first || key > &last[..], "keys must be sorted");
-                    last.clear();
-                    last.extend_from_slice(key);
-                    is_first = false;
-                }
-            }
-            FilePart::End(_) => return Ok(()),
+    while let FilePart::Keys(mut section) = file.next().await? {
+        let (mut last, mut is_first) = (Vec::new(), true);
+        while let Some(key) = section.next() {
+            assert!(is_first || key > &last[..], "keys must be sorted");
+            key.clone_into(&mut last);
+            is_first = false;
         }
     }
+    Ok(())
 }
 
 /// Like [`keys`], for a file of one arbitrary section with a valid checksum.

@@ -1,7 +1,7 @@
 //! Collects hot keys from the hash table and sorts them incrementally.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::binary_heap::{BinaryHeap, PeekMut};
 
 use crate::memory::{HotKey, Memory};
 use crate::record::hash_key;
@@ -17,7 +17,6 @@ const MAX_TOTAL_KEY_BYTES: usize = 32 << 20;
 /// The collected keys may use at most the memory budget divided by this number.
 const BUDGET_DIVISOR: usize = 16;
 
-/// Limits on the hot keys to collect.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     keys: usize,
@@ -124,10 +123,9 @@ impl HotKeySet {
     /// Returns the keys in order, without duplicates.
     pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         let starts = [0].into_iter().chain(self.runs.iter().copied());
-        let bounds = starts.zip(&self.runs);
-        let mut runs: Vec<_> = bounds
-            .map(|(start, &end)| self.spans[start..end].iter())
-            .collect();
+        let runs = starts.zip(&self.runs);
+        let runs = runs.map(|(start, &end)| self.spans[start..end].iter());
+        let mut runs: Vec<_> = runs.collect();
         let key = |&(at, len): &(u32, u32)| &self.bytes[at as usize..][..len as usize];
         let firsts = runs.iter_mut().enumerate();
         let mut heads: BinaryHeap<_> = firsts
@@ -140,11 +138,10 @@ impl HotKeySet {
                 let Reverse((smallest, run)) = *head;
                 match runs[run].next() {
                     Some(next) => *head = Reverse((key(next), run)),
-                    None => _ = std::collections::binary_heap::PeekMut::pop(head),
+                    None => _ = PeekMut::pop(head),
                 }
                 // A key can be collected twice if its record moved during the scan.
-                if last != Some(smallest) {
-                    last = Some(smallest);
+                if last.replace(smallest) != Some(smallest) {
                     return Some(smallest);
                 }
             }
@@ -163,20 +160,16 @@ mod tests {
         record_bytes: usize::MAX,
     };
 
-    fn hot_key(key: &[u8]) -> HotKey<'_> {
-        HotKey {
-            key,
-            deadline_ms: 0,
-            record_bytes: 100,
-        }
-    }
-
     fn collect(keys: &[Vec<u8>], limits: Limits) -> HotKeySet {
         let mut hot_keys = HotKeySet::default();
         let mut batch = KeyBatch::default();
         for keys in keys.chunks(300) {
             for key in keys {
-                batch.push(hot_key(key));
+                batch.push(HotKey {
+                    key,
+                    deadline_ms: 0,
+                    record_bytes: 100,
+                });
             }
             hot_keys.add_batch(&mut batch, limits);
         }

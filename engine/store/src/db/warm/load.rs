@@ -14,7 +14,6 @@ const KEYS_PER_BATCH: u64 = 128;
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// The reason why loading ended.
 enum LoadOutcome {
     /// The whole list, of this many keys, was processed.
     Complete(u64),
@@ -45,9 +44,7 @@ impl<S: Storage, R: Runtime> WarmTask<S, R> {
             Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::Newer) => {
                 tracing::warn!(%error, keys, "ignoring the rest of the hot-key list");
             }
-            Err(error) => {
-                tracing::warn!(%error, keys, "cannot load hot keys");
-            }
+            Err(error) => tracing::warn!(%error, keys, "cannot load hot keys"),
         }
         true
     }
@@ -84,14 +81,12 @@ impl<S: Storage, R: Runtime> WarmTask<S, R> {
 
     /// Pauses after a batch that began at `started_at`, and for as long as backpressure is throttling writes.
     async fn throttle(&self, started_at: Duration) {
-        let elapsed = self.context.runtime.monotonic().saturating_sub(started_at);
-        self.context.runtime.breathe().await;
-        self.context
-            .runtime
-            .sleep(elapsed.clamp(MIN_PAUSE, MAX_PAUSE))
-            .await;
+        let runtime = &self.context.runtime;
+        let elapsed = runtime.monotonic().saturating_sub(started_at);
+        runtime.breathe().await;
+        runtime.sleep(elapsed.clamp(MIN_PAUSE, MAX_PAUSE)).await;
         while !self.tree.pressure().is_off() && !self.context.is_stopping() {
-            self.context.runtime.sleep(MAX_PAUSE).await;
+            runtime.sleep(MAX_PAUSE).await;
         }
     }
 }

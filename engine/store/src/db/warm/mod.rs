@@ -23,7 +23,6 @@ use parking_lot::Mutex;
 
 use super::context::Context;
 use super::tree::Tree;
-use crate::archive::draft_of;
 use crate::storage::Contents;
 use crate::task::{stall_timer, with_timeout};
 use crate::{Runtime, Storage, Work};
@@ -82,10 +81,8 @@ pub(super) fn start<S: Storage, R: Runtime>(
         return;
     };
     let exists = |object| contents.objects.iter().any(|(other, _)| *other == object);
-    let (has_list, has_draft) = (
-        exists(format::object()),
-        exists(draft_of(format::FILE_NAME)),
-    );
+    let has_list = exists(format::object());
+    let has_draft = exists(format::draft());
     if has_list {
         warm.is_loading.store(true, Relaxed);
     } else {
@@ -100,9 +97,7 @@ pub(super) fn start<S: Storage, R: Runtime>(
     context.spawn(Work::Warm, async move {
         let work = pin!(async {
             if has_draft {
-                task.context
-                    .discard(vec![draft_of(format::FILE_NAME)])
-                    .await;
+                task.context.discard(vec![format::draft()]).await;
             }
             if !has_list || task.load_hot_keys().await {
                 task.save_forever(interval).await;

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::WarmTask;
 use super::format::{self, KeysWriter};
 use super::gather::{HotKeySet, KeyBatch, Limits};
-use crate::archive::draft_of;
 use crate::db::MIN_FREE_BYTES;
 use crate::storage::Durability;
 use crate::{Result, Runtime, Storage, Writer};
@@ -22,22 +21,16 @@ impl<S: Storage, R: Runtime> WarmTask<S, R> {
         if *self.warm.saved_fingerprint.lock() == Some(hot_keys.fingerprint) {
             return Ok(());
         }
-        let free_bytes = self.context.storage.room().await?;
-        if free_bytes.is_some_and(|free_bytes| free_bytes < hot_keys.file_bytes() + MIN_FREE_BYTES)
-        {
-            tracing::debug!(room = ?free_bytes, "not enough space to save the hot-key list");
+        let storage = &self.context.storage;
+        let free = storage.room().await?;
+        if free.is_some_and(|free| free < hot_keys.file_bytes() + MIN_FREE_BYTES) {
+            tracing::debug!(room = ?free, "not enough space to save the hot-key list");
             return Ok(());
         }
-        let draft = draft_of(format::FILE_NAME);
         match self.write_hot_keys(&hot_keys).await {
-            Ok(true) => {
-                self.context
-                    .storage
-                    .replace(draft, format::object())
-                    .await?
-            }
+            Ok(true) => storage.replace(format::draft(), format::object()).await?,
             outcome => {
-                let removed = self.context.storage.remove(vec![draft]).await;
+                let removed = storage.remove(vec![format::draft()]).await;
                 return outcome.and(removed);
             }
         }
@@ -71,11 +64,7 @@ impl<S: Storage, R: Runtime> WarmTask<S, R> {
 
     /// Writes the keys to a temporary file. Returns `false` if shutdown interrupts it.
     async fn write_hot_keys(&self, hot_keys: &HotKeySet) -> Result<bool> {
-        let mut writer = self
-            .context
-            .storage
-            .create(draft_of(format::FILE_NAME))
-            .await?;
+        let mut writer = self.context.storage.create(format::draft()).await?;
         let mut out = Vec::new();
         let mut file = KeysWriter::begin(&mut out);
         for (written, key) in hot_keys.keys().enumerate() {

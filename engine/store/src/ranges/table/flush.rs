@@ -2,7 +2,6 @@
 
 use super::RangeTable;
 use super::record::{DESTROYED, ExtraFields};
-use super::state::CachedEntry;
 use crate::db::tree::FrozenMemtable;
 use crate::db::wal::WalGuard;
 use crate::lsm::manifest::{Manifest, RangeRecord};
@@ -30,11 +29,7 @@ pub struct RelogOutcome {
 impl RangeTable {
     /// Takes a snapshot of the ranges for the flush of a memtable. The caller holds the apply lock.
     pub(in crate::ranges) fn freeze(&mut self, memtable: u64, hook_position: u64) {
-        debug_assert!(
-            self.frozen
-                .back()
-                .is_none_or(|last| last.memtable < memtable)
-        );
+        debug_assert!((self.frozen.back()).is_none_or(|last| last.memtable < memtable));
         let ranges = self.ranges.iter();
         let records = ranges.map(|(&range, state)| (state.generation, state.record(range)));
         self.frozen.push_back(FrozenRanges {
@@ -45,10 +40,8 @@ impl RangeTable {
     }
 
     fn frozen(&self, memtable: u64) -> &FrozenRanges {
-        let found = self
-            .frozen
-            .iter()
-            .find(|frozen| frozen.memtable == memtable);
+        let mut snapshots = self.frozen.iter();
+        let found = snapshots.find(|frozen| frozen.memtable == memtable);
         found.expect("the snapshot is kept from a memtable's freeze until its flush")
     }
 
@@ -61,11 +54,8 @@ impl RangeTable {
         let is_current = |(generation, record): &&(u64, RangeRecord)| {
             (self.ranges.get(&record.range)).is_some_and(|state| state.generation == *generation)
         };
-        self.frozen(memtable)
-            .records
-            .iter()
-            .filter(is_current)
-            .map(|(_, record)| record)
+        let records = self.frozen(memtable).records.iter();
+        records.filter(is_current).map(|(_, record)| record)
     }
 
     /// Chooses the segment at which the WAL starts after a flush, and logs the earlier entries that are still needed again.
@@ -83,17 +73,11 @@ impl RangeTable {
             flushed.insert(record.range, record.applied_index);
         }
         let preferred = wal.segment_after(frozen.position);
-        let mut newest_first = wal
-            .segments()
-            .iter()
-            .rev()
-            .filter(|segment| segment.id <= preferred);
-        let first =
-            newest_first.find(|segment| self.can_relog_before(segment.start, &flushed, max_bytes));
-        let first = first
-            .or(wal.segments().front())
-            .copied()
-            .unwrap_or(wal.current_segment());
+        let first = wal.segments().iter().rfind(|segment| {
+            segment.id <= preferred && self.can_relog_before(segment.start, &flushed, max_bytes)
+        });
+        let first = first.or(wal.segments().front()).copied();
+        let first = first.unwrap_or(wal.current_segment());
         for (&range, state) in &mut self.ranges {
             state.log_index.trim(wal.oldest_position());
             let flushed_index = flushed.get(&range).copied().unwrap_or(u64::MAX);
@@ -103,10 +87,8 @@ impl RangeTable {
                 }
             }
         }
-        let hard_state = self
-            .ranges
-            .iter()
-            .map(|(&range, state)| (range, state.hard_state));
+        let ranges = self.ranges.iter();
+        let hard_state = ranges.map(|(&range, state)| (range, state.hard_state));
         Ok(RelogOutcome {
             log_start: first.id,
             hard_state: hard_state.collect(),
@@ -119,14 +101,12 @@ impl RangeTable {
         let mut bytes = 0;
         for (range, state) in &self.ranges {
             let flushed_index = flushed.get(range).copied().unwrap_or(u64::MAX);
-            let is_needed =
-                |index, cached: &CachedEntry| index > flushed_index && cached.position <= start;
-            for (_, cached) in
-                (state.cached.iter()).filter(|(index, cached)| is_needed(*index, cached))
-            {
-                bytes += cached.entry.payload().len() as u64 + 64;
-                if state.replacing.is_some() || bytes > max_bytes {
-                    return false;
+            for (index, cached) in state.cached.iter() {
+                if index > flushed_index && cached.position <= start {
+                    bytes += cached.entry.payload().len() as u64 + 64;
+                    if state.replacing.is_some() || bytes > max_bytes {
+                        return false;
+                    }
                 }
             }
         }
@@ -140,19 +120,16 @@ impl RangeTable {
         relogged: &RelogOutcome,
         manifest: &mut Manifest,
     ) {
-        let before = std::mem::take(&mut manifest.ranges);
-        let mut records: SortedMap<u32, RangeRecord> = before
-            .into_iter()
-            .map(|record| (record.range, record))
-            .collect();
+        let before = std::mem::take(&mut manifest.ranges).into_iter();
+        let mut records: SortedMap<_, _> = before.map(|record| (record.range, record)).collect();
         for record in self.current_records(memtable) {
             let existing = records.insert(record.range, record.clone());
             // Keep a newer hard state that the manifest has received since, from another range's replacement or at opening.
             if let Some(existing) = existing
-                && let Some(hard_state) = hard_state_of(&existing)
+                && let Ok(extra) = ExtraFields::decode(&existing.configuration)
                 && let Some(record) = records.get_mut(&record.range)
             {
-                set_hard_state(record, &hard_state);
+                set_hard_state(record, &StoredHardState::from_manifest(&existing, &extra));
             }
         }
         for (range, hard_state) in &relogged.hard_state {
@@ -166,9 +143,8 @@ impl RangeTable {
 
     /// Drops the flushed entries from the cache, once the manifest has committed the memtable's flush.
     pub(in crate::ranges) fn on_flushed(&mut self, memtable: u64) {
-        let indexes = self
-            .current_records(memtable)
-            .map(|record| (record.range, record.applied_index));
+        let records = self.current_records(memtable);
+        let indexes = records.map(|record| (record.range, record.applied_index));
         for (range, index) in indexes.collect::<Vec<_>>() {
             if let Some(state) = self.ranges.get_mut(&range) {
                 let flushed = state.flushed.max(index);
@@ -199,18 +175,14 @@ impl RangeTable {
         current: &Corrections,
     ) -> Counts {
         for frozen in &mut self.frozen {
-            let corrections = by_memtable.iter().find(|(id, _)| *id == frozen.memtable);
-            correct_records(
-                &mut frozen.records,
-                corrections.map_or(current, |(_, corrections)| corrections),
-            );
+            let found = by_memtable.iter().find(|(id, _)| *id == frozen.memtable);
+            let corrections = found.map_or(current, |(_, corrections)| corrections);
+            correct_records(&mut frozen.records, corrections);
         }
         let mut sum = Counts::default();
         for (range, &change) in current {
-            if let Some(state) = self
-                .ranges
-                .get_mut(range)
-                .filter(|state| state.generation == 0)
+            if let Some(state) = self.ranges.get_mut(range)
+                && state.generation == 0
             {
                 state.counts = state.counts.plus(change);
                 sum = sum.plus(change);
@@ -221,11 +193,9 @@ impl RangeTable {
 }
 
 fn correct_records(records: &mut [(u64, RangeRecord)], corrections: &Corrections) {
-    for (_, record) in records
-        .iter_mut()
-        .filter(|(generation, _)| *generation == 0)
-    {
-        if let Some(change) = corrections.get(&record.range)
+    for (generation, record) in records {
+        if *generation == 0
+            && let Some(change) = corrections.get(&record.range)
             && let Ok(mut extra) = ExtraFields::decode(&record.configuration)
         {
             record.keys += change.keys;
@@ -233,16 +203,6 @@ fn correct_records(records: &mut [(u64, RangeRecord)], corrections: &Corrections
             record.configuration = extra.encode();
         }
     }
-}
-
-fn hard_state_of(record: &RangeRecord) -> Option<StoredHardState> {
-    let extra = ExtraFields::decode(&record.configuration).ok()?;
-    Some(StoredHardState {
-        version: extra.hard_state_version,
-        term: record.term,
-        vote: record.vote,
-        flags: record.flags & !DESTROYED,
-    })
 }
 
 /// Writes a hard state into a manifest record, unless the record has a newer one.

@@ -52,10 +52,7 @@ impl LogIndex {
             self.terms.0.push((entry.index, entry.term));
         }
         // Each segment needs an index point of its own, because the previous segment is removed first.
-        let has_point = self
-            .points
-            .back()
-            .is_some_and(|&(_, at)| at >= segment_start);
+        let has_point = (self.points.back()).is_some_and(|&(_, at)| at >= segment_start);
         if !has_point || self.bytes_since_point >= INDEX_INTERVAL_BYTES {
             self.points.push_back((entry.index, position));
             self.bytes_since_point = 0;
@@ -79,8 +76,7 @@ impl LogIndex {
         self.terms.0.drain(..earlier.saturating_sub(1));
     }
 
-    /// Returns the WAL position from which to search for an entry, and the terms that distinguish it from truncated
-    /// entries.
+    /// Returns the WAL position from which to search for an entry, and the terms that distinguish it from truncated ones.
     pub fn locate(&self, index: u64) -> Option<(u64, Terms)> {
         let count = self.points.partition_point(|&(first, _)| first <= index);
         let (_, position) = self.points[count.checked_sub(1)?];

@@ -15,8 +15,8 @@ use bytes::Bytes;
 
 use super::apply_batch::RangeProgress;
 use super::{
-    AMNESIAC, Counts, EntryMeta, LogOperation, Progress, RangeStatus, StoredHardState, StoredRange,
-    no_such_range, out_of_order,
+    AMNESIAC, Counts, EntryMeta, LogOperation, Progress, RangeStatus, StoredRange, no_such_range,
+    out_of_order,
 };
 use crate::db::Entry;
 use crate::db::wal::{NOT_LOGGED, WalGuard};
@@ -84,17 +84,10 @@ impl RangeTable {
     }
 
     pub(super) fn progress(&self) -> SortedMap<u32, Progress> {
-        let progress = |state: &RangeState| {
-            let last_cached = state
-                .cached
-                .iter()
-                .next_back()
-                .map_or(0, |(index, _)| index);
-            Progress {
-                flushed: state.flushed,
-                applied: state.applied,
-                logged: last_cached.max(state.committed.index),
-            }
+        let progress = |state: &RangeState| Progress {
+            flushed: state.flushed,
+            applied: state.applied,
+            logged: state.last_cached().unwrap_or(0).max(state.committed.index),
         };
         let live = self.ranges.iter().filter(|(_, state)| !state.destroyed);
         live.map(|(&range, state)| (range, progress(state)))
@@ -102,10 +95,8 @@ impl RangeTable {
     }
 
     pub(super) fn counts(&self, range: u32) -> Counts {
-        self.ranges
-            .get(&range)
-            .map(|state| state.counts)
-            .unwrap_or_default()
+        let state = self.ranges.get(&range);
+        state.map(|state| state.counts).unwrap_or_default()
     }
 
     pub(super) fn total_counts(&self) -> Counts {
@@ -124,11 +115,8 @@ impl RangeTable {
 
     /// Returns the highest WAL position up to which any range's records are void.
     pub(super) fn void_upto(&self) -> u64 {
-        self.ranges
-            .values()
-            .map(|state| state.void_upto)
-            .max()
-            .unwrap_or(0)
+        let positions = self.ranges.values().map(|state| state.void_upto);
+        positions.max().unwrap_or(0)
     }
 
     /// Flags every live replica as one that may have lost entries.
@@ -149,21 +137,16 @@ impl RangeTable {
         wal: &mut WalGuard<'_, S, R, T>,
     ) -> Result<()> {
         if self.live(range)?.incarnation != incarnation {
-            return Err(no_such_range(
-                range,
-                "this node has a different incarnation of the replica",
-            ));
+            let detail = "this node has a different incarnation of the replica";
+            return Err(no_such_range(range, detail));
         }
         wal.check_not_broken()?;
         // Consecutive entries are handed to the writer together.
         let mut consecutive: Vec<Arc<Entry>> = Vec::with_capacity(operations.len());
         for operation in operations {
-            let continues = |entry: &Entry| {
-                consecutive
-                    .last()
-                    .is_some_and(|last| last.index + 1 == entry.index)
-            };
-            if !matches!(&operation, LogOperation::Append(entry) if continues(entry)) {
+            let next_index = consecutive.last().map(|last| last.index + 1);
+            if !matches!(&operation, LogOperation::Append(entry) if Some(entry.index) == next_index)
+            {
                 self.log_entries(range, &mut consecutive, wal)?;
             }
             match operation {
@@ -172,33 +155,32 @@ impl RangeTable {
                         self.log_entries(range, &mut consecutive, wal)?;
                         // Log the truncation explicitly: once a replaced entry's record is removed with its segment, replay
                         // could not detect that the entries after it are void.
-                        wal.log_record(&record::truncate(range, entry.index, wal.last_time_ms()));
-                        self.live_mut(range)?.truncate(entry.index);
-                        self.min_truncation = u64::MAX;
+                        self.log_truncation(range, entry.index, wal)?;
                     }
                     consecutive.push(entry);
                 }
-                LogOperation::HardState(hard_state) => {
-                    let version = self.next_version();
-                    let hard_state = StoredHardState {
-                        version,
-                        ..hard_state
-                    };
-                    wal.log_record(&hard_state.record(
-                        range,
-                        wal.last_time_ms(),
-                        &hard_state.payload(),
-                    ));
+                LogOperation::HardState(mut hard_state) => {
+                    hard_state.version = self.next_version();
+                    let payload = hard_state.payload();
+                    wal.log_record(&hard_state.record(range, wal.last_time_ms(), &payload));
                     self.live_mut(range)?.hard_state = hard_state;
                 }
-                LogOperation::Truncate(index) => {
-                    wal.log_record(&record::truncate(range, index, wal.last_time_ms()));
-                    self.live_mut(range)?.truncate(index);
-                    self.min_truncation = u64::MAX;
-                }
+                LogOperation::Truncate(index) => self.log_truncation(range, index, wal)?,
             }
         }
         self.log_entries(range, &mut consecutive, wal)
+    }
+
+    fn log_truncation<S: Storage, R: Runtime, T>(
+        &mut self,
+        range: u32,
+        index: u64,
+        wal: &mut WalGuard<'_, S, R, T>,
+    ) -> Result<()> {
+        wal.log_record(&record::truncate(range, index, wal.last_time_ms()));
+        self.live_mut(range)?.truncate(index);
+        self.min_truncation = u64::MAX;
+        Ok(())
     }
 
     /// Logs and caches consecutive entries, and leaves `entries` empty.
@@ -213,9 +195,7 @@ impl RangeTable {
         let positions = wal.log_entries(range, entries);
         for (entry, position) in entries.drain(..).zip(positions) {
             if position != NOT_LOGGED {
-                state
-                    .log_index
-                    .add(&entry, start, segment_start, state.applied);
+                (state.log_index).add(&entry, start, segment_start, state.applied);
             }
             state.cache_entry(entry, position);
             start = position;
@@ -283,22 +263,19 @@ impl RangeTable {
 
     #[inline]
     fn live(&self, range: u32) -> Result<&RangeState> {
-        match self.ranges.get_dense(range) {
-            Some(state) if !state.destroyed => Ok(state),
-            Some(_) => Err(no_such_range(
-                range,
-                "the replica was removed from this node",
-            )),
-            None => Err(no_such_range(range, "no replica on this node")),
-        }
+        let detail = match self.ranges.get_dense(range) {
+            Some(state) if !state.destroyed => return Ok(state),
+            Some(_) => "the replica was removed from this node",
+            None => "no replica on this node",
+        };
+        Err(no_such_range(range, detail))
     }
 
     #[inline]
     fn live_mut(&mut self, range: u32) -> Result<&mut RangeState> {
         self.live(range)?;
-        self.ranges
-            .get_dense_mut(range)
-            .ok_or_else(|| no_such_range(range, "no replica on this node"))
+        let state = self.ranges.get_dense_mut(range);
+        state.ok_or_else(|| no_such_range(range, "no replica on this node"))
     }
 
     /// Allocates the version for a hard state that is about to be logged.

@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use crate::codec::{Decoder, put_varint};
 use crate::log::{LogKind, LogRecord};
+use crate::lsm::manifest::RangeRecord;
 use crate::ranges::StoredHardState;
 use crate::{Error, ErrorKind, Result};
 
@@ -56,12 +57,7 @@ impl ExtraFields {
 
     pub fn decode(bytes: &Bytes) -> Result<Self> {
         let mut input = Decoder::new(bytes);
-        match input.varint() {
-            Some(VERSION) => {}
-            // A store without replicated ranges writes nothing here.
-            None => return Err(embedded_store_error()),
-            Some(_) => return Err(newer_version_error()),
-        }
+        check_version(&mut input)?;
         let extra = (|| {
             Some(Self {
                 node: input.varint()?,
@@ -103,16 +99,10 @@ impl Settings {
 
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let mut input = Decoder::new(bytes);
-        match input.varint() {
-            Some(VERSION) => {}
-            None => return Err(embedded_store_error()),
-            Some(_) => return Err(newer_version_error()),
-        }
+        check_version(&mut input)?;
+        let is_known = |flags: u8| flags & !(ALWAYS_SYNCED | WAL_FAILED | SINGLE_RANGE) == 0;
         match (input.u8(), input.varint()) {
-            (Some(flags), Some(rewritten_segment))
-                if flags & !(ALWAYS_SYNCED | WAL_FAILED | SINGLE_RANGE) == 0
-                    && input.is_empty() =>
-            {
+            (Some(flags), Some(rewritten_segment)) if is_known(flags) && input.is_empty() => {
                 Ok(Self {
                     always_synced: flags & ALWAYS_SYNCED != 0,
                     wal_failed: flags & WAL_FAILED != 0,
@@ -152,6 +142,15 @@ impl StoredHardState {
         out
     }
 
+    pub(super) fn from_manifest(record: &RangeRecord, extra: &ExtraFields) -> Self {
+        Self {
+            version: extra.hard_state_version,
+            term: record.term,
+            vote: record.vote,
+            flags: record.flags & !DESTROYED,
+        }
+    }
+
     pub(super) fn from_log(version: u64, term: u64, payload: &[u8]) -> Result<Self> {
         let mut input = Decoder::new(payload);
         let hard_state = (|| {
@@ -189,20 +188,20 @@ fn malformed(name: &str) -> Error {
     Error::corrupt("loading ranges", format!("malformed {name}"))
 }
 
-fn embedded_store_error() -> Error {
-    Error::new(
-        ErrorKind::Invalid,
-        "loading ranges",
-        "this is an embedded store, not a node's data directory",
-    )
-}
-
-fn newer_version_error() -> Error {
-    Error::new(
-        ErrorKind::Newer,
-        "loading ranges",
-        "written by a newer version; upgrade to open this store",
-    )
+fn check_version(input: &mut Decoder<'_>) -> Result<()> {
+    let (kind, detail) = match input.varint() {
+        Some(VERSION) => return Ok(()),
+        Some(_) => (
+            ErrorKind::Newer,
+            "written by a newer version; upgrade to open this store",
+        ),
+        // A store without replicated ranges writes nothing here.
+        None => (
+            ErrorKind::Invalid,
+            "this is an embedded store, not a node's data directory",
+        ),
+    };
+    Err(Error::new(kind, "loading ranges", detail))
 }
 
 #[cfg(test)]
@@ -238,10 +237,8 @@ mod tests {
                 vote,
                 flags: 3,
             };
-            assert_eq!(
-                StoredHardState::from_log(9, 4, &hard_state.payload()).unwrap(),
-                hard_state
-            );
+            let decoded = StoredHardState::from_log(9, 4, &hard_state.payload());
+            assert_eq!(decoded.unwrap(), hard_state);
         }
     }
 
@@ -252,10 +249,8 @@ mod tests {
         assert_eq!(empty, Err(ErrorKind::Invalid));
         let short = ExtraFields::decode(&Bytes::from_static(&[1, 1])).map_err(kind);
         assert_eq!(short, Err(ErrorKind::Corrupt));
-        assert_eq!(
-            Settings::decode(&[2, 0, 0]).map_err(kind),
-            Err(ErrorKind::Newer)
-        );
+        let newer = Settings::decode(&[2, 0, 0]).map_err(kind);
+        assert_eq!(newer, Err(ErrorKind::Newer));
         assert!(StoredHardState::from_log(1, 1, &[2]).is_err());
         assert!(StoredHardState::from_log(1, 1, &[0, 0, 0]).is_err());
     }

@@ -28,37 +28,30 @@ impl Replacement {
         }
     }
 
-    /// Writes the range's new record into the manifest.
     pub(in crate::ranges) fn write_to_manifest(
         &self,
         manifest: &mut Manifest,
         reservation: Reservation,
     ) {
         manifest.staged.retain(|staged| staged.range != self.range);
-        manifest.ranges.retain(|other| other.range != self.range);
-        let index = manifest
-            .ranges
-            .partition_point(|other| other.range < self.range);
-        manifest
-            .ranges
-            .insert(index, self.to_state(reservation).record(self.range));
+        let records = &mut manifest.ranges;
+        records.retain(|other| other.range != self.range);
+        let index = records.partition_point(|other| other.range < self.range);
+        records.insert(index, self.to_state(reservation).record(self.range));
     }
 }
 
 impl RangeTable {
     /// Fails if the range already has a replica here, or had one of the same or a later incarnation.
-    pub(in crate::ranges) fn check_absent(&self, replacement: &Replacement) -> Result<()> {
-        match self.ranges.get(&replacement.range) {
-            Some(state) if !state.destroyed => Err(no_such_range(
-                replacement.range,
-                "this node already has a replica",
-            )),
-            Some(state) if replacement.incarnation <= state.incarnation => Err(no_such_range(
-                replacement.range,
-                "this incarnation of the replica was removed",
-            )),
-            _ => Ok(()),
-        }
+    pub(in crate::ranges) fn check_absent(&self, new: &Replacement) -> Result<()> {
+        let detail = match self.ranges.get(&new.range) {
+            Some(old) if !old.destroyed => "this node already has a replica",
+            Some(old) if new.incarnation <= old.incarnation => {
+                "this incarnation of the replica was removed"
+            }
+            _ => return Ok(()),
+        };
+        Err(no_such_range(new.range, detail))
     }
 
     /// Whether any key of the range may have been written.
@@ -72,11 +65,10 @@ impl RangeTable {
     }
 
     /// Whether a replacement adds or removes keys.
-    pub(in crate::ranges) fn changes_keys(&self, replacement: &Replacement) -> bool {
-        let removes = |old: &RangeState| {
-            old.counts.keys != 0 || (replacement.destroyed && old.may_have_keys())
-        };
-        replacement.counts.keys != 0 || self.ranges.get(&replacement.range).is_some_and(removes)
+    pub(in crate::ranges) fn changes_keys(&self, new: &Replacement) -> bool {
+        let removes =
+            |old: &RangeState| old.counts.keys != 0 || (new.destroyed && old.may_have_keys());
+        new.counts.keys != 0 || self.ranges.get(&new.range).is_some_and(removes)
     }
 
     /// Marks ranges as being replaced at `seq`. Returns the version for their new hard state.
@@ -99,10 +91,8 @@ impl RangeTable {
 
     /// The lowest sequence number at which a range is being replaced.
     pub(in crate::ranges) fn oldest_replacement(&self) -> Option<u64> {
-        self.ranges
-            .values()
-            .filter_map(|state| state.replacing)
-            .min()
+        let states = self.ranges.values();
+        states.filter_map(|state| state.replacing).min()
     }
 
     /// Replaces the states once the manifest is committed, keeping entries that were logged after the reservation. Returns
@@ -124,10 +114,8 @@ impl RangeTable {
                 state.hard_state = before.hard_state;
             }
             state.cached = before.cached;
-            let flushed = state.flushed;
-            let is_new = |index, cached: &CachedEntry| {
-                cached.position > reservation.position && index > flushed
-            };
+            let (voided, flushed) = (reservation.position, state.flushed);
+            let is_new = |index, cached: &CachedEntry| cached.position > voided && index > flushed;
             state.cached.retain(is_new);
             change = change.plus(state.counts.minus(before.counts));
             self.ranges.insert(range, state);

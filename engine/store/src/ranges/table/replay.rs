@@ -61,19 +61,14 @@ impl Replay {
     pub fn finish<T>(self, queue: &mut VecDeque<Pending<T>>) -> Result<RangeTable> {
         self.table.check()?;
         let mut entries = self.committed.into_iter().peekable();
-        while let Some(CommittedEntry {
-            range,
-            entry,
-            start,
-            position,
-        }) = entries.next()
-        {
+        while let Some(committed) = entries.next() {
+            let (start, position) = (committed.start, committed.position);
             queue.push_back(Pending {
                 // The entries of an atomic batch share a record.
                 continues: entries.peek().is_some_and(|next| next.position == position),
                 start,
                 position,
-                ..Pending::new(range, entry, None)
+                ..Pending::new(committed.range, committed.entry, None)
             });
         }
         Ok(self.table)
@@ -85,11 +80,9 @@ impl Replay {
         record: ReplayedRecord,
         start: u64,
     ) -> Result<()> {
-        let Some(state) = self.table.ranges.get_dense_mut(record.range) else {
-            let detail = format!(
-                "record for unknown range {}; this may be an embedded store",
-                record.range
-            );
+        let range = record.range;
+        let Some(state) = self.table.ranges.get_dense_mut(range) else {
+            let detail = format!("record for unknown range {range}; this may be an embedded store");
             return Err(Error::new(ErrorKind::Invalid, ERROR_CONTEXT, detail));
         };
         if record.position <= state.void_upto {
@@ -97,15 +90,13 @@ impl Replay {
         }
         match record.kind {
             LogKind::Entry | LogKind::Config => self.add_entry(machine, &record, start),
-            LogKind::Truncate => self.truncate(record.range, record.index),
+            LogKind::Truncate => self.truncate(range, record.index),
             LogKind::HardState => {
-                let hard_state =
-                    StoredHardState::from_log(record.index, record.term, &record.payload)?;
-                if hard_state.version > state.hard_state.version {
-                    state.hard_state = hard_state;
+                let logged = StoredHardState::from_log(record.index, record.term, &record.payload)?;
+                if logged.version > state.hard_state.version {
+                    state.hard_state = logged;
                 }
-                self.table.hard_state_version =
-                    self.table.hard_state_version.max(hard_state.version);
+                self.table.hard_state_version = self.table.hard_state_version.max(logged.version);
             }
             LogKind::Snapshot | LogKind::Atomic => {
                 let detail = "unsupported record type; upgrade to open this store";
@@ -162,12 +153,10 @@ impl Replay {
         if from > state.committed.index {
             return;
         }
-        let is_void =
-            |pending: &CommittedEntry| pending.range == range && pending.entry.index >= from;
-        self.committed.retain(|pending| !is_void(pending));
-        let mut remaining = self.committed.iter().rev();
-        let last = remaining.find(|pending| pending.range == range);
-        state.committed = last.map_or(state.applied, |pending| EntryMeta::of(&pending.entry));
+        let is_void = |other: &CommittedEntry| other.range == range && other.entry.index >= from;
+        self.committed.retain(|other| !is_void(other));
+        let last = self.committed.iter().rfind(|other| other.range == range);
+        state.committed = last.map_or(state.applied, |last| EntryMeta::of(&last.entry));
     }
 }
 

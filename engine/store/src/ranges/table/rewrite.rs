@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::RangeTable;
 use super::record::truncate;
-use super::state::{CachedEntry, RangeState};
+use super::state::RangeState;
 use crate::db::wal::{NOT_LOGGED, Pending, WalGuard};
 use crate::log::SegmentWriter;
 use crate::sorted::SortedSet;
@@ -77,11 +77,8 @@ impl RangeTable {
                 let payload = state.hard_state.payload();
                 wal.log_record(&state.hard_state.record(range, time_ms, &payload));
             }
-            for (index, cached) in state
-                .cached
-                .iter_mut()
-                .filter(|(_, cached)| cached.position > durable_end)
-            {
+            let entries = state.cached.iter_mut();
+            for (index, cached) in entries.filter(|(_, cached)| cached.position > durable_end) {
                 state.log_index.truncate(index);
                 cached.position = wal.log_record(&cached.entry.record(range));
             }
@@ -97,15 +94,11 @@ fn catch_up<W: Writer>(
 ) -> Result<()> {
     let payload = state.hard_state.payload();
     log.append(&state.hard_state.record(range, time_ms, &payload))?;
-    let is_unlogged = |(_, cached): &(u64, &CachedEntry)| cached.position == NOT_LOGGED;
-    let first_unlogged = state
-        .cached
-        .iter()
-        .find(is_unlogged)
-        .map(|(index, _)| index);
-    let after_last = || state.cached.iter().next_back().map(|(last, _)| last + 1);
-    let from = first_unlogged.or_else(after_last);
-    let from = from.unwrap_or(state.applied.index + 1);
+    let unlogged = (state.cached.iter()).find(|(_, cached)| cached.position == NOT_LOGGED);
+    let from = match unlogged {
+        Some((index, _)) => index,
+        None => state.last_cached().unwrap_or(state.applied.index) + 1,
+    };
     log.append(&truncate(range, from, time_ms))?;
     for (_, cached) in state.cached.iter_mut().filter(|(index, _)| *index >= from) {
         cached.position = log.append(&cached.entry.record(range))?;

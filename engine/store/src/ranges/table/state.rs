@@ -58,14 +58,17 @@ pub(super) struct CachedEntry {
 impl RangeState {
     /// Caches an entry, and drops any conflicting entries that it replaces.
     pub fn cache_entry(&mut self, entry: Arc<Entry>, position: u64) {
-        let conflicts = |cached: &CachedEntry| cached.entry.term != entry.term;
-        if self.cached.get(entry.index).is_some_and(conflicts) {
+        if self.conflicts_with(&entry) {
             self.truncate(entry.index);
         }
         if entry.index > self.flushed {
             self.cached
                 .insert(entry.index, CachedEntry { position, entry });
         }
+    }
+
+    pub fn last_cached(&self) -> Option<u64> {
+        self.cached.iter().next_back().map(|(index, _)| index)
     }
 
     /// Discards the entries at or after index `from`.
@@ -138,34 +141,24 @@ impl RangeState {
             node: extra.node,
             incarnation: record.incarnation,
             destroyed: record.flags & DESTROYED != 0,
-            generation: 0,
-            replacing: None,
-            stale_span: None,
-            deleted_at: 0,
-            hard_state: StoredHardState {
-                version: extra.hard_state_version,
-                term: record.term,
-                vote: record.vote,
-                flags: record.flags & !DESTROYED,
-            },
+            hard_state: StoredHardState::from_manifest(record, &extra),
             void_upto: extra.void_upto,
             config: (extra.config_index, extra.configuration),
             applied,
             committed: applied,
-            is_sole_voter: false,
             last_change: applied,
             counts: Counts {
                 keys: record.keys,
                 with_deadline: extra.with_deadline,
             },
             flushed: record.applied_index,
-            cached: Queue::new(),
-            log_index: LogIndex::default(),
+            ..Self::default()
         })
     }
 
     pub fn stored(&self, range: u32) -> StoredRange {
         let unapplied = (self.cached.iter()).filter(|(index, _)| *index > self.applied.index);
+        let entries = unapplied.map(|(_, cached)| Arc::clone(&cached.entry));
         StoredRange {
             range,
             node: self.node,
@@ -174,9 +167,7 @@ impl RangeState {
             hard_state: self.hard_state,
             config: self.config.clone(),
             applied: self.applied,
-            entries: unapplied
-                .map(|(_, cached)| Arc::clone(&cached.entry))
-                .collect(),
+            entries: entries.collect(),
         }
     }
 }

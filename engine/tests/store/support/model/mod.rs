@@ -15,8 +15,8 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use trilith::{Db, Options, Range, Runtime, Snapshot, Storage, Sync};
-use trilith_store::db::Layer;
+use trilith::{Db, Options, Range, Runtime, Scan, Snapshot, Storage, Sync};
+use trilith_store::lsm::compaction::CompactionOptions;
 
 #[allow(unused_imports, reason = "not every test generates keys")]
 pub use operations::{KEY_COUNT, Operation, Write, key, value};
@@ -46,8 +46,7 @@ pub trait World {
 /// Returns options so small that a few hundred operations cause memtable freezes, flushes, compactions, evictions and WAL
 /// rotations.
 pub fn options(sync: Sync) -> Options {
-    let mut compaction =
-        trilith_store::lsm::compaction::CompactionOptions::for_memtables_of(12 << 10);
+    let mut compaction = CompactionOptions::for_memtables_of(12 << 10);
     compaction.base_bytes = 32 << 10;
     Options {
         sync,
@@ -122,19 +121,18 @@ pub async fn run_on<W: World, T: Subject<W::Storage, W::Runtime>>(
     steps: &[Operation],
 ) -> Coverage {
     let store = T::open(world.storage(), world.runtime(), options(sync)).await;
-    let oracle = Oracle::default();
     let mut run = Run {
         world,
         sync,
         store: Some(store),
-        oracle,
+        oracle: Oracle::default(),
         snapshots: Vec::new(),
         coverage: Coverage::default(),
     };
-    for (op_index, operation) in steps.iter().enumerate() {
-        run.apply(op_index, operation).await;
+    for (seed, operation) in steps.iter().enumerate() {
+        run.apply(seed as u64, operation).await;
     }
-    run.check_all("at the end").await;
+    run.check_store(run.db(), "at the end").await;
     run.snapshots.clear();
     run.db().close().await.unwrap();
     run.record_coverage();
@@ -142,21 +140,17 @@ pub async fn run_on<W: World, T: Subject<W::Storage, W::Runtime>>(
 }
 
 impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
-    async fn apply(&mut self, op_index: usize, operation: &Operation) {
+    async fn apply(&mut self, seed: u64, operation: &Operation) {
         match operation {
             Operation::Write(write) => self.write(write).await,
-            Operation::Fill { first, count, len } => {
-                self.fill(op_index, *first, *count, *len).await
-            }
-            Operation::ConcurrentPuts(puts) => self.concurrent_puts(op_index, puts).await,
+            Operation::Fill { first, count, len } => self.fill(seed, *first, *count, *len).await,
+            Operation::ConcurrentPuts(puts) => self.concurrent_puts(seed, puts).await,
             Operation::CancelledPut(put) => self.cancelled_put(*put).await,
             Operation::Get(key_id) => self.get(&key(*key_id)).await,
             Operation::GetAll => self.get_all().await,
             Operation::Scan { range, writes } => self.scan(range.clone(), writes).await,
             Operation::Snapshot => self.snapshot(),
-            Operation::ReadSnapshot { index, range } => {
-                self.read_snapshot(*index, range.clone()).await
-            }
+            Operation::ReadSnapshot { index, range } => self.read_snapshot(*index, range).await,
             Operation::DropSnapshot(index) => self.drop_snapshot(*index),
             Operation::AdvanceTime(ms) => self.world.advance_time(Duration::from_millis(*ms)).await,
             Operation::Flush => self.db().flush().await.unwrap(),
@@ -180,6 +174,11 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         self.world.runtime().wall_ms()
     }
 
+    /// Checks the result of a read of `key` that began at `before` and has just ended.
+    fn check_get(&self, key: &[u8], found: Option<&[u8]>, before: u64) {
+        self.oracle.check_get(key, found, (before, self.now()));
+    }
+
     async fn write(&mut self, write: &Write) {
         let before = self.now();
         self.coverage.large_values += u64::from(matches!(write, Write::Put { len: 700.., .. }));
@@ -189,54 +188,34 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         self.oracle.write(write, (before, after));
     }
 
-    async fn fill(&mut self, seed: usize, first: u16, count: u16, len: u16) {
+    async fn fill(&mut self, seed: u64, first: u16, count: u16, len: u16) {
         for i in 0..count {
-            let key_id = first.wrapping_add(i.wrapping_mul(37)) % operations::KEY_COUNT;
-            self.write(&Write::Put {
-                key_id,
-                len,
-                seed: (seed as u64) << 16 | u64::from(i),
-            })
-            .await;
+            let key_id = first.wrapping_add(i.wrapping_mul(37)) % KEY_COUNT;
+            let seed = seed << 16 | u64::from(i);
+            self.write(&Write::Put { key_id, len, seed }).await;
         }
     }
 
     /// Runs concurrent puts of distinct keys.
-    async fn concurrent_puts(&mut self, seed: usize, puts: &BTreeMap<u16, u16>) {
-        let pairs: Vec<_> = puts
-            .iter()
-            .map(|(&key_id, &len)| (key(key_id), value(len, seed as u64)))
-            .collect();
-        let mut pending: Vec<_> = pairs
-            .iter()
-            .map(|(key, value)| Some(Box::pin(self.store().put(key, value))))
+    async fn concurrent_puts(&mut self, seed: u64, puts: &BTreeMap<u16, u16>) {
+        let pair = |(&key_id, &len)| (key(key_id), value(len, seed));
+        let pairs: Vec<_> = puts.iter().map(pair).collect();
+        let mut pending: Vec<_> = (pairs.iter())
+            .map(|(key, value)| Box::pin(self.store().put(key, value)))
             .collect();
         std::future::poll_fn(|context| {
-            for slot in &mut pending {
-                if let Some(put) = slot
-                    && let Poll::Ready(()) = put.as_mut().poll(context)
-                {
-                    *slot = None;
-                }
-            }
-            if pending.iter().all(Option::is_none) {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
+            pending.retain_mut(|put| put.as_mut().poll(context).is_pending());
+            match pending.is_empty() {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
             }
         })
         .await;
         drop(pending);
         let now = self.now();
         for (&key_id, &len) in puts {
-            self.oracle.write(
-                &Write::Put {
-                    key_id,
-                    len,
-                    seed: seed as u64,
-                },
-                (now, now),
-            );
+            let put = Write::Put { key_id, len, seed };
+            self.oracle.write(&put, (now, now));
         }
     }
 
@@ -256,20 +235,18 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
             self.oracle.put(&key, &new_value, None);
             self.coverage.dropped_writes += 1;
         }
-        self.oracle
-            .check_get(&key, found.as_deref(), (now, self.now()));
+        self.check_get(&key, found.as_deref(), now);
     }
 
     async fn get(&self, key: &[u8]) {
         let before = self.now();
         let found = self.db().get(key).await.unwrap();
-        self.oracle
-            .check_get(key, found.as_deref(), (before, self.now()));
+        self.check_get(key, found.as_deref(), before);
         let before = self.now();
         let mut out = b"before".to_vec();
         if let Some(exists) = self.db().get_now(key, &mut out).unwrap() {
             let found = exists.then(|| out.strip_prefix(b"before").unwrap());
-            self.oracle.check_get(key, found, (before, self.now()));
+            self.check_get(key, found, before);
         }
         let before = self.now();
         let explained = self.db().explain(key).await.unwrap();
@@ -278,21 +255,17 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
     }
 
     async fn get_all(&self) {
-        for key_id in 0..operations::KEY_COUNT {
-            let (key, before) = (key(key_id), self.now());
-            let found = self.db().get(&key).await.unwrap();
-            self.oracle
-                .check_get(&key, found.as_deref(), (before, self.now()));
+        let keys: Vec<_> = (0..KEY_COUNT).map(key).collect();
+        for key in &keys {
+            let before = self.now();
+            let found = self.db().get(key).await.unwrap();
+            self.check_get(key, found.as_deref(), before);
         }
-        let (keys, before) = (
-            (0..operations::KEY_COUNT).map(key).collect::<Vec<_>>(),
-            self.now(),
-        );
+        let before = self.now();
         let found = self.db().get_many(&keys).await.unwrap();
         assert_eq!(found.len(), keys.len());
         for (key, found) in keys.iter().zip(found) {
-            self.oracle
-                .check_get(key, found.as_deref(), (before, self.now()));
+            self.check_get(key, found.as_deref(), before);
         }
     }
 
@@ -320,24 +293,20 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         if self.snapshots.len() < 3 {
             let before = self.now();
             let snapshot = self.db().snapshot();
-            self.snapshots
-                .push((snapshot, self.oracle.clone(), (before, self.now())));
+            let window = (before, self.now());
+            self.snapshots.push((snapshot, self.oracle.clone(), window));
         }
     }
 
-    async fn read_snapshot(&mut self, index: usize, range: Range) {
+    async fn read_snapshot(&mut self, index: usize, range: &Range) {
         if self.snapshots.is_empty() {
             return;
         }
         self.coverage.snapshot_reads += 1;
         let (snapshot, oracle, window) = &self.snapshots[index % self.snapshots.len()];
         let mut scan = snapshot.scan(range.clone()).unwrap();
-        let mut found = Vec::new();
-        while let Some((key, value)) = scan.next().await.unwrap() {
-            found.push((key.to_vec(), value.to_vec()));
-        }
-        oracle.check_scan(&range, &found, *window);
-        for key_id in (0..operations::KEY_COUNT).step_by(11) {
+        oracle.check_scan(range, &collect(&mut scan).await, *window);
+        for key_id in (0..KEY_COUNT).step_by(11) {
             let key = key(key_id);
             let found = snapshot.get(&key).await.unwrap();
             oracle.check_get(&key, found.as_deref(), *window);
@@ -356,13 +325,7 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         let (destination, storage) = self.world.checkpoint_target();
         self.db().checkpoint(destination).await.unwrap();
         let copy = T::open(storage, self.world.runtime(), options(self.sync)).await;
-        check_store(
-            copy.db(),
-            &self.oracle,
-            &self.world.runtime(),
-            "in the checkpoint",
-        )
-        .await;
+        self.check_store(copy.db(), "in the checkpoint").await;
         // A checkpoint is an independent store.
         copy.put(b"only in the copy", b"v").await;
         assert_eq!(self.db().get(b"only in the copy").await.unwrap(), None);
@@ -378,20 +341,15 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         self.record_coverage();
         self.store = None;
         self.world.next_process();
-        self.store = Some(
-            T::open(
-                self.world.storage(),
-                self.world.runtime(),
-                options(self.sync),
-            )
-            .await,
+        let opening = T::open(
+            self.world.storage(),
+            self.world.runtime(),
+            options(self.sync),
         );
-        assert!(
-            self.db().stats().cuts.is_empty(),
-            "{:?}",
-            self.db().stats().cuts
-        );
-        self.check_all("after reopening").await;
+        self.store = Some(opening.await);
+        let truncations = self.db().stats().cuts;
+        assert!(truncations.is_empty(), "{truncations:?}");
+        self.check_store(self.db(), "after reopening").await;
     }
 
     async fn verify(&self) {
@@ -399,8 +357,17 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         assert!(verified.is_sound(), "{:?}", verified.problems);
     }
 
-    async fn check_all(&self, context: &str) {
-        check_store(self.db(), &self.oracle, &self.world.runtime(), context).await;
+    /// Checks full forward and reverse scans against the oracle, and verifies all checksums.
+    async fn check_store(&self, db: &Db<W::Storage, W::Runtime, T::Layer>, context: &str) {
+        for range in [Range::all(), Range::all().reversed()] {
+            let before = self.now();
+            let mut scan = db.scan(range.clone()).unwrap();
+            let window = (before, self.now());
+            let found = collect(&mut scan).await;
+            self.oracle.check_scan(&range, &found, window);
+        }
+        let verified = db.verify().await.unwrap();
+        assert!(verified.is_sound(), "{context}: {:?}", verified.problems);
     }
 
     fn record_coverage(&mut self) {
@@ -413,23 +380,10 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
     }
 }
 
-/// Checks full forward and reverse scans against the oracle, and verifies all checksums.
-async fn check_store<S: Storage, R: Runtime, L: Layer<S, R>>(
-    db: &Db<S, R, L>,
-    oracle: &Oracle,
-    runtime: &R,
-    context: &str,
-) {
-    for range in [Range::all(), Range::all().reversed()] {
-        let before = runtime.wall_ms();
-        let mut scan = db.scan(range.clone()).unwrap();
-        let window = (before, runtime.wall_ms());
-        let mut found = Vec::new();
-        while let Some((key, value)) = scan.next().await.unwrap() {
-            found.push((key.to_vec(), value.to_vec()));
-        }
-        oracle.check_scan(&range, &found, window);
+async fn collect<S: Storage, R: Runtime, L>(scan: &mut Scan<S, R, L>) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut found = Vec::new();
+    while let Some((key, value)) = scan.next().await.unwrap() {
+        found.push((key.to_vec(), value.to_vec()));
     }
-    let verified = db.verify().await.unwrap();
-    assert!(verified.is_sound(), "{context}: {:?}", verified.problems);
+    found
 }

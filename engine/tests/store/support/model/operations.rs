@@ -76,21 +76,17 @@ pub fn key(key_id: u16) -> Vec<u8> {
         1 => vec![0],
         2 => vec![0xff],
         3 => vec![0xff; 40],
-        key_id if key_id % 16 == 4 => {
-            [&b"k/"[..], &[key_id as u8; 70], &key_id.to_be_bytes()].concat()
-        }
-        key_id if key_id % 16 == 5 => format!("k/{:02}", key_id % 20).into_bytes(),
-        key_id => format!("k/{:02}/{key_id:03}", key_id % 20).into_bytes(),
+        id if id % 16 == 4 => [&b"k/"[..], &[id as u8; 70], &id.to_be_bytes()].concat(),
+        id if id % 16 == 5 => format!("k/{:02}", id % 20).into_bytes(),
+        id => format!("k/{:02}/{id:03}", id % 20).into_bytes(),
     }
 }
 
 /// Returns a pseudorandom value, which is compressible if `seed` is even.
 pub fn value(len: u16, seed: u64) -> Vec<u8> {
     let mut random = Random::new(seed);
-    let alphabet_size = if seed.is_multiple_of(2) { 4 } else { 256 };
-    (0..len)
-        .map(|_| random.below(alphabet_size) as u8)
-        .collect()
+    let symbols = if seed.is_multiple_of(2) { 4 } else { 256 };
+    (0..len).map(|_| random.below(symbols) as u8).collect()
 }
 
 impl Write {

@@ -43,13 +43,8 @@ pub struct Oracle {
 
 impl Oracle {
     pub fn put(&mut self, key: &[u8], value: &[u8], expiry: Option<TimeWindow>) {
-        self.slots.insert(
-            key.to_vec(),
-            Slot {
-                value: value.to_vec(),
-                expiry,
-            },
-        );
+        let value = value.to_vec();
+        self.slots.insert(key.to_vec(), Slot { value, expiry });
     }
 
     /// Applies a write that was executed within `window`.
@@ -65,9 +60,7 @@ impl Oracle {
                 let expiry = (window.0 + ttl_ms, window.1 + ttl_ms);
                 self.put(&key(*key_id), &value(*len, *seed), Some(expiry));
             }
-            Write::Delete { key_id } => {
-                self.slots.remove(&key(*key_id));
-            }
+            Write::Delete { key_id } => _ = self.slots.remove(&key(*key_id)),
             Write::DeleteRange { start, end } => {
                 let (start, end) = (key(*start), end.map(key));
                 self.slots
@@ -82,21 +75,18 @@ impl Oracle {
 
     /// Returns the number of keys that have expired and were not written since.
     pub fn expired_count(&self, now: u64) -> u64 {
-        self.slots
-            .values()
-            .filter(|slot| slot.presence((now, now)) == Presence::Absent)
-            .count() as u64
+        let is_expired = |slot: &&Slot| slot.presence((now, now)) == Presence::Absent;
+        self.slots.values().filter(is_expired).count() as u64
     }
 
     pub fn check_get(&self, key: &[u8], found: Option<&[u8]>, now: TimeWindow) {
         let slot = self.slots.get(key);
         let presence = slot.map_or(Presence::Absent, |slot| slot.presence(now));
-        let is_valid = match (presence, found) {
-            (Presence::Present | Presence::Either, Some(found)) => {
-                slot.is_some_and(|slot| slot.value == found)
+        let is_valid = match found {
+            Some(found) => {
+                presence != Presence::Absent && slot.is_some_and(|slot| slot.value == found)
             }
-            (Presence::Absent | Presence::Either, None) => true,
-            _ => false,
+            None => presence != Presence::Present,
         };
         assert!(
             is_valid,
@@ -107,10 +97,8 @@ impl Oracle {
     /// Like [`Self::check_get`], when only the value's length is known.
     pub fn check_len(&self, key: &[u8], found: Option<usize>, now: TimeWindow) {
         let value = self.slots.get(key).map(|slot| &slot.value[..]);
-        match found {
-            Some(len) => self.check_get(key, value.filter(|value| value.len() == len), now),
-            None => self.check_get(key, None, now),
-        }
+        let value = value.filter(|value| Some(value.len()) == found);
+        self.check_get(key, value, now);
     }
 
     /// Checks that a scan of `range` returned exactly the live keys.

@@ -1,11 +1,10 @@
 //! Determines whether an SSTable record is still the version that new readers see.
 
-use super::{DirectoryEntry, Search, VisibleProbe};
-use crate::Result;
+use super::{Search, VisibleProbe};
 use crate::db::tree::Tree;
 use crate::lsm::sstable::sample::Sample;
 use crate::record::{Kind, MAX_SEQ, hash_key};
-use crate::{Runtime, Storage};
+use crate::{Result, Runtime, Storage};
 
 /// The state of a sampled record, as seen by a new reader.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,25 +37,20 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
         let (mut search, view) = (Search::begin(self, hash, key, MAX_SEQ), self.view());
         search.search_memtables(&view, false, &mut ())?;
-        for DirectoryEntry {
-            level, meta, table, ..
-        } in view.tables.directory.covering(hash, key)
-        {
-            if !search.enter_table(table, meta, *level, &mut ()) {
+        for entry in view.tables.directory.covering(hash, key) {
+            if !search.enter_table(entry, &mut ()) {
                 break;
             }
-            match table.get(hash, key, MAX_SEQ, &mut ()).await? {
-                Some(found)
-                    if found.kind == Kind::Delete || found.seq < search.range_delete_seq =>
-                {
-                    break;
-                }
-                Some(found) if (meta.id, found.seq) == (table_id, sample.seq) => {
-                    return Ok(Liveness::Live);
-                }
-                Some(_) => return Ok(Liveness::Overwritten),
-                None => {}
+            let Some(found) = entry.table.get(hash, key, MAX_SEQ, &mut ()).await? else {
+                continue;
+            };
+            if found.kind == Kind::Delete || found.seq < search.range_delete_seq {
+                break;
             }
+            return Ok(match (entry.meta.id, found.seq) == (table_id, sample.seq) {
+                true => Liveness::Live,
+                false => Liveness::Overwritten,
+            });
         }
         Ok(Liveness::Deleted)
     }

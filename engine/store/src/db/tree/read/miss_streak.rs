@@ -28,11 +28,8 @@ impl MissStreaks {
     pub(super) fn record(&self, is_miss: bool) {
         let streak = self.0.local();
         let before = streak.load(Relaxed);
-        let after = if is_miss {
-            MIN_STREAK.min(before + 1)
-        } else {
-            0
-        };
+        let extended = MIN_STREAK.min(before + 1);
+        let after = if is_miss { extended } else { 0 };
         if after != before {
             streak.store(after, Relaxed);
         }

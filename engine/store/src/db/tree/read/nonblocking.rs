@@ -28,15 +28,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
         let visible = self.visible.load(Acquire);
         let found = match self.lookup_memory(hash, key, visible, out)? {
-            MemoryLookup::Inline {
-                value_type,
-                deadline_ms,
-            } => is_alive(Meta {
-                value_type,
-                deadline_ms,
-            }),
+            MemoryLookup::Inline(meta) => is_alive(meta),
             MemoryLookup::Absent => Some(false),
-            MemoryLookup::Separated { .. } | MemoryLookup::TooNew => None,
+            MemoryLookup::Separated(..) | MemoryLookup::TooNew => None,
             MemoryLookup::Miss => {
                 self.get_cold_now(Search::latest(self, hash, key, visible), out, is_alive)?
             }
@@ -62,7 +56,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let Some(found) = found? else {
             return Ok(Some(false));
         };
-        Ok(match is_alive(found.meta()) {
+        Ok(match is_alive(found.meta) {
             Some(true) => found.inline().map(|value| {
                 out.extend_from_slice(value);
                 true
@@ -79,13 +73,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         search_memtables: bool,
     ) -> Option<Result<Option<KeyVersion>>> {
         let view = self.view.borrow();
-        let found = match search
-            .search_memtables(&view, search_memtables, &mut ())
-            .transpose()
-        {
-            Some(result) => Some(result),
-            None => search.search_tables_now(self, &view),
-        };
+        let found = search.search_memtables(&view, search_memtables, &mut ());
+        let found = (found.transpose()).or_else(|| search.search_tables_now(self, &view));
         if found.is_some() {
             self.context.counters.cold_reads.increment();
         }
@@ -123,13 +112,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             VisibleProbe::Hit {
                 kind: Kind::Put(value_type),
                 deadline_ms,
-            } => Some((
-                value.into(),
-                Meta {
-                    value_type,
-                    deadline_ms,
-                },
-            )),
+            } => Some((value.into(), Meta::new(value_type, deadline_ms))),
             _ => None,
         }
     }
@@ -144,10 +127,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     ) -> Result<Option<Option<Meta>>> {
         let search_memtables = match self.probe_visible(hash, key, seq_max, &mut ()) {
             VisibleProbe::Hit { kind, deadline_ms } => {
-                return Ok(Some(kind.value_type().map(|value_type| Meta {
-                    value_type,
-                    deadline_ms,
-                })));
+                let meta = |value_type| Meta::new(value_type, deadline_ms);
+                return Ok(Some(kind.value_type().map(meta)));
             }
             VisibleProbe::Hidden => return Ok(Some(None)),
             VisibleProbe::Newer => true,
@@ -155,15 +136,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         };
         let found = self.find_in_lsm_now(Search::begin(self, hash, key, seq_max), search_memtables);
         let found = found.transpose()?;
-        Ok(found.map(|found| found.as_ref().map(KeyVersion::meta)))
+        Ok(found.map(|found| found.map(|version| version.meta)))
     }
 
     /// Whether `key` misses the hash table.
     pub(crate) fn is_cold(&self, hash: u64, key: &[u8], seq_max: u64) -> bool {
-        matches!(
-            self.probe_visible(hash, key, seq_max, &mut ()),
-            VisibleProbe::Missing
-        )
+        let probe = self.probe_visible(hash, key, seq_max, &mut ());
+        matches!(probe, VisibleProbe::Missing)
     }
 
     /// Returns the value of `found`, unless fetching it would block.

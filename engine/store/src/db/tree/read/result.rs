@@ -16,12 +16,20 @@ pub struct Meta {
     pub deadline_ms: u64,
 }
 
+impl Meta {
+    #[inline]
+    pub(crate) fn new(value_type: ValueType, deadline_ms: u64) -> Self {
+        Self {
+            value_type,
+            deadline_ms,
+        }
+    }
+}
+
 /// The version of a key that is visible to a reader. It may have expired.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyVersion {
-    pub value_type: ValueType,
-    /// The expiry time in milliseconds since the Unix epoch, or 0 for no TTL.
-    pub deadline_ms: u64,
+    pub meta: Meta,
     pub(super) location: ValueLocation,
 }
 
@@ -47,18 +55,8 @@ impl KeyVersion {
                 (value_type, ValueLocation::Separated(reference))
             }
         };
-        Ok(Some(Self {
-            value_type,
-            deadline_ms,
-            location,
-        }))
-    }
-
-    pub(crate) fn meta(&self) -> Meta {
-        Meta {
-            value_type: self.value_type,
-            deadline_ms: self.deadline_ms,
-        }
+        let meta = Meta::new(value_type, deadline_ms);
+        Ok(Some(Self { meta, location }))
     }
 
     /// The length of the value, whether inline or separated.
@@ -69,7 +67,6 @@ impl KeyVersion {
         }
     }
 
-    /// Returns the value if it is stored inline.
     pub(crate) fn inline(&self) -> Option<&Bytes> {
         match &self.location {
             ValueLocation::Inline(value) => Some(value),
@@ -86,16 +83,9 @@ impl KeyVersion {
 /// The result of looking up a key in the hash table.
 pub(crate) enum MemoryLookup {
     /// The key exists, and its value was appended to the caller's buffer.
-    Inline {
-        value_type: ValueType,
-        deadline_ms: u64,
-    },
+    Inline(Meta),
     /// The key exists, and its value is separated.
-    Separated {
-        value_type: ValueType,
-        deadline_ms: u64,
-        reference: ValueRef,
-    },
+    Separated(Meta, ValueRef),
     /// The key is known to be deleted.
     Absent,
     /// The cached version is too new for this reader, so the memtables must be searched.
@@ -106,25 +96,11 @@ pub(crate) enum MemoryLookup {
 
 impl MemoryLookup {
     pub(super) fn into_version(self, value: Vec<u8>) -> Option<KeyVersion> {
-        match self {
-            Self::Inline {
-                value_type,
-                deadline_ms,
-            } => Some(KeyVersion {
-                value_type,
-                deadline_ms,
-                location: ValueLocation::Inline(value.into()),
-            }),
-            Self::Separated {
-                value_type,
-                deadline_ms,
-                reference,
-            } => Some(KeyVersion {
-                value_type,
-                deadline_ms,
-                location: ValueLocation::Separated(reference),
-            }),
-            Self::Absent | Self::TooNew | Self::Miss => None,
-        }
+        let (meta, location) = match self {
+            Self::Inline(meta) => (meta, ValueLocation::Inline(value.into())),
+            Self::Separated(meta, reference) => (meta, ValueLocation::Separated(reference)),
+            Self::Absent | Self::TooNew | Self::Miss => return None,
+        };
+        Some(KeyVersion { meta, location })
     }
 }

@@ -3,12 +3,10 @@
 use std::sync::atomic::Ordering::Acquire;
 
 use super::KeyVersion;
-use crate::db::tree::Tree;
 use crate::db::tree::explain::DbTrace;
-use crate::db::tree::view::View;
+use crate::db::tree::{Tree, View};
 use crate::lsm::directory::DirectoryEntry;
-use crate::lsm::levels::TableMeta;
-use crate::lsm::sstable::{self, Table};
+use crate::lsm::sstable::TableRecord;
 use crate::record::{Kind, MAX_SEQ, Record};
 use crate::{Reader, Result, Runtime, Storage};
 
@@ -63,8 +61,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Searches the memtables for range deletes and, if `for_key` is set, for the key. Returns `Some` if that is
-    /// conclusive.
+    /// Searches the memtables for range deletes and, if `for_key` is set, for the key. Returns `Some` if conclusive.
     #[inline]
     pub(super) fn search_memtables<S: Storage, T: DbTrace>(
         &mut self,
@@ -79,9 +76,7 @@ impl<'a> Search<'a> {
         let max_delete_seq = self.seq_max.min(self.read_seq);
         for memtable in view.memtables() {
             if self.has_range_deletes {
-                let covering = memtable
-                    .range_deletes()
-                    .covering_seq(self.key, max_delete_seq);
+                let covering = (memtable.range_deletes()).covering_seq(self.key, max_delete_seq);
                 self.range_delete_seq = self.range_delete_seq.max(covering);
             }
             if !for_key {
@@ -90,35 +85,32 @@ impl<'a> Search<'a> {
             let record = memtable.get(self.key, self.seq_max);
             trace.on_memtable_lookup(memtable.id, record.is_some());
             if let Some(record) = record {
-                return if record.seq < self.range_delete_seq {
-                    Ok(Some(None))
-                } else {
-                    KeyVersion::in_memtable(record).map(Some)
+                return match record.seq < self.range_delete_seq {
+                    true => Ok(Some(None)),
+                    false => KeyVersion::in_memtable(record).map(Some),
                 };
             }
         }
         Ok(None)
     }
 
-    /// Records the range deletes of `table`, and returns whether to search it. SSTables are visited newest first; `false`
-    /// means that no older version can be visible.
+    /// Records the range deletes of an SSTable, and returns whether to search it. SSTables are visited newest first;
+    /// `false` means that no older version can be visible.
     #[inline]
     pub(super) fn enter_table<R: Reader, T: DbTrace>(
         &mut self,
-        table: &Table<R>,
-        meta: &TableMeta,
-        level: usize,
+        entry: &DirectoryEntry<R>,
         trace: &mut T,
     ) -> bool {
-        if self.range_delete_seq > meta.largest_seq && level > 0 {
+        if self.range_delete_seq > entry.meta.largest_seq && entry.level > 0 {
             return false;
         }
-        for range in table.range_deletes() {
+        for range in entry.table.range_deletes() {
             if range.seq <= self.seq_max && range.covers(self.key) {
                 self.range_delete_seq = self.range_delete_seq.max(range.seq);
             }
         }
-        trace.on_table_lookup(meta.id, level);
+        trace.on_table_lookup(entry.meta.id, entry.level);
         true
     }
 
@@ -126,7 +118,7 @@ impl<'a> Search<'a> {
     pub(super) fn finish<S: Storage, R: Runtime>(
         &self,
         tree: &Tree<S, R>,
-        found: sstable::TableRecord,
+        found: TableRecord,
         table: u64,
     ) -> Result<Option<KeyVersion>> {
         if found.seq < self.range_delete_seq {
@@ -158,13 +150,11 @@ impl<'a> Search<'a> {
         view: &View<S>,
     ) -> Option<Result<Option<KeyVersion>>> {
         tree.memory.prefetch_admission(self.hash);
-        for DirectoryEntry {
-            level, meta, table, ..
-        } in view.tables.directory.candidates(self.hash, self.key)
-        {
-            if !self.enter_table(table, meta, *level, &mut ()) {
+        for entry in view.tables.directory.candidates(self.hash, self.key) {
+            if !self.enter_table(entry, &mut ()) {
                 break;
             }
+            let DirectoryEntry { meta, table, .. } = entry;
             match table.get_now(self.hash, self.key, self.seq_max, &mut ())? {
                 Ok(Some(found)) => return Some(self.finish(tree, found, meta.id)),
                 Ok(None) => {}

@@ -19,13 +19,7 @@ fn open_file(bytes: &[u8]) -> impl Reader {
 }
 
 fn encode(keys: &BTreeSet<Vec<u8>>) -> Vec<u8> {
-    let mut out = Vec::new();
-    let mut writer = KeysWriter::begin(&mut out);
-    for key in keys {
-        writer.add(key, &mut out);
-    }
-    writer.finish(&mut out);
-    out
+    crate::db::warm::fuzz::write(keys.iter().map(Vec::as_slice))
 }
 
 /// Decodes keys until the end marker or the first error.
@@ -107,11 +101,8 @@ fn a_truncated_file_fails_after_its_intact_sections() {
     let bytes = encode(&keys);
     for len in (0..bytes.len()).step_by(997).chain([bytes.len() - 1]) {
         let (found, result) = read(&bytes[..len]);
-        assert_eq!(
-            result.unwrap_err().kind(),
-            ErrorKind::Corrupt,
-            "cut at {len}"
-        );
+        let kind = result.unwrap_err().kind();
+        assert_eq!(kind, ErrorKind::Corrupt, "cut at {len}");
         assert!(keys.iter().zip(&found).all(|(key, found)| key == found));
     }
 }
@@ -148,7 +139,7 @@ fn a_highly_compressed_section_is_not_expanded_in_memory() {
     }
     writer.finish(&mut file);
     assert!(file.len() < 70_000);
-    let mut reader = block_on(KeysReader::open(super::tests::open_file(&file))).unwrap();
+    let mut reader = block_on(KeysReader::open(open_file(&file))).unwrap();
     let FilePart::Keys(section) = block_on(reader.next()).unwrap() else {
         panic!("expected a section of keys");
     };

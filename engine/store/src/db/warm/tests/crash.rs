@@ -1,13 +1,11 @@
 //! Crashes at every storage operation while one hot-key file replaces another.
 
 use super::*;
-use crate::Object;
-use crate::archive::draft_of;
 use crate::storage::faulty::Plan;
 
 /// Saves a list of 100 hot keys, then replaces it with one of 200.
 fn workload(storage: &FaultyStorage) -> Result<()> {
-    let process = Process::try_start(storage, options())?;
+    let process = Process::try_start(storage, options(), 0)?;
     let get = |keys: Range<usize>| async {
         for n in keys {
             process.db.get(&key(n)).await?;
@@ -20,10 +18,7 @@ fn workload(storage: &FaultyStorage) -> Result<()> {
         }
         process.db.flush().await?;
         get(0..100).await?;
-        process
-            .runtime
-            .sleep(SAVE_INTERVAL + SAVE_INTERVAL / 2)
-            .await;
+        process.runtime.sleep(SAVE_INTERVAL * 3 / 2).await;
         get(100..200).await?;
         process.db.close().await
     })?;
@@ -46,12 +41,10 @@ fn check(survivor: &FaultyStorage, mode: CrashMode) {
     let verified = process.block_on(process.db.verify()).unwrap();
     assert!(verified.is_sound(), "{:?}", verified.problems);
     // The keys that survived must form a prefix.
-    let surviving =
-        (0..300).take_while(|&n| process.block_on(process.db.get(&key(n))).unwrap().is_some());
-    let surviving = surviving.count();
+    let surviving = (0..300).take_while(|&n| process.get(n).is_some()).count();
     process.read(0..surviving);
     for n in surviving..300 {
-        assert_eq!(process.block_on(process.db.get(&key(n))).unwrap(), None);
+        assert_eq!(process.get(n), None);
     }
     // The next save replaces whatever the crash left.
     let storage = process.close();
@@ -60,7 +53,7 @@ fn check(survivor: &FaultyStorage, mode: CrashMode) {
         (surviving > 0).then(|| key_set(0..surviving))
     );
     let objects = storage.objects();
-    let is_draft = |(object, _): &(Object, u64)| *object == draft_of(format::FILE_NAME);
+    let is_draft = |(object, _): &(Object, u64)| *object == format::draft();
     assert!(!objects.iter().any(is_draft));
 }
 
@@ -75,7 +68,7 @@ fn any_crash_leaves_the_store_intact_with_the_old_the_new_or_no_list() {
     };
     let mut crashes = 0;
     for point in Plan::every_crash(baseline.operations()) {
-        // `tests/crash.rs` covers crashes at other operations.
+        // `engine/tests/store/crash.rs` covers crashes at other operations.
         if !touches_hot_key_file(point.index) {
             continue;
         }

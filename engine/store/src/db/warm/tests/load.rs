@@ -1,13 +1,18 @@
 //! Tests of loading hot keys after a restart.
 
 use super::*;
-use crate::Object;
-use crate::storage::faulty::{Fault, OpKind, Plan, When};
+use crate::storage::faulty::{Fault, Op, OpKind, Plan, When};
+
+fn disabled() -> Options {
+    Options {
+        warm_restart_every: None,
+        ..options()
+    }
+}
 
 #[test]
 fn only_hot_keys_are_in_memory_after_a_restart() {
-    let process = Process::filled(options());
-    process.read(500..700);
+    let process = Process::with_hot(500..700);
     let process = Process::start(&process.close()).await_warm();
     let stats = process.db.stats();
     assert_eq!((stats.warm.keys_noted, stats.warm.keys_loaded), (200, 200));
@@ -19,11 +24,7 @@ fn only_hot_keys_are_in_memory_after_a_restart() {
 
 #[test]
 fn a_store_restarts_cold_without_a_hot_key_list() {
-    let disabled = Options {
-        warm_restart_every: None,
-        ..options()
-    };
-    let process = Process::filled(disabled.clone());
+    let process = Process::filled(disabled());
     process.read(500..700);
     let storage = process.close();
     assert!(saved_keys(&storage).is_none());
@@ -32,17 +33,16 @@ fn a_store_restarts_cold_without_a_hot_key_list() {
     // A key that was read only once from an SSTable is not hot yet.
     process.read(500..700);
     let storage = process.close();
-    assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(500..700));
+    assert_saved(&storage, 500..700);
     // A store without the option ignores the file.
-    let process = Process::start_with(&storage, disabled);
+    let process = Process::start_with(&storage, disabled());
     process.wait(SAVE_INTERVAL);
     assert_eq!(process.in_memory(500..700), 0);
 }
 
 #[test]
 fn loaded_keys_stay_hot_for_the_next_restart() {
-    let process = Process::filled(options());
-    process.read(0..100);
+    let process = Process::with_hot(0..100);
     let process = Process::start(&process.close()).await_warm();
     let process = Process::start(&process.close()).await_warm();
     assert_eq!(process.in_memory(0..100), 100);
@@ -50,28 +50,24 @@ fn loaded_keys_stay_hot_for_the_next_restart() {
 
 #[test]
 fn keys_changed_after_the_save_return_their_current_values() {
-    let process = Process::filled(options());
-    process.read(0..500);
+    let process = Process::with_hot(0..500);
     let process = Process::start(&process.close()).await_warm();
     process.block_on(async {
         let db = &process.db;
         db.delete(&key(1)).await.unwrap();
         db.delete_range(&key(100), Some(&key(200))).await.unwrap();
         db.put(&key(2), b"new").await.unwrap();
-        db.put_for(&key(3), b"short", Duration::from_millis(5))
-            .await
-            .unwrap();
-        db.put_for(&key(4), b"long", Duration::from_secs(3600))
-            .await
-            .unwrap();
+        let (short, long) = (Duration::from_millis(5), Duration::from_secs(3600));
+        db.put_for(&key(3), b"short", short).await.unwrap();
+        db.put_for(&key(4), b"long", long).await.unwrap();
         db.flush().await.unwrap();
     });
     let storage = process.kill();
-    assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(0..500));
+    assert_saved(&storage, 0..500);
 
-    let process = Process::start_with_skew(&storage, options(), 10_000).unwrap();
+    let process = Process::try_start(&storage, options(), 10_000).unwrap();
     let process = process.await_warm();
-    let get = |n: usize| process.block_on(process.db.get(&key(n))).unwrap();
+    let get = |n| process.get(n);
     assert_eq!((get(1), get(150), get(3)), (None, None, None));
     assert_eq!(get(2).as_deref(), Some(&b"new"[..]));
     assert_eq!(get(4).as_deref(), Some(&b"long"[..]));
@@ -84,9 +80,7 @@ fn keys_changed_after_the_save_return_their_current_values() {
 
 #[test]
 fn loading_does_not_overwrite_concurrent_writes() {
-    let process = Process::filled(options());
-    process.read(0..KEYS);
-    let process = Process::start(&process.close());
+    let process = Process::start(&Process::with_hot(0..KEYS).close());
     let mut n = 0;
     while process.db.stats().warm.is_loading {
         process.wait(Duration::from_micros(300));
@@ -97,41 +91,31 @@ fn loading_does_not_overwrite_concurrent_writes() {
     }
     assert!(n > 10, "{n} writes during loading");
     for n in KEYS - n..KEYS {
-        let found = process.block_on(process.db.get(&key(n))).unwrap();
-        assert_eq!(found.as_deref(), Some(&b"written meanwhile"[..]));
+        assert_eq!(process.get(n).as_deref(), Some(&b"written meanwhile"[..]));
     }
     process.read(0..KEYS - n);
 }
 
 #[test]
 fn closing_during_loading_keeps_the_saved_list() {
-    let process = Process::filled(options());
-    process.read(0..KEYS);
-    let storage = process.close();
+    let storage = Process::with_hot(0..KEYS).close();
     let process = Process::start(&storage);
     let before = process.runtime.monotonic();
     assert!(process.db.stats().warm.is_loading);
     let runtime = process.runtime.clone();
     let storage = process.close();
     assert!(runtime.monotonic() - before < Duration::from_secs(1));
-    assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(0..KEYS));
+    assert_saved(&storage, 0..KEYS);
     let process = Process::start(&storage).await_warm();
     assert_eq!(process.in_memory(0..KEYS), KEYS);
 }
 
 #[test]
 fn a_smaller_budget_loads_a_subset_without_eviction() {
-    let process = Process::filled(Options {
-        memory_bytes: 32 << 20,
-        ..options()
-    });
+    let process = Process::filled(with_memory(32 << 20));
     process.fill(KEYS..20_000);
     process.read(0..20_000);
-    let small = Options {
-        memory_bytes: 1 << 20,
-        ..options()
-    };
-    let process = Process::start_with(&process.close(), small).await_warm();
+    let process = Process::start_with(&process.close(), with_memory(1 << 20)).await_warm();
     let stats = process.db.stats();
     assert!((500..10_000).contains(&stats.warm.keys_loaded), "{stats:?}");
     assert_eq!(stats.memory.evicted, 0);
@@ -142,9 +126,7 @@ fn a_smaller_budget_loads_a_subset_without_eviction() {
 
 #[test]
 fn corruption_anywhere_in_the_list_is_tolerated() {
-    let process = Process::filled(options());
-    process.read(0..300);
-    let storage = process.close();
+    let storage = Process::with_hot(0..300).close();
     let bytes = storage.bytes_of(&format::object()).unwrap();
     for offset in (0..bytes.len()).step_by(31).chain([0, 8, 12, 16, 17]) {
         let process = Process::start(&storage.restart(CrashMode::ProcessKilled));
@@ -153,23 +135,18 @@ fn corruption_anywhere_in_the_list_is_tolerated() {
         let process = Process::start(&storage).await_warm();
         let loaded = process.db.stats().warm.keys_loaded;
         // All keys are in one section.
-        assert!(
-            loaded == 0 || offset > bytes.len() - 20,
-            "{offset}: {loaded}"
-        );
+        let is_in_end_section = offset > bytes.len() - 20;
+        assert!(loaded == 0 || is_in_end_section, "{offset}: {loaded}");
         process.read(0..KEYS);
         process.read(0..KEYS);
         // The next saved list is valid again.
-        let storage = process.close();
-        assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(0..KEYS));
+        assert_saved(&process.close(), 0..KEYS);
     }
 }
 
 #[test]
 fn an_empty_truncated_or_newer_list_is_ignored() {
-    let process = Process::filled(options());
-    process.read(0..300);
-    let storage = process.close();
+    let storage = Process::with_hot(0..300).close();
     let changes: [fn(&mut Vec<u8>); 4] = [
         |bytes| bytes.clear(),
         |bytes| bytes.truncate(bytes.len() / 2),
@@ -188,24 +165,15 @@ fn an_empty_truncated_or_newer_list_is_ignored() {
 
 #[test]
 fn an_sstable_read_error_during_loading_is_tolerated() {
-    let process = Process::filled(options());
-    process.read(0..300);
-    let storage = process.close();
+    let storage = Process::with_hot(0..300).close();
     storage.set_cold_reads(true);
-    let is_table_op =
-        |op: &crate::storage::faulty::Op| matches!(op.objects[..], [Object::Table(_)]);
+    let is_table_op = |op: &Op| matches!(op.objects[..], [Object::Table(_)]);
     // Count the reads of the SSTable's footer, index and filter when it is opened.
     let reads_on_open = {
         let storage = storage.survivor(CrashMode::ProcessKilled);
-        let disabled = Options {
-            warm_restart_every: None,
-            ..options()
-        };
-        drop(Process::start_with(&storage, disabled));
-        let reads = storage.log().into_iter();
-        reads
-            .filter(|op| op.kind == OpKind::Read && is_table_op(op))
-            .count()
+        drop(Process::start_with(&storage, disabled()));
+        let is_table_read = |op: &&Op| op.kind == OpKind::Read && is_table_op(op);
+        storage.log().iter().filter(is_table_read).count()
     };
     let when = When::kind(OpKind::Read)
         .matching(is_table_op)

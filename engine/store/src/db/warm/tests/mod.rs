@@ -8,12 +8,13 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_lite::future::block_on;
 
 use super::format::{self, FilePart, KeysReader};
 use crate::sim::TestRuntime;
 use crate::storage::faulty::CrashMode;
-use crate::{Db, FaultyStorage, Options, Result, Runtime, Storage};
+use crate::{Db, FaultyStorage, Object, Options, Result, Runtime, Storage};
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const KEYS: usize = 2000;
@@ -30,6 +31,13 @@ fn options() -> Options {
         memory_bytes: 8 << 20,
         warm_restart_every: Some(SAVE_INTERVAL),
         ..Options::default()
+    }
+}
+
+fn with_memory(memory_bytes: usize) -> Options {
+    Options {
+        memory_bytes,
+        ..options()
     }
 }
 
@@ -51,15 +59,11 @@ impl Process {
     }
 
     fn start_with(storage: &FaultyStorage, options: Options) -> Self {
-        Self::try_start(storage, options).unwrap()
-    }
-
-    fn try_start(storage: &FaultyStorage, options: Options) -> Result<Self> {
-        Self::start_with_skew(storage, options, 0)
+        Self::try_start(storage, options, 0).unwrap()
     }
 
     /// Starts a process whose wall clock is `skew_ms` ahead.
-    fn start_with_skew(storage: &FaultyStorage, options: Options, skew_ms: i64) -> Result<Self> {
+    fn try_start(storage: &FaultyStorage, options: Options, skew_ms: i64) -> Result<Self> {
         let runtime = TestRuntime::new(3);
         runtime.skew_wall(skew_ms);
         let opening = Db::open(storage.clone(), runtime.clone(), options);
@@ -75,6 +79,13 @@ impl Process {
     fn filled(options: Options) -> Self {
         let this = Self::start_with(&FaultyStorage::new(), options);
         this.fill(0..KEYS);
+        this
+    }
+
+    /// Like [`Self::filled`], after reading `keys` so that they are hot.
+    fn with_hot(keys: Range<usize>) -> Self {
+        let this = Self::filled(options());
+        this.read(keys);
         this
     }
 
@@ -116,18 +127,20 @@ impl Process {
     }
 
     fn exit(self) -> FaultyStorage {
-        let storage = self.storage.clone();
         drop(self.db);
         self.runtime.kill_all();
-        storage.unlock();
-        storage
+        self.storage.unlock();
+        self.storage
+    }
+
+    fn get(&self, n: usize) -> Option<Bytes> {
+        self.block_on(self.db.get(&key(n))).unwrap()
     }
 
     /// Reads `keys`, and checks that they have the values written by `fill`.
     fn read(&self, keys: Range<usize>) {
         for n in keys {
-            let found = self.block_on(self.db.get(&key(n))).unwrap();
-            assert_eq!(found.as_deref(), Some(&value(n)[..]), "key {n}");
+            assert_eq!(self.get(n).as_deref(), Some(&value(n)[..]), "key {n}");
         }
     }
 
@@ -142,7 +155,7 @@ impl Process {
 
 /// Returns the indexes of the keys in the hot-key file, or `None` if there is no file.
 fn saved_keys(storage: &FaultyStorage) -> Option<Result<BTreeSet<usize>>> {
-    let is_hot_key_file = |(object, _): &(crate::Object, u64)| *object == format::object();
+    let is_hot_key_file = |(object, _): &(Object, u64)| *object == format::object();
     storage.objects().iter().any(is_hot_key_file).then(|| {
         block_on(async {
             let mut file = KeysReader::open(storage.open(format::object()).await?).await?;
@@ -166,4 +179,9 @@ fn saved_keys(storage: &FaultyStorage) -> Option<Result<BTreeSet<usize>>> {
 
 fn key_set(keys: Range<usize>) -> BTreeSet<usize> {
     keys.collect()
+}
+
+#[track_caller]
+fn assert_saved(storage: &FaultyStorage, keys: Range<usize>) {
+    assert_eq!(saved_keys(storage).unwrap().unwrap(), key_set(keys));
 }

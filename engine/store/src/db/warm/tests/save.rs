@@ -5,8 +5,7 @@ use crate::storage::faulty::{OpKind, Plan};
 
 #[test]
 fn periodic_saves_let_a_killed_process_restart_warm() {
-    let process = Process::filled(options());
-    process.read(0..100);
+    let process = Process::with_hot(0..100);
     process.wait(SAVE_INTERVAL + Duration::from_secs(1));
     assert_eq!(process.db.stats().warm.keys_noted, 100);
     process.read(100..200);
@@ -20,8 +19,7 @@ fn periodic_saves_let_a_killed_process_restart_warm() {
 
 #[test]
 fn a_dropped_store_is_released_without_saving() {
-    let process = Process::filled(options());
-    process.read(0..100);
+    let process = Process::with_hot(0..100);
     let runtime = process.runtime.clone();
     let storage = process.storage.clone();
     drop(process);
@@ -64,26 +62,20 @@ fn tombstones_large_values_and_expired_keys_are_not_saved() {
         let db = &process.db;
         db.delete(&key(0)).await.unwrap();
         db.put(&key(1), &vec![1; 20_000]).await.unwrap();
-        db.put_for(&key(2), b"short", Duration::from_millis(5))
-            .await
-            .unwrap();
-        db.put_for(&key(3), b"long", Duration::from_secs(3600))
-            .await
-            .unwrap();
+        let (short, long) = (Duration::from_millis(5), Duration::from_secs(3600));
+        db.put_for(&key(2), b"short", short).await.unwrap();
+        db.put_for(&key(3), b"long", long).await.unwrap();
         for n in 0..4 {
             db.get(&key(n)).await.unwrap();
         }
     });
-    let storage = process.close_after(Duration::from_millis(10));
-    assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(3..4));
+    process.wait(Duration::from_millis(10));
+    assert_saved(&process.close(), 3..4);
 }
 
 #[test]
 fn only_about_as_many_keys_are_saved_as_can_be_loaded() {
-    let small = Options {
-        memory_bytes: 1 << 20,
-        ..options()
-    };
+    let small = with_memory(1 << 20);
     let process = Process::filled(small.clone());
     process.read(0..KEYS);
     process.read(0..KEYS);
@@ -98,30 +90,22 @@ fn only_about_as_many_keys_are_saved_as_can_be_loaded() {
 
 #[test]
 fn the_previous_list_is_kept_when_space_is_low() {
-    let process = Process::filled(options());
-    process.read(0..100);
+    let process = Process::with_hot(0..100);
     process.wait(SAVE_INTERVAL + SAVE_INTERVAL / 2);
     process.read(100..200);
     let objects = process.storage.objects().into_iter();
     let used_bytes: u64 = objects.map(|(_, bytes)| bytes).sum();
     process.storage.set_capacity(Some(used_bytes + (100 << 10)));
     process.wait(2 * SAVE_INTERVAL);
-    assert_eq!(
-        saved_keys(&process.storage).unwrap().unwrap(),
-        key_set(0..100)
-    );
+    assert_saved(&process.storage, 0..100);
     process.storage.set_capacity(None);
     process.wait(SAVE_INTERVAL);
-    assert_eq!(
-        saved_keys(&process.storage).unwrap().unwrap(),
-        key_set(0..200)
-    );
+    assert_saved(&process.storage, 0..200);
 }
 
 #[test]
 fn closing_waits_only_briefly_for_a_slow_save() {
-    let process = Process::filled(options());
-    process.read(0..100);
+    let process = Process::with_hot(0..100);
     process.wait(SAVE_INTERVAL);
     process.read(100..KEYS);
     // Simulate a slow disk: each operation stays pending for many polls.
@@ -132,11 +116,4 @@ fn closing_waits_only_briefly_for_a_slow_save() {
     let storage = process.exit();
     let found = saved_keys(&storage).unwrap().unwrap();
     assert!(found == key_set(0..100) || found == key_set(0..KEYS));
-}
-
-impl Process {
-    fn close_after(self, duration: Duration) -> FaultyStorage {
-        self.wait(duration);
-        self.close()
-    }
 }
