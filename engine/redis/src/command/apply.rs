@@ -2,9 +2,8 @@
 
 use super::keys::{self, dump, expiry, moving};
 use super::keyspace::internal_key;
-use super::state::Stop;
 use super::strings::{self, compare};
-use super::{Command, Reply, State, transaction};
+use super::{Command, Reply, State, Stop, transaction};
 use trilith_store::abort::Abort;
 
 /// Runs `command` and returns its reply. A command error is returned as a reply, which is the same on every replica. A

@@ -12,9 +12,7 @@ use super::metadata::key_positions::MovableKeys;
 use super::metadata::spec::{Flag, Handler, Spec};
 use super::parse::args::Args;
 use super::parse::lookup::find;
-use super::state::Stop;
-use super::{Reply, State};
-use trilith_store::Result;
+use super::{Reply, State, Stop};
 
 /// A table-driven command with its raw arguments.
 #[derive(Clone)]
@@ -66,11 +64,8 @@ impl Call {
         let gathered_keys = match spec.movable {
             Some(_) => {
                 let movable = spec.movable_keys(&arguments).map(|at| &arguments[at]);
-                fixed_keys(spec, &arguments)
-                    .iter()
-                    .chain(movable)
-                    .cloned()
-                    .collect()
+                let fixed = fixed_keys(spec, &arguments);
+                fixed.iter().chain(movable).cloned().collect()
             }
             None => Box::default(),
         };
@@ -114,12 +109,9 @@ impl Call {
     /// The oldest semantics that supports the command with these options.
     #[inline]
     pub(super) fn semantics(&self) -> u8 {
+        let mut args = Args::shared(self.spec.name, &self.arguments);
         match self.spec.has_newer_option {
-            Some(has_newer_option)
-                if has_newer_option(&mut Args::shared(self.spec.name, &self.arguments)) =>
-            {
-                4
-            }
+            Some(has_newer_option) if has_newer_option(&mut args) => 4,
             _ => self.spec.semantics,
         }
     }
@@ -153,13 +145,11 @@ impl Call {
 
     /// The arguments from the first key to the last, and the stride between keys.
     pub(super) fn keys(&self) -> (&[Bytes], usize) {
-        match self.spec.movable {
-            Some(_) => (&self.gathered_keys, 1),
-            None => (
-                fixed_keys(self.spec, &self.arguments),
-                self.spec.keys.step.max(1),
-            ),
+        if self.spec.movable.is_some() {
+            return (&self.gathered_keys, 1);
         }
+        let step = self.spec.keys.step.max(1);
+        (fixed_keys(self.spec, &self.arguments), step)
     }
 
     pub(super) fn run(&self, state: &mut State<'_>) -> Result<Reply, Stop> {
@@ -196,12 +186,12 @@ impl fmt::Debug for Call {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Store, format_reply, split_args};
-    use super::super::{Command, Parsed};
     use super::*;
     use crate::command::keyspace::events;
     use crate::command::metadata::key_positions::TWO_KEYS;
     use crate::command::metadata::spec::{Group, ROW};
+    use crate::command::testing::{Store, encoded, format_reply, parse, split_args};
+    use crate::command::{Command, Parsed};
 
     /// A test-only command, defined entirely here.
     static EXCHANGE: Spec = Spec {
@@ -261,12 +251,8 @@ mod tests {
 
     #[test]
     fn a_call_is_logged_as_its_arguments_and_round_trips() {
-        let Ok(Parsed::Store(command)) = super::super::parse(&mut split_args("SetRange k 3 v"))
-        else {
-            panic!("parsing failed");
-        };
-        let mut bytes = Vec::new();
-        command.encode(&mut bytes);
+        let command = parse("SetRange k 3 v").unwrap();
+        let bytes = encoded(&command);
         assert_eq!(bytes, b"\x02\x17\x04\x08setrange\x01k\x013\x01v");
         assert_eq!(Command::decode(&bytes).unwrap(), command);
     }

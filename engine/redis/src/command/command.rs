@@ -3,6 +3,7 @@
 //! Most commands are a [`Call`]. A command has its own variant only if it is on the hot path (GET, SET), if the store
 //! serves it without applying it (SCAN), or if its log entry depends on its parsed arguments (COPY, RESTORE).
 
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -219,9 +220,8 @@ impl Command {
     /// # Panics
     /// If the command table has no such call, or the number of arguments does not match its arity.
     pub fn call(name: &str, arguments: impl Into<Vec<Bytes>>) -> Self {
-        Self::Call(
-            Call::from_name(name, arguments.into()).expect("a known command with valid arity"),
-        )
+        let call = Call::from_name(name, arguments.into());
+        Self::Call(call.expect("a known command with valid arity"))
     }
 
     /// Wraps the command to run in `database`. Transactions and scripts stay unwrapped, as their commands select their own.
@@ -256,7 +256,7 @@ impl Command {
     pub fn parts(&self) -> &[Self] {
         match self {
             Self::Exec(transaction) => transaction.commands(),
-            command => std::slice::from_ref(command),
+            command => from_ref(command),
         }
     }
 
@@ -268,14 +268,14 @@ impl Command {
         };
         let (slice, step): (&[Bytes], usize) = match command {
             Self::Get(key) | Self::GetEx { key, .. } | Self::IncrBy { key, .. } => {
-                (std::slice::from_ref(key), 1)
+                (from_ref(key), 1)
             }
             Self::Script(script) => (script.0.keys(), 1),
             Self::Call(call) => call.keys(),
-            Self::Set(set) => (std::slice::from_ref(&set.key), 1),
-            Self::SetIf(command) => (std::slice::from_ref(&command.set.key), 1),
-            Self::Expire(expire) => (std::slice::from_ref(&expire.key), 1),
-            Self::Restore(restore) => (std::slice::from_ref(&restore.key), 1),
+            Self::Set(set) => (from_ref(&set.key), 1),
+            Self::SetIf(command) => (from_ref(&command.set.key), 1),
+            Self::Expire(expire) => (from_ref(&expire.key), 1),
+            Self::Restore(restore) => (from_ref(&restore.key), 1),
             Self::Rename { keys, .. } | Self::Copy { keys, .. } => (keys, 1),
             Self::Exec(transaction) => (transaction.keys(), 1),
             Self::MGet(keys) | Self::Del(keys) | Self::Exists(keys) | Self::Watch(keys) => {

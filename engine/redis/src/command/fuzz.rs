@@ -28,9 +28,8 @@ pub fn run(
     now_ms: u64,
     quota_bytes: u64,
 ) -> Reply {
-    keyspace
-        .run_with_quota(command, now_ms, Quota::Memory(quota_bytes))
-        .0
+    let (reply, _) = keyspace.run_with_quota(command, now_ms, Quota::Memory(quota_bytes));
+    reply
 }
 
 /// Appends the version and a valid checksum to the content of a DUMP payload.
@@ -58,16 +57,16 @@ pub fn apply_entry(
         is_archived: true,
     };
     let mut changes = Changes::default();
-    let commands = CommandMachine::default();
-    commands.data_size().begin(range);
-    let applied = commands.apply(next, None, &*keyspace, &mut changes);
+    let machine = CommandMachine::default();
+    machine.data_size().begin(range);
+    let applied = machine.apply(next, None, &*keyspace, &mut changes);
     for (position, _) in Placeholder::find_all(&changes.journal) {
         assert!(changes.journal.get(position).is_some());
     }
     events::decode(&changes.events).for_each(drop);
-    for (key, action) in changes.writes() {
+    for (key, op) in changes.writes() {
         split_deadline(key);
-        if let WriteOp::Put(value, _) = action {
+        if let WriteOp::Put(value, _) = op {
             split_garbage(key, value);
         }
     }

@@ -17,20 +17,18 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
             backtrack = Some((p, t));
             continue;
         }
-        match text.get(t) {
-            None => return p == pattern.len(),
-            Some(&byte) => {
-                if let Some(len) = matches_one(&pattern[p..], byte) {
-                    p += len;
-                    t += 1;
-                } else if let Some((star_p, star_t)) = backtrack {
-                    p = star_p;
-                    t = star_t + 1;
-                    backtrack = Some((p, t));
-                } else {
-                    return false;
-                }
-            }
+        let Some(&byte) = text.get(t) else {
+            return p == pattern.len();
+        };
+        if let Some(len) = matches_one(&pattern[p..], byte) {
+            p += len;
+            t += 1;
+        } else if let Some((star_p, star_t)) = backtrack {
+            p = star_p;
+            t = star_t + 1;
+            backtrack = Some((p, t));
+        } else {
+            return false;
         }
     }
 }
@@ -97,72 +95,58 @@ pub fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    fn match_each(pattern: &str, texts: &[&str]) -> Vec<bool> {
-        texts
-            .iter()
-            .map(|text| matches(pattern.as_bytes(), text.as_bytes()))
-            .collect()
+    #[track_caller]
+    fn check(pattern: &str, matching: &[&str], others: &[&str]) {
+        for text in matching {
+            assert!(matches(pattern.as_bytes(), text.as_bytes()), "{text:?}");
+        }
+        for text in others {
+            assert!(!matches(pattern.as_bytes(), text.as_bytes()), "{text:?}");
+        }
     }
 
     #[test]
     fn a_star_matches_any_sequence() {
-        assert_eq!(match_each("*", &["", "a", "abc"]), [true; 3]);
-        assert_eq!(
-            match_each("a*c", &["ac", "abc", "abcabc", "abcd", "bac"]),
-            [true, true, true, false, false]
-        );
-        assert_eq!(
-            match_each("**a**b", &["ab", "xaxb", "ba"]),
-            [true, true, false]
-        );
-        assert_eq!(
-            match_each("user:*:name", &["user:1:name", "user::name", "user:name"]),
-            [true, true, false]
+        check("*", &["", "a", "abc"], &[]);
+        check("a*c", &["ac", "abc", "abcabc"], &["abcd", "bac"]);
+        check("**a**b", &["ab", "xaxb"], &["ba"]);
+        check(
+            "user:*:name",
+            &["user:1:name", "user::name"],
+            &["user:name"],
         );
     }
 
     #[test]
     fn a_question_mark_matches_one_byte() {
-        assert_eq!(
-            match_each("h?llo", &["hello", "hllo", "heello"]),
-            [true, false, false]
-        );
-        assert_eq!(match_each("?*", &["", "a"]), [false, true]);
+        check("h?llo", &["hello"], &["hllo", "heello"]);
+        check("?*", &["a"], &[""]);
     }
 
     #[test]
     fn classes_support_ranges_negations_and_escapes() {
-        assert_eq!(
-            match_each("h[ae]llo", &["hello", "hallo", "hillo"]),
-            [true, true, false]
-        );
-        assert_eq!(match_each("h[^e]llo", &["hello", "hallo"]), [false, true]);
-        assert_eq!(
-            match_each("[a-c]", &["a", "c", "d", "-"]),
-            [true, true, false, false]
-        );
-        assert_eq!(match_each("[c-a]", &["b", "d"]), [true, false]);
-        assert_eq!(match_each("[\\]]", &["]", "\\"]), [true, false]);
-        assert_eq!(match_each("[a\\-z]", &["-", "b"]), [true, false]);
-        assert_eq!(match_each("[]", &["a", ""]), [false, false]);
-        assert_eq!(match_each("[^]", &["a", ""]), [true, false]);
+        check("h[ae]llo", &["hello", "hallo"], &["hillo"]);
+        check("h[^e]llo", &["hallo"], &["hello"]);
+        check("[a-c]", &["a", "c"], &["d", "-"]);
+        check("[c-a]", &["b"], &["d"]);
+        check("[\\]]", &["]"], &["\\"]);
+        check("[a\\-z]", &["-"], &["b"]);
+        check("[]", &[], &["a", ""]);
+        check("[^]", &["a"], &[""]);
     }
 
     #[test]
     fn a_class_that_is_not_closed_ends_with_the_pattern() {
-        assert_eq!(
-            match_each("[ab", &["a", "b", "c", "ab"]),
-            [true, true, false, false]
-        );
-        assert_eq!(match_each("[a-", &["a", "-", "b"]), [true, true, false]);
-        assert_eq!(match_each("[", &["a", "["]), [false, false]);
+        check("[ab", &["a", "b"], &["c", "ab"]);
+        check("[a-", &["a", "-"], &["b"]);
+        check("[", &[], &["a", "["]);
     }
 
     #[test]
     fn an_escaped_character_matches_literally() {
-        assert_eq!(match_each("a\\*b", &["a*b", "axb"]), [true, false]);
-        assert_eq!(match_each("\\", &["\\", ""]), [true, false]);
-        assert_eq!(match_each("", &["", "a"]), [true, false]);
+        check("a\\*b", &["a*b"], &["axb"]);
+        check("\\", &["\\"], &[""]);
+        check("", &[""], &["a"]);
     }
 
     #[test]

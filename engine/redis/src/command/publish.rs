@@ -40,10 +40,10 @@ impl PubSubMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Store, format_reply, parse};
-    use super::super::{Command, Transaction};
     use super::*;
     use crate::command::keyspace::events::{self, Message, RecordedEvent};
+    use crate::command::testing::{Store, encoded, format_reply, parse};
+    use crate::command::{Command, Transaction};
 
     fn publish(is_shard: bool) -> Command {
         let published = PubSubMessage {
@@ -60,8 +60,7 @@ mod tests {
     #[test]
     fn a_message_round_trips_under_semantics_4() {
         for command in [publish(false), publish(true)] {
-            let mut bytes = Vec::new();
-            command.encode(&mut bytes);
+            let bytes = encoded(&command);
             assert_eq!(bytes[0], 4);
             assert_eq!(Command::decode(&bytes).unwrap(), command);
             assert!((0..bytes.len()).all(|len| Command::decode(&bytes[..len]).is_err()));
@@ -70,11 +69,8 @@ mod tests {
 
     #[test]
     fn a_message_keeps_its_position_among_keyspace_events() {
-        let commands = vec![
-            parse("SET a 1").unwrap(),
-            publish(true),
-            parse("DEL a").unwrap(),
-        ];
+        let [set, del] = ["SET a 1", "DEL a"].map(|line| parse(line).unwrap());
+        let commands = vec![set, publish(true), del];
         let exec = Command::Exec(Transaction::new(Vec::new(), commands).into());
         let mut store = Store::at(1_000);
         let (reply, changes) = store

@@ -1,8 +1,8 @@
 //! Conditional writes in another server's AOF or replication stream.
 
+use super::Command;
 use super::parse::args::Args;
 use super::strings::msetex::parse_msetex;
-use super::{Command, SetIf};
 
 impl Command {
     /// Converts a conditional SET, an MSETEX or a DELEX into equivalent plain SETs or a DEL. Returns `None` for other
@@ -13,12 +13,8 @@ impl Command {
     pub fn unconditional_writes(&self) -> Option<Vec<Self>> {
         match self {
             Self::SetIf(command) => {
-                let SetIf { set, .. } = &**command;
-                Some(vec![Self::set(
-                    set.key.clone(),
-                    set.value.clone(),
-                    set.expiry,
-                )])
+                let set = command.set.clone();
+                Some(vec![Self::set(set.key, set.value, set.expiry)])
             }
             Self::Call(call) if call.name() == "delex" => {
                 Some(vec![Self::Del(self.keys().cloned().collect())])
@@ -26,11 +22,8 @@ impl Command {
             Self::Call(call) if call.name() == "msetex" => {
                 let set = parse_msetex(&mut Args::shared(call.name(), call.arguments())).ok()?;
                 let pairs = set.pairs.as_chunks().0.iter().cloned();
-                Some(
-                    pairs
-                        .map(|[key, value]| Self::set(key, value, set.expiry))
-                        .collect(),
-                )
+                let sets = pairs.map(|[key, value]| Self::set(key, value, set.expiry));
+                Some(sets.collect())
             }
             _ => None,
         }

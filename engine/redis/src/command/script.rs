@@ -1,8 +1,8 @@
 //! Scripts: programs that the host interprets, and that run commands atomically.
 //!
-//! The engine has no interpreter. A script runs once on an overlay, and only its [effects](super::entry::effects) are logged, so
-//! replicas and replay never run it, and a terminated script has written nothing. If scripts ran at apply, a time limit
-//! could stop a script on one replica only.
+//! The engine has no interpreter. A script runs once on an overlay, and only its [effects](super::entry::effects) are
+//! logged, so replicas and replay never run it, and a terminated script has written nothing. If scripts ran at apply, a
+//! time limit could stop a script on one replica only.
 
 use std::fmt;
 use std::pin::Pin;
@@ -140,7 +140,7 @@ pub struct ScriptContext<'a, 'b> {
     /// Whether other writes continue, so that only what a [read set](super::ReadSet) covers may be read.
     is_speculative: bool,
     has_used_all_keys: bool,
-    /// Returns whether writes to a key must wait for a [build](super::Plan).
+    /// Returns whether writes to a key must wait for a [build](super::BuildPlan).
     is_held: Option<IsHeld<'a>>,
 }
 
@@ -217,32 +217,31 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
     }
 
     /// Runs a command of a script, or of the enclosing transaction.
-    fn run_command(&mut self, run_command: &Command) -> Result<Reply, Interrupt> {
-        if self.is_cross_slot(run_command) {
+    fn run_command(&mut self, command: &Command) -> Result<Reply, Interrupt> {
+        if self.is_cross_slot(command) {
             return Ok(OTHER_SLOT);
         }
-        if self.state.scope.is_delete_only && run_command.adds_data() {
+        if self.state.scope.is_delete_only && command.adds_data() {
             return Err(Interrupt::Terminated(STORAGE_FULL));
         }
         if let Some(is_held) = self.is_held
-            && run_command.is_write()
-            && run_command.keys().any(|key| is_held(key))
+            && command.is_write()
+            && command.keys().any(|key| is_held(key))
         {
             return Err(Interrupt::Slow);
         }
-        if run_command.is_keyspace_wide() {
+        if command.is_keyspace_wide() {
             // Scans wait for the disk, and a flush cannot be rolled back separately.
-            let scan = (self.scanner).filter(|_| !self.is_speculative || run_command.scans());
+            let scan = (self.scanner).filter(|_| !self.is_speculative || command.scans());
             let scan = scan.ok_or(Interrupt::Slow)?;
             self.has_used_all_keys = true;
-            if run_command.scans() {
-                let reply = self
-                    .state
-                    .finish_scan(run_command, scan(run_command).ok_or(Interrupt::Slow)?);
+            if command.scans() {
+                let reply = scan(command).ok_or(Interrupt::Slow)?;
+                let reply = self.state.finish_scan(command, reply);
                 return self.check_quota(reply);
             }
         }
-        let reply = apply_nested(run_command, self.state);
+        let reply = apply_nested(command, self.state);
         self.check_quota(reply)
     }
 
@@ -305,18 +304,15 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
                 self.check_quota(result.map(|()| reply))
             }
             Command::Exec(transaction) => {
-                let is_unchanged = is_unchanged(transaction, self.state);
+                let unchanged = is_unchanged(transaction, self.state);
                 // WATCH registrations do not cover the writes on this overlay.
                 let is_written =
-                    |watched: &WatchedKey| self.state.has_written(watched.database, &watched.key);
-                if !self.check_quota(is_unchanged)? || transaction.watched().iter().any(is_written)
-                {
+                    |watch: &WatchedKey| self.state.has_written(watch.database, &watch.key);
+                if !self.check_quota(unchanged)? || transaction.watched().iter().any(is_written) {
                     return Ok(Reply::NullArray);
                 }
-                let replies = transaction
-                    .commands()
-                    .iter()
-                    .map(|command| self.dispatch(command));
+                let commands = transaction.commands().iter();
+                let replies = commands.map(|command| self.dispatch(command));
                 replies.collect::<Result<_, _>>().map(Reply::Array)
             }
             command => self.run_command(command),

@@ -7,10 +7,8 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::reply::deferred::{defer, should_defer};
-use super::state::Stop;
-use super::{Command, Paging, Reply, State, Type, Value};
+use super::{Command, Paging, Reply, State, Stop, Type, Value};
 use crate::collection::parse_detached;
-use trilith_store::Result;
 use trilith_store::abort::{Abort, CacheMiss};
 
 /// A transaction stops collecting cache misses once it has this many.
@@ -82,18 +80,15 @@ impl WatchedKey {
         let Reply::Array(fingerprints) = reply else {
             return Err(reply);
         };
-        let watched = keys
-            .iter()
-            .zip(fingerprints)
-            .map(|(key, fingerprint)| Self {
-                database,
-                key: key.clone(),
-                fingerprint: match fingerprint {
-                    Reply::Bulk(fingerprint) => Some(fingerprint),
-                    _ => None,
-                },
-            });
-        Ok(watched.collect())
+        let watched = |(key, fingerprint): (&Bytes, Reply)| Self {
+            database,
+            key: key.clone(),
+            fingerprint: match fingerprint {
+                Reply::Bulk(fingerprint) => Some(fingerprint),
+                _ => None,
+            },
+        };
+        Ok(keys.iter().zip(fingerprints).map(watched).collect())
     }
 }
 
@@ -120,10 +115,8 @@ impl Transaction {
 
     /// The ids of the WATCH registrations.
     pub fn registration_ids(&self) -> impl Iterator<Item = u128> {
-        self.registrations
-            .0
-            .iter()
-            .map(|registration| registration.id())
+        let Registrations(registrations) = &self.registrations;
+        registrations.iter().map(|registration| registration.id())
     }
 
     /// The keys that must not have changed.
@@ -169,14 +162,9 @@ pub(super) fn is_unchanged(
     transaction: &Transaction,
     state: &mut State<'_>,
 ) -> Result<bool, Abort> {
-    for WatchedKey {
-        database,
-        key,
-        fingerprint: expected,
-    } in &transaction.watched
-    {
-        state.select(*database);
-        if state.get(key)?.as_ref().map(fingerprint_of) != *expected {
+    for watched in &transaction.watched {
+        state.select(watched.database);
+        if state.get(&watched.key)?.as_ref().map(fingerprint_of) != watched.fingerprint {
             return Ok(false);
         }
     }
@@ -230,9 +218,8 @@ pub fn exec(
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Store, parse, split_args};
-
     use super::*;
+    use crate::command::testing::{Store, parse, split_args};
 
     fn exec(store: &mut Store, watched: Vec<WatchedKey>, lines: &[&str]) -> Reply {
         let commands = lines.iter().map(|line| parse(line).unwrap()).collect();
@@ -249,11 +236,8 @@ mod tests {
     #[test]
     fn commands_of_a_transaction_see_each_other() {
         let mut store = Store::at(1_000_000);
-        let reply = exec(
-            &mut store,
-            vec![],
-            &["SET a 1", "INCR a", "GET a", "INCR b"],
-        );
+        let lines = ["SET a 1", "INCR a", "GET a", "INCR b"];
+        let reply = exec(&mut store, vec![], &lines);
         let two = Reply::fixed("2");
         let expected = vec![Reply::OK, Reply::Int(2), two, Reply::Int(1)];
         assert_eq!(reply, Reply::Array(expected));

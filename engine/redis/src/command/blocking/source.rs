@@ -114,9 +114,8 @@ pub(super) fn field<'a>(reply: &'a Reply, name: &'static str) -> Option<&'a Repl
         return None;
     };
     let name = Reply::fixed(name);
-    fields
-        .iter()
-        .find_map(|(other, value)| (*other == name).then_some(value))
+    let (_, value) = fields.iter().find(|(other, _)| *other == name)?;
+    Some(value)
 }
 
 /// Builds a command from `key` and the arguments `before` and `after` it.

@@ -44,12 +44,11 @@ impl Command {
 
 #[inline]
 fn blocking_call(command: &Command) -> Option<(u8, &Call)> {
-    match command.split_database() {
-        (database, Command::Call(call)) if call.spec().has_flag(Flag::Blocking) => {
-            Some((database, call))
-        }
-        _ => None,
-    }
+    let (database, Command::Call(call)) = command.split_database() else {
+        return None;
+    };
+    let is_blocking = call.spec().has_flag(Flag::Blocking);
+    is_blocking.then_some((database, call))
 }
 
 impl BlockingCommand {
@@ -178,10 +177,8 @@ impl BlockingCommand {
     /// Returns a TYPE command if [`Self::unblocking_reply`] needs one to determine which key caused a WRONGTYPE error from
     /// [`Self::command_for`].
     pub fn type_query(&self, reply: &Reply) -> Option<Command> {
-        let key = match (self.layout, reply) {
-            (ArgLayout::Move, reply) if *reply == Reply::WRONG_TYPE => {
-                self.call.arguments().get(1)?
-            }
+        let key = match self.layout {
+            ArgLayout::Move if *reply == Reply::WRONG_TYPE => self.call.arguments().get(1)?,
             _ => return None,
         };
         read_command(self.database, &["TYPE"], key, &[])

@@ -1,7 +1,8 @@
 //! The author of a write, so that a client with `CLIENT TRACKING ... NOLOOP` is not notified of its own changes.
 //!
 //! The client's node detects changes by applying the log, so the author must be in the entry. It has no effect on the
-//! state. An entry of effects can have several authors, which are recorded among its [events](crate::command::keyspace::events).
+//! state. An entry of effects can have several authors, which are recorded among its
+//! [events](crate::command::keyspace::events).
 //!
 //! ```text
 //! payload   20 · author u64 · payload      within the receipts, if there are any

@@ -18,8 +18,5 @@ pub fn is_clock_step_back(payload: &[u8]) -> bool {
 
 /// Whether a payload only removes expired keys or fields, which must happen before the clock steps back.
 pub fn removes_expired(payload: &[u8]) -> bool {
-    matches!(
-        payload.first(),
-        Some(&(EXPIRE | EXPIRE_IN_DATABASE | EXPIRE_FIELDS))
-    )
+    matches!(payload, [EXPIRE | EXPIRE_IN_DATABASE | EXPIRE_FIELDS, ..])
 }

@@ -53,9 +53,9 @@ pub fn effect_payloads(
 ) -> SortedMap<u32, Bytes> {
     let changes = state.changes();
     let mut payloads: SortedMap<u32, Vec<u8>> = SortedMap::new();
-    for (key, action) in changes.last_writes() {
+    for (key, op) in changes.last_writes() {
         let payload = payloads.entry(CommandMachine::range_of(key));
-        put_write(payload.or_insert_with(new_payload), key, action);
+        put_write(payload.or_insert_with(new_payload), key, op);
     }
     for (part, commands) in changes.parts() {
         if let Some(out) = payloads.get_mut(&u32::from(part.range)) {
@@ -88,9 +88,7 @@ pub fn effect_payloads(
         put_bytes(out, &events::with_authors(&changes.events, authors));
     }
     let payloads = payloads.into_iter();
-    payloads
-        .map(|(range, payload)| (range, payload.into()))
-        .collect()
+    payloads.map(|(range, out)| (range, out.into())).collect()
 }
 
 /// Returns an empty payload with capacity for the effects of a small command.
@@ -105,13 +103,14 @@ pub fn no_effects_payload() -> Bytes {
     Bytes::from_static(&[EFFECTS])
 }
 
-/// Returns the payload that completes a [bulk load](crate::command::keyspace::bulk) of a range. Any loaded key may already have expired.
+/// Returns the payload that completes a [bulk load](crate::command::keyspace::bulk) of a range. Any loaded key may already
+/// have expired.
 pub(crate) fn load_payload(
     writes: impl Iterator<Item = (Vec<u8>, WriteOp)>,
     counts: Counts,
 ) -> Bytes {
     let mut out = vec![EFFECTS];
-    writes.for_each(|(key, action)| put_write(&mut out, &key, &action));
+    writes.for_each(|(key, op)| put_write(&mut out, &key, &op));
     put_counts_and_journal(&mut out, counts, &[]);
     out.extend([END, 0, 0]);
     out.into()
@@ -124,14 +123,14 @@ fn put_counts_and_journal(out: &mut Vec<u8>, counts: Counts, commands: &[u8]) {
     put_bytes(out, commands);
 }
 
-fn put_write(out: &mut Vec<u8>, key: &[u8], action: &WriteOp) {
-    out.push(match action {
+fn put_write(out: &mut Vec<u8>, key: &[u8], op: &WriteOp) {
+    out.push(match op {
         WriteOp::Delete => DELETE,
         WriteOp::Put(..) => PUT,
         WriteOp::DeleteRange(_) => DELETE_RANGE,
     });
     put_bytes(out, key);
-    match action {
+    match op {
         WriteOp::Delete => {}
         WriteOp::Put(value, meta) => {
             out.push(meta.value_type.number());

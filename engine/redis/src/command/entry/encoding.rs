@@ -12,7 +12,7 @@ mod decode;
 
 use bytes::Bytes;
 
-use crate::command::{Call, Command, Condition, Deadline, Expiry, Transaction, WatchedKey};
+use crate::command::{Call, Command, Condition, Deadline, Expiry, Transaction};
 use decode::{ArgDecoder, decode_body};
 use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
 use trilith_store::{Error, ErrorKind, Result};
@@ -270,15 +270,10 @@ fn put_call(out: &mut Vec<u8>, call: &Call) {
 fn put_transaction(out: &mut Vec<u8>, transaction: &Transaction) {
     out.push(opcode::EXEC);
     put_varint(out, transaction.watched().len() as u64);
-    for WatchedKey {
-        database,
-        key,
-        fingerprint,
-    } in transaction.watched()
-    {
-        put_bytes(out, key);
-        out.push(database << 1 | u8::from(fingerprint.is_some()));
-        if let Some(seen) = fingerprint {
+    for watched in transaction.watched() {
+        put_bytes(out, &watched.key);
+        out.push(watched.database << 1 | u8::from(watched.fingerprint.is_some()));
+        if let Some(seen) = &watched.fingerprint {
             put_bytes(out, seen);
         }
     }
@@ -320,14 +315,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::command::testing::{SAMPLE_COMMANDS, parse};
+    use crate::command::testing::{SAMPLE_COMMANDS, encoded, parse};
 
     #[test]
     fn every_command_round_trips() {
         for line in SAMPLE_COMMANDS {
             let command = parse(line).unwrap();
-            let mut bytes = Vec::new();
-            command.encode(&mut bytes);
+            let bytes = encoded(&command);
             assert_eq!(Command::decode(&bytes).unwrap(), command, "{line}");
         }
     }
@@ -347,9 +341,7 @@ mod tests {
             ("ZUNIONSTORE k 2 aggregate count", 3),
             ("ZUNIONSTORE k 1 a AGGREGATE COUNT", 4),
         ] {
-            let mut bytes = Vec::new();
-            parse(line).unwrap().encode(&mut bytes);
-            assert_eq!(bytes[0], semantics, "{line}");
+            assert_eq!(encoded(&parse(line).unwrap())[0], semantics, "{line}");
         }
     }
 
@@ -375,27 +367,21 @@ mod tests {
 
     #[test]
     fn a_plain_set_has_six_bytes_of_overhead() {
-        let mut bytes = Vec::new();
-        parse("SET key value").unwrap().encode(&mut bytes);
+        let bytes = encoded(&parse("SET key value").unwrap());
         assert_eq!(bytes.len(), "key".len() + "value".len() + 6);
     }
 
     #[test]
     fn truncated_input_and_trailing_bytes_are_rejected() {
         for line in SAMPLE_COMMANDS {
-            let mut bytes = Vec::new();
-            parse(line).unwrap().encode(&mut bytes);
+            let mut bytes = encoded(&parse(line).unwrap());
             for len in 0..bytes.len() {
-                assert!(
-                    Command::decode(&bytes[..len]).is_err(),
-                    "{line} cut at {len}"
-                );
+                let decoded = Command::decode(&bytes[..len]);
+                assert!(decoded.is_err(), "{line} cut at {len}");
             }
             bytes.push(0);
-            assert!(
-                Command::decode(&bytes).is_err(),
-                "{line} with a trailing byte"
-            );
+            let decoded = Command::decode(&bytes);
+            assert!(decoded.is_err(), "{line} with a trailing byte");
         }
     }
 
@@ -425,9 +411,7 @@ mod tests {
                 bytes[1] = opcode;
             }
             if let Ok(command) = Command::decode(&bytes) {
-                let mut encoded = Vec::new();
-                command.encode(&mut encoded);
-                prop_assert_eq!(Command::decode(&encoded).unwrap(), command);
+                prop_assert_eq!(Command::decode(&encoded(&command)).unwrap(), command);
             }
         }
     }

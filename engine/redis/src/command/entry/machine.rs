@@ -37,8 +37,7 @@ pub struct CommandMachine {
     due_ms: AtomicU64,
     /// The keyspace listeners: the driver's (for blocked clients, watches and scans) and the host's.
     listeners: [OnceLock<Arc<dyn KeyspaceListener>>; 4],
-    /// Whether the next events for the listeners include Pub/Sub messages. Written only by the task with the right to
-    /// apply.
+    /// Whether the next events for the listeners include Pub/Sub messages. Written only by the applying task.
     has_messages: AtomicBool,
     /// The ranges known during log replay to have [only plain values](Census::has_only_plain_values).
     plain_ranges: Mutex<SortedSet<u16>>,
@@ -166,8 +165,8 @@ impl CommandMachine {
             return Ok(true);
         }
         let record = base.get(&census_key(range))?;
-        let is_plain =
-            Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?.has_only_plain_values();
+        let census = Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?;
+        let is_plain = census.has_only_plain_values();
         if is_plain {
             self.plain_ranges.lock().insert(range);
         }
@@ -228,9 +227,8 @@ impl Machine for CommandMachine {
                 let tally = effects::decode(range, entry.payload(), effects, changes);
                 let mut tally = tally.ok_or_else(malformed)?;
                 if self.data_size.is_enabled() {
-                    tally.size_change = Some(
-                        SizeChange::compute(range, base, changes, &mut changes.writes())?.into(),
-                    );
+                    let change = SizeChange::compute(range, base, changes, &mut changes.writes())?;
+                    tally.size_change = Some(change.into());
                 }
                 if self.expiring_hashes.is_enabled() {
                     tally.count_change = CountChange::compute(range, base, changes)?;
@@ -246,8 +244,8 @@ impl Machine for CommandMachine {
         }
         let mut tally = state.tally;
         if self.data_size.is_enabled() {
-            tally.size_change =
-                Some(SizeChange::compute(range, base, changes, &mut changes.last_writes())?.into());
+            let change = SizeChange::compute(range, base, changes, &mut changes.last_writes())?;
+            tally.size_change = Some(change.into());
         }
         if self.expiring_hashes.is_enabled() {
             tally.count_change = CountChange::compute(range, base, changes)?;
@@ -314,16 +312,14 @@ impl Machine for CommandMachine {
         let has_messages = self.has_messages.load(Relaxed);
         self.has_messages.store(false, Relaxed);
         for listener in self.listeners() {
-            let (is_enabled, wants_messages) = (
-                listener.is_enabled(),
-                has_messages && listener.wants_messages(),
-            );
+            let is_enabled = listener.is_enabled();
+            let wants_messages = has_messages && listener.wants_messages();
             if !is_enabled && !wants_messages {
                 continue;
             }
             let mut is_flushed = false;
-            for (range, event_record) in events::decode(events) {
-                match event_record {
+            for (range, recorded) in events::decode(events) {
+                match recorded {
                     RecordedEvent::Change(event) if is_enabled => listener.on_change(range, event),
                     RecordedEvent::Flush if is_enabled && !is_flushed => {
                         is_flushed = listener.on_flush(range)
@@ -363,10 +359,8 @@ impl Machine for CommandMachine {
         configuration: &[u8],
     ) -> bool {
         // Entries outside the ranges are not applied by this machine.
-        let is_sole_voter = self
-            .is_sole_voter
-            .filter(|_| range < u32::from(RANGE_COUNT));
-        is_sole_voter.is_some_and(|is_sole_voter| is_sole_voter(node, incarnation, configuration))
+        let is_sole = |check: SoleVoterCheck| check(node, incarnation, configuration);
+        range < u32::from(RANGE_COUNT) && self.is_sole_voter.is_some_and(is_sole)
     }
 
     fn range_of(record_key: &[u8]) -> u32 {
@@ -428,9 +422,8 @@ fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply
             state.prune(key)?;
         }
         Payload::BuildIncrement(increment) => {
-            return Ok(Reply::Int(
-                state.apply_build_increment(range, increment)? as i64
-            ));
+            let id = state.apply_build_increment(range, increment)?;
+            return Ok(Reply::Int(id as i64));
         }
         Payload::Effects(..) => {}
     }

@@ -363,11 +363,8 @@ pub fn put_payload(payload: &mut Vec<u8>, command: &Command, bounds: Option<Boun
 pub fn conditional_payload(read_set: &[u8], effects: Option<&[u8]>) -> Bytes {
     let mut payload = vec![CONDITIONAL];
     put_bytes(&mut payload, read_set);
-    payload.extend_from_slice(
-        effects
-            .and_then(|effects| effects.strip_prefix(&[EFFECTS]))
-            .unwrap_or_default(),
-    );
+    let effects = effects.and_then(|effects| effects.strip_prefix(&[EFFECTS]));
+    payload.extend_from_slice(effects.unwrap_or_default());
     payload.into()
 }
 
@@ -389,10 +386,8 @@ mod tests {
             next_chunk,
         };
         let sweeps = vec![sweep(None), sweep(Some(u64::MAX))];
-        assert_eq!(
-            Payload::decode(&sweep_payload(&sweeps)).unwrap(),
-            Payload::Sweep(sweeps)
-        );
+        let payload = sweep_payload(&sweeps);
+        assert_eq!(Payload::decode(&payload).unwrap(), Payload::Sweep(sweeps));
     }
 
     #[test]

@@ -98,8 +98,8 @@ impl Pipeline {
         reply: Option<Reply>,
         mut state: Option<&dyn Records>,
     ) -> bool {
-        self.results
-            .push(reply.map_or(PipelineResult::Empty, PipelineResult::Reply));
+        let result = reply.map_or(PipelineResult::Empty, PipelineResult::Reply);
+        self.results.push(result);
         self.remaining.next();
         let mut wants_pin = false;
         while self.next().is_some_and(|command| !command.is_write()) {
@@ -107,10 +107,9 @@ impl Pipeline {
             if let Some(state) = state.filter(|_| self.remaining.start >= self.prefetched) {
                 self.prefetch(state);
             }
-            if state
-                .and_then(|state| self.try_get(state).or_else(|| self.try_read(state)))
-                .is_none()
-            {
+            let served =
+                state.and_then(|state| self.try_get(state).or_else(|| self.try_read(state)));
+            if served.is_none() {
                 wants_pin = true;
                 self.results.push(PipelineResult::Pinned(self.pin_count));
             }
@@ -122,10 +121,8 @@ impl Pipeline {
 
     /// Prefetches the keys of the next reads, so that their CPU cache misses overlap.
     fn prefetch(&mut self, records: &dyn Records) {
-        self.prefetched = self
-            .remaining
-            .end
-            .min(self.remaining.start + PREFETCH_WINDOW);
+        let Range { start, end } = self.remaining;
+        self.prefetched = end.min(start + PREFETCH_WINDOW);
         let hash_of = |command: &Command| {
             let (database, key) = match command.split_database() {
                 (database, Command::Get(key)) => (database, key),
@@ -135,10 +132,8 @@ impl Pipeline {
             prefetch_hash(self.options.mode.namespace_of(database, key), key)
         };
         let (mut hashes, mut len) = ([0; PREFETCH_WINDOW], 0);
-        for hash in self.commands[self.remaining.start..self.prefetched]
-            .iter()
-            .filter_map(hash_of)
-        {
+        let window = &self.commands[start..self.prefetched];
+        for hash in window.iter().filter_map(hash_of) {
             hashes[len] = hash;
             len += 1;
         }

@@ -52,19 +52,10 @@ pub struct ReadSet<'a> {
 
 /// Hashes a record together with whether it has expired.
 fn record_fingerprint(record: Option<(&[u8], Meta)>, now_ms: u64) -> u128 {
-    record.map_or(
-        0,
-        |(
-            value,
-            Meta {
-                value_type: kind,
-                deadline_ms,
-            },
-        )| {
-            let state = kind.number() << 1 | u8::from(is_alive(deadline_ms, now_ms));
-            xxh3_128_with_seed(value, state.into()) ^ u128::from(deadline_ms)
-        },
-    )
+    record.map_or(0, |(value, meta)| {
+        let state = meta.value_type.number() << 1 | u8::from(is_alive(meta.deadline_ms, now_ms));
+        xxh3_128_with_seed(value, state.into()) ^ u128::from(meta.deadline_ms)
+    })
 }
 
 fn value_fingerprint(found: Option<&(Bytes, Meta)>, now_ms: u64) -> u128 {
@@ -74,8 +65,8 @@ fn value_fingerprint(found: Option<&(Bytes, Meta)>, now_ms: u64) -> u128 {
     });
     // The record does not show how many fields have expired, so this fingerprint is valid only at the same timestamp.
     let time = if has_expired_field { now_ms } else { 0 };
-    record_fingerprint(found.map(|(value, meta)| (&value[..], *meta)), now_ms)
-        ^ u128::from(time) << 64
+    let record = found.map(|(value, meta)| (&value[..], *meta));
+    record_fingerprint(record, now_ms) ^ u128::from(time) << 64
 }
 
 fn length_fingerprint(found: Option<(u64, Meta)>, now_ms: u64) -> u128 {
@@ -101,11 +92,10 @@ impl<'a> ReadSet<'a> {
     /// Records a read, keeping the fingerprint with the largest extent for each key.
     fn record(&self, key: &[u8], extent: ReadExtent, fingerprint: u128) {
         let mut fingerprints = self.fingerprints.borrow_mut();
-        let existing = fingerprints
-            .entry(key.into())
-            .or_insert((extent, fingerprint));
+        let read = (extent, fingerprint);
+        let existing = fingerprints.entry(key.into()).or_insert(read);
         if extent > existing.0 {
-            *existing = (extent, fingerprint);
+            *existing = read;
         }
     }
 
@@ -124,15 +114,10 @@ impl<'a> ReadSet<'a> {
 pub fn read_set_holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Result<bool, Abort> {
     let mut decoder = Decoder::new(read_set);
     while !decoder.is_empty() {
-        let ((key, extent), expected) = decoder
-            .bytes()
-            .zip(decoder.u8())
-            .zip(decoder.u128())
-            .ok_or_else(malformed)?;
-        let actual = match ReadExtent::BY_NUMBER
-            .get(usize::from(extent))
-            .ok_or_else(malformed)?
-        {
+        let record = decoder.bytes().zip(decoder.u8()).zip(decoder.u128());
+        let ((key, extent), expected) = record.ok_or_else(malformed)?;
+        let extent = ReadExtent::BY_NUMBER.get(usize::from(extent));
+        let actual = match extent.ok_or_else(malformed)? {
             ReadExtent::Meta => meta_fingerprint(records.meta(key)?, now_ms),
             ReadExtent::Length => length_fingerprint(records.value_len(key)?, now_ms),
             ReadExtent::Value => value_fingerprint(records.get(key)?.as_ref(), now_ms),
@@ -163,16 +148,12 @@ impl Records for ReadSet<'_> {
 
     fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Abort> {
         if !self.supports_lengths {
-            return Ok(self
-                .get(key)?
-                .map(|(value, meta)| (value.len() as u64, meta)));
+            let found = self.get(key)?;
+            return Ok(found.map(|(value, meta)| (value.len() as u64, meta)));
         }
         let found = self.base.value_len(key)?;
-        self.record(
-            key,
-            ReadExtent::Length,
-            length_fingerprint(found, self.now_ms),
-        );
+        let fingerprint = length_fingerprint(found, self.now_ms);
+        self.record(key, ReadExtent::Length, fingerprint);
         Ok(found)
     }
 
@@ -204,10 +185,8 @@ mod tests {
     fn holds_after(supports_lengths: bool, read: impl Fn(&ReadSet<'_>, &[u8])) -> [bool; 3] {
         let before = with_value("old");
         let read_set = ReadSet::new(&before, 0, supports_lengths);
-        read(
-            &read_set,
-            &internal_key(Mode::Cluster.namespace_of(0, b"k"), b"k"),
-        );
+        let key = internal_key(Mode::Cluster.namespace_of(0, b"k"), b"k");
+        read(&read_set, &key);
         ["old", "new", "longer"]
             .map(|value| read_set_holds(&read_set.encode(), &with_value(value), 0).unwrap())
     }

@@ -82,9 +82,9 @@ mod tests {
             result,
         });
         let mut encoded = Vec::new();
-        receipts
-            .iter()
-            .for_each(|receipt| receipt.encode(&mut encoded));
+        for receipt in &receipts {
+            receipt.encode(&mut encoded);
+        }
         let payload = with_receipts(&encoded, &plain);
         assert_eq!(receipts_in(&payload).collect::<Vec<_>>(), receipts);
         assert_eq!(command_in(&payload), Some(command));

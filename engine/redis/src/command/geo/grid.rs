@@ -120,7 +120,6 @@ fn spread(bits: u32) -> u64 {
 /// Moves bit 2n to bit n.
 fn compact(bits: u64) -> u32 {
     let step = |bits: u64, len: u32| (bits | bits >> len) & alternating_mask(2 * len);
-    [1, 2, 4, 8, 16]
-        .into_iter()
-        .fold(bits & alternating_mask(1), step) as u32
+    let even_bits = bits & alternating_mask(1);
+    [1, 2, 4, 8, 16].into_iter().fold(even_bits, step) as u32
 }

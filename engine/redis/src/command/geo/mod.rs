@@ -78,17 +78,12 @@ pub(super) fn parse_geoadd<'a>(args: &mut Args<'a>) -> Result<AddArgs<'a>, Reply
 pub(super) fn parse_geodist<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, [&'a Bytes; 2], f64), Reply> {
-    let (key, members, unit) = (
-        args.take_ref(),
-        [args.take_ref(), args.take_ref()],
-        args.next_ref(),
-    );
+    let key = args.take_ref();
+    let members = [args.take_ref(), args.take_ref()];
+    let unit = args.next_ref();
     args.end()?;
-    Ok((
-        key,
-        members,
-        unit.map_or(Ok(1.0), |unit| parse_unit_m(unit))?,
-    ))
+    let unit_m = unit.map_or(Ok(1.0), |unit| parse_unit_m(unit))?;
+    Ok((key, members, unit_m))
 }
 
 pub(super) fn geodist(

@@ -116,8 +116,7 @@ impl<'a> Query<'a> {
     }
 
     fn parse_circle(&mut self, args: &mut Args<'_>) -> Result<(), Reply> {
-        let radius =
-            double::parse(args.take_ref()).ok_or(Reply::error("ERR need numeric radius"))?;
+        let radius = parse_length(args, "ERR need numeric radius")?;
         if radius < 0.0 {
             return Err(Reply::error("ERR radius cannot be negative"));
         }
@@ -129,9 +128,8 @@ impl<'a> Query<'a> {
     }
 
     fn parse_box(&mut self, args: &mut Args<'_>) -> Result<(), Reply> {
-        let width = double::parse(args.take_ref()).ok_or(Reply::error("ERR need numeric width"))?;
-        let height =
-            double::parse(args.take_ref()).ok_or(Reply::error("ERR need numeric height"))?;
+        let width = parse_length(args, "ERR need numeric width")?;
+        let height = parse_length(args, "ERR need numeric height")?;
         if width < 0.0 || height < 0.0 {
             return Err(Reply::error("ERR height or width cannot be negative"));
         }
@@ -179,9 +177,8 @@ impl<'a> Query<'a> {
         }
         let missing = |options: &str| {
             let command = command.to_ascii_uppercase();
-            Reply::Error(
-                format!("ERR exactly one of {options} can be specified for {command}").into(),
-            )
+            let text = format!("ERR exactly one of {options} can be specified for {command}");
+            Reply::Error(text.into())
         };
         let Some(Centre::Member(centre) | Centre::Position(centre)) = self.centre else {
             return Err(missing("FROMMEMBER or FROMLONLAT"));
@@ -192,6 +189,10 @@ impl<'a> Query<'a> {
         }
         Ok(Area { centre, shape })
     }
+}
+
+fn parse_length(args: &mut Args<'_>, error: &'static str) -> Result<f64, Reply> {
+    double::parse(args.take_ref()).ok_or(Reply::error(error))
 }
 
 /// Returns the position of a member. If the key does not exist, nothing matches, so the centre is arbitrary.

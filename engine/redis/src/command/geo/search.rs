@@ -54,9 +54,8 @@ pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> 
         state.reserve(matches.len().saturating_mul(DETAILS_BYTES))?;
     }
     let Some(destination) = query.destination else {
-        return Ok(Reply::Array(
-            matches.map(|found| found.reply(&query)).collect(),
-        ));
+        let replies = matches.map(|found| found.reply(&query));
+        return Ok(Reply::Array(replies.collect()));
     };
     let elements = matches.map(|found| match query.stores_distance {
         true => (found.member, found.distance_m / query.unit_m),
@@ -79,10 +78,8 @@ fn store_incrementally(
         return Ok(None);
     };
     let mut cells = cell_ranks(set, state, area)?;
-    let bytes = cells
-        .iter()
-        .map(|ranks| set.bytes_at(state, ranks))
-        .sum::<Result<u64, _>>()?;
+    let sizes = cells.iter().map(|ranks| set.bytes_at(state, ranks));
+    let bytes = sizes.sum::<Result<u64, _>>()?;
     let Some(sources) = state.large_sources(bytes, std::slice::from_ref(source))? else {
         return Ok(None);
     };
@@ -91,13 +88,11 @@ fn store_incrementally(
         let Some(ranks) = cells.iter_mut().find(|ranks| !ranks.is_empty()) else {
             return Ok(None);
         };
-        let inside =
-            set.page(chunks, ranks, End::Front)?
-                .into_iter()
-                .filter_map(|(member, score)| {
-                    let distance_m = area.distance_inside_m(grid::point(score))?;
-                    Some((member, unit_m.map_or(score, |unit_m| distance_m / unit_m)))
-                });
+        let page = set.page(chunks, ranks, End::Front)?;
+        let inside = page.into_iter().filter_map(|(member, score)| {
+            let distance_m = area.distance_inside_m(grid::point(score))?;
+            Some((member, unit_m.map_or(score, |unit_m| distance_m / unit_m)))
+        });
         Ok(Some(Page::Elements(Piece::SortedSet(inside.collect()))))
     };
     let computed = Computed {
@@ -107,9 +102,8 @@ fn store_incrementally(
         // A very large area can list the same cell twice.
         merge: Some(f64::max),
     };
-    state
-        .store_computed(destination, 0, sources, computed)
-        .map(Some)
+    let stored = state.store_computed(destination, 0, sources, computed)?;
+    Ok(Some(stored))
 }
 
 /// Returns the rank range of the members in each cell that covers `area`.
@@ -128,12 +122,9 @@ fn find(
     area: Area,
     limit: usize,
 ) -> Result<Vec<Match>, Abort> {
-    let cells = cell_ranks(set, chunks, area)?;
+    let cells = cell_ranks(set, chunks, area)?.into_iter();
     let mut matches = Vec::new();
-    for ranks in cells
-        .into_iter()
-        .flat_map(|ranks| batches(ranks, limit as u64))
-    {
+    for ranks in cells.flat_map(|ranks| batches(ranks, limit as u64)) {
         for (member, score) in set.range(chunks, ranks)? {
             if let Some(distance_m) = area.distance_inside_m(grid::point(score)) {
                 matches.push(Match {
@@ -166,11 +157,10 @@ impl Match {
         if !query.has_details() {
             return member;
         }
+        let distance = || distance_reply(self.distance_m / query.unit_m);
         let parts = [
             Some(member),
-            query
-                .with_distance
-                .then(|| distance_reply(self.distance_m / query.unit_m)),
+            query.with_distance.then(distance),
             query.with_hash.then_some(Reply::Int(self.score as i64)),
             query.with_position.then(|| position_reply(self.score)),
         ];

@@ -52,7 +52,7 @@ fn expire(
     Ok((HDEL, results))
 }
 
-pub(in crate::command) fn hexpire(
+pub(crate) fn hexpire(
     (key, mut args): (&Bytes, Args<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -65,7 +65,7 @@ pub(in crate::command) fn hexpire(
     Ok(Reply::Array(results))
 }
 
-pub(in crate::command) fn hpersist(
+pub(crate) fn hpersist(
     (key, fields): DeferredParse<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -88,14 +88,14 @@ fn deadline_reply(deadline: Option<u64>, reply: impl FnOnce(u64) -> Reply) -> Re
     }
 }
 
-pub(in crate::command) fn httl<const UNIT_MS: u64>(
+pub(crate) fn httl<const UNIT_MS: u64>(
     args: DeferredParse<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     deadlines(args, state.now_ms(), UNIT_MS, state)
 }
 
-pub(in crate::command) fn hexpiretime<const UNIT_MS: u64>(
+pub(crate) fn hexpiretime<const UNIT_MS: u64>(
     args: DeferredParse<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -108,10 +108,8 @@ fn deadlines(
     unit_ms: u64,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let (hash, fields) = (
-        state.open_fields(key, fields.as_deref().unwrap_or_default())?,
-        fields?,
-    );
+    let hash = state.open_fields(key, fields.as_deref().unwrap_or_default())?;
+    let fields = fields?;
     let mut results = Vec::with_capacity(fields.len());
     for field in fields {
         let in_units = |deadline_ms: u64| count((deadline_ms - since_ms).div_ceil(unit_ms));
@@ -120,7 +118,7 @@ fn deadlines(
     Ok(Reply::Array(results))
 }
 
-pub(in crate::command) fn hgetdel(
+pub(crate) fn hgetdel(
     (key, fields): DeferredParse<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -131,7 +129,7 @@ pub(in crate::command) fn hgetdel(
     Ok(values)
 }
 
-pub(in crate::command) fn hgetex(
+pub(crate) fn hgetex(
     (key, args): DeferredParse<'_, FieldArgs<'_>>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -146,9 +144,7 @@ pub(in crate::command) fn hgetex(
         let (event, _) = expire(&mut hash, &args, deadline_ms, state)?;
         state.save_as(hash, &[event])?;
     } else if args.expiry.is_some() {
-        hash.set_deadlines(state, args.fields(), 0, |old_deadline| {
-            old_deadline > Some(0)
-        })?;
+        hash.set_deadlines(state, args.fields(), 0, |old_ms| old_ms > Some(0))?;
         state.save_as(hash, &[HPERSIST])?;
     }
     Ok(values)
@@ -171,7 +167,7 @@ fn get_values(
     Ok(Reply::Array(values))
 }
 
-pub(in crate::command) fn hsetex(
+pub(crate) fn hsetex(
     (key, args): (&Bytes, FieldArgs<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {

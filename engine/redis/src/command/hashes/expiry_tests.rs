@@ -1,13 +1,10 @@
 //! Tests of commands that access expired fields before the sweep has removed them.
 
 use crate::collection::Limits;
-use crate::command::testing::{Store, format_reply, parse};
+use crate::command::testing::{Store, format_reply, parse, tiny_limits};
 use crate::command::{Command, Quota, Reply};
 
-const TINY_LIMITS: Limits = Limits {
-    packed_bytes: 0,
-    chunk_bytes: 16,
-};
+const TINY_LIMITS: Limits = tiny_limits(16);
 
 /// Runs each line 1 ms after `setup`, on packed and on chunked hashes, and checks its reply and events.
 fn assert_after_expiry(setup: &str, lines: &[(&str, &str, &str)]) {
@@ -160,11 +157,9 @@ fn reads_are_not_charged_for_expired_fields() {
     ] {
         let mut store = Store::at(1_000_000).with_limits(TINY_LIMITS);
         store.run(live);
+        let value = "v".repeat(500);
         for field in 0..300 {
-            store.run(&format!(
-                "HSETEX h PX 1 FIELDS 1 {field} {}",
-                "v".repeat(500)
-            ));
+            store.run(&format!("HSETEX h PX 1 FIELDS 1 {field} {value}"));
         }
         (store.now_ms, store.quota) = (store.now_ms + 1, Quota::Memory(20_000));
         for (line, reply) in [
@@ -181,10 +176,8 @@ fn reads_are_not_charged_for_expired_fields() {
         let Reply::Bulk(payload) = store.apply(&parse("DUMP h").unwrap()) else {
             panic!("DUMP failed");
         };
-        assert_eq!(
-            format_reply(&store.apply(&restore("restored", payload))),
-            "+OK"
-        );
+        let reply = store.apply(&restore("restored", payload));
+        assert_eq!(format_reply(&reply), "+OK");
         assert_eq!(store.run("HTTL restored FIELDS 1 live"), ttl);
     }
 }

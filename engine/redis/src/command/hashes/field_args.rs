@@ -79,11 +79,8 @@ impl<'a> FieldArgs<'a> {
 
     pub(super) fn parse_hexpire(args: &mut Args<'a>, now_ms: u64) -> Result<Self, Reply> {
         let (mut parsed, name) = (Self::new(args), args.command());
-        parsed.expiry = Some(parse_time(
-            args,
-            name.starts_with("hp"),
-            name.ends_with("at"),
-        )?);
+        let expiry = parse_time(args, name.starts_with("hp"), name.ends_with("at"))?;
+        parsed.expiry = Some(expiry);
         parsed.deadline(now_ms)?;
         while let Some(arg) = args.next_ref() {
             match &arg.to_ascii_lowercase()[..] {
@@ -120,10 +117,8 @@ impl<'a> FieldArgs<'a> {
         };
         while let Some(arg) = args.next_ref() {
             let option = &arg.to_ascii_lowercase()[..];
-            let (is_time, is_flag) = (
-                matches!(option, b"ex" | b"px" | b"exat" | b"pxat"),
-                is_keyword(arg, flag_name),
-            );
+            let is_time = matches!(option, b"ex" | b"px" | b"exat" | b"pxat");
+            let is_flag = is_keyword(arg, flag_name);
             match option {
                 b"fields" if !parsed.operands.is_empty() => return Err(DUPLICATE_FIELDS),
                 b"fields" if args.len() == 0 => return Err(Reply::wrong_arity(parsed.command)),
@@ -132,10 +127,9 @@ impl<'a> FieldArgs<'a> {
                     if parsed.field_condition != Condition::Always {
                         return Err(only_one_of("FXX", "FNX"));
                     }
-                    parsed.field_condition = if option == b"fnx" {
-                        Condition::Absent
-                    } else {
-                        Condition::Present
+                    parsed.field_condition = match option {
+                        b"fnx" => Condition::Absent,
+                        _ => Condition::Present,
                     };
                 }
                 _ if !is_time && !is_flag => return Err(unknown_argument(arg)),
@@ -145,30 +139,24 @@ impl<'a> FieldArgs<'a> {
                 _ if is_flag => parsed.expiry = Some(flag_expiry),
                 _ if args.len() == 0 => return Err(Reply::error("ERR missing expire time")),
                 _ => {
-                    parsed.expiry = Some(parse_time(
-                        args,
-                        option.starts_with(b"p"),
-                        option.ends_with(b"at"),
-                    )?)
+                    let expiry =
+                        parse_time(args, option.starts_with(b"p"), option.ends_with(b"at"))?;
+                    parsed.expiry = Some(expiry);
                 }
             }
         }
         if parsed.operands.is_empty() {
-            Err(MISSING_FIELDS)
-        } else {
-            Ok(parsed)
+            return Err(MISSING_FIELDS);
         }
+        Ok(parsed)
     }
 
-    fn parse_field_list(
-        &mut self,
-        args: &mut Args<'a>,
-        count_error: &'static str,
-    ) -> Result<(), Reply> {
-        let count =
-            parse_integer(args.take_ref()).filter(|count| (1..=i32::MAX.into()).contains(count));
-        let operands = args
-            .next_refs(count.ok_or(Reply::error(count_error))? as usize * self.args_per_field());
+    /// Parses `numfields field ...`, returning `error` for an invalid count.
+    fn parse_field_list(&mut self, args: &mut Args<'a>, error: &'static str) -> Result<(), Reply> {
+        let count = parse_integer(args.take_ref())
+            .filter(|count| (1..=i32::MAX.into()).contains(count))
+            .ok_or(Reply::error(error))?;
+        let operands = args.next_refs(count as usize * self.args_per_field());
         self.operands = operands.ok_or(Reply::error("ERR wrong number of arguments"))?;
         Ok(())
     }
@@ -195,29 +183,23 @@ fn only_one_of(options: &str, last: &str) -> Reply {
 }
 
 /// Defers parsing until the command runs, because which error is reported first depends on the current time.
-pub(in crate::command) fn parse_hexpire<'a>(
-    args: &mut Args<'a>,
-) -> Result<(&'a Bytes, Args<'a>), Reply> {
-    Ok((
-        args.take_ref(),
-        Args::shared(args.command(), args.rest_ref()),
-    ))
+pub(crate) fn parse_hexpire<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Args<'a>), Reply> {
+    let key = args.take_ref();
+    Ok((key, Args::shared(args.command(), args.rest_ref())))
 }
 
-pub(in crate::command) fn parse_hgetex<'a>(
+pub(crate) fn parse_hgetex<'a>(
     args: &mut Args<'a>,
 ) -> Result<DeferredParse<'a, FieldArgs<'a>>, Reply> {
     Ok((args.take_ref(), FieldArgs::parse_options(args)))
 }
 
-pub(in crate::command) fn parse_hsetex<'a>(
-    args: &mut Args<'a>,
-) -> Result<(&'a Bytes, FieldArgs<'a>), Reply> {
+pub(crate) fn parse_hsetex<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, FieldArgs<'a>), Reply> {
     Ok((args.take_ref(), FieldArgs::parse_options(args)?))
 }
 
 /// Parses `key FIELDS numfields field ...`.
-pub(in crate::command) fn parse_fields<'a>(
+pub(crate) fn parse_fields<'a>(
     args: &mut Args<'a>,
 ) -> Result<DeferredParse<'a, &'a [Bytes]>, Reply> {
     let (key, keyword, count) = (args.take_ref(), args.take_ref(), args.take_ref());

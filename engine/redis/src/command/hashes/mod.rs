@@ -142,10 +142,8 @@ pub(super) fn hexists(
     (key, field): (&Bytes, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let exists = state
-        .open_fields(key, from_ref(field))?
-        .contains(state, field)?;
-    Ok(Reply::Int(exists.into()))
+    let hash = state.open_fields(key, from_ref(field))?;
+    Ok(Reply::Int(hash.contains(state, field)?.into()))
 }
 
 pub(super) fn hstrlen(
@@ -183,9 +181,9 @@ fn reply_with_all(
     let hash = fields.hash();
     let encoded = long::encoded(state, shape, hash.len(), |put| {
         hash.visit_packed(|field, value| {
-            [field, value][parts.clone()]
-                .iter()
-                .for_each(|part| put(part))
+            for part in &[field, value][parts.clone()] {
+                put(part);
+            }
         })
     });
     if let Some(reply) = encoded? {
@@ -194,17 +192,11 @@ fn reply_with_all(
     let (len, skips_expired, mut pager) = (hash.len(), fields.skips_expired(), Pager::default());
     let read_page = move |chunks: &dyn Chunks| {
         let select_parts = |pair| {
-            <[Bytes; 2]>::from(pair)
-                .into_iter()
-                .take(parts.end)
-                .skip(parts.start)
+            let pair = <[Bytes; 2]>::from(pair);
+            pair.into_iter().take(parts.end).skip(parts.start)
         };
-        let page = fields.page(chunks, &mut pager)?;
-        Ok(page
-            .into_iter()
-            .flat_map(select_parts)
-            .map(Reply::Bulk)
-            .collect())
+        let pairs = fields.page(chunks, &mut pager)?.into_iter();
+        Ok(pairs.flat_map(select_parts).map(Reply::Bulk).collect())
     };
     // When expired fields are skipped, each live field costs a lookup, which a transaction should not do while writes wait.
     match skips_expired && long::may_page(state, len) {
@@ -216,10 +208,8 @@ fn reply_with_all(
 pub(super) fn parse_hrandfield<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, Option<SampleArgs>), Reply> {
-    Ok((
-        args.take_ref(),
-        SampleArgs::parse(args, Some("withvalues"))?,
-    ))
+    let key = args.take_ref();
+    Ok((key, SampleArgs::parse(args, Some("withvalues"))?))
 }
 
 pub(super) fn hrandfield(
@@ -232,13 +222,9 @@ pub(super) fn hrandfield(
         let picked = hash.random(state, &mut rng, 1, Sampling::Distinct)?.pop();
         return Ok(picked.map_or(Reply::Null, |(field, _)| Reply::Bulk(field)));
     };
-    let pairs = hash
-        .random(
-            state,
-            &mut rng,
-            sample.count_among(hash.hash().len(), hash.known_bytes())?,
-            sample.sampling,
-        )?
+    let count = sample.count_among(hash.hash().len(), hash.known_bytes())?;
+    let picked = hash.random(state, &mut rng, count, sample.sampling)?;
+    let pairs = picked
         .into_iter()
         .map(|(field, value)| (Reply::Bulk(field), Reply::Bulk(value)));
     Ok(if sample.with_values {

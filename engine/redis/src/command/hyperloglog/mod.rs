@@ -14,6 +14,7 @@ use bytes::Bytes;
 use super::state::{Stop, string};
 use super::{Reply, State, Value};
 use crate::collection::Collection;
+use estimate::index_and_rank;
 use sketch::Sketch;
 
 /// The number of hash bits that select an element's register.
@@ -32,9 +33,7 @@ pub(super) fn pfadd(
 ) -> Result<Reply, Stop> {
     let mut command = vec![b"PFADD", &key[..]];
     command.extend(elements.iter().map(|element| &element[..]));
-    let updates = elements
-        .iter()
-        .map(|element| estimate::index_and_rank(element));
+    let updates = elements.iter().map(|element| index_and_rank(element));
     let mut string = state.open_string(key)?;
     if sketch::is_dense(&string, state)? {
         sketch::raise_in_place(&mut string, state, updates)?;

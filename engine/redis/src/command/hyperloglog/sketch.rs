@@ -77,12 +77,8 @@ impl<'a> Sketch<'a> {
         if !self.is_dense() {
             return sparse::merge_into(&self.0, registers).ok_or(CORRUPT);
         }
-        for (registers, &group) in registers
-            .as_chunks_mut::<4>()
-            .0
-            .iter_mut()
-            .zip(self.groups())
-        {
+        let (quads, _) = registers.as_chunks_mut::<4>();
+        for (registers, &group) in quads.iter_mut().zip(self.groups()) {
             for (register, rank) in registers.iter_mut().zip(unpack(group)) {
                 *register = rank.max(*register);
             }
@@ -114,11 +110,11 @@ impl<'a> Sketch<'a> {
 
 /// Whether a string is a dense sketch.
 pub(super) fn is_dense(string: &ByteString, chunks: &dyn Chunks) -> Result<bool, Abort> {
-    Ok(string.size() == DENSE_BYTES
-        && string
-            .read(chunks, 0..ENCODING_OFFSET + 1)?
-            .strip_prefix(b"HYLL")
-            == Some(&[DENSE]))
+    if string.size() != DENSE_BYTES {
+        return Ok(false);
+    }
+    let prefix = string.read(chunks, 0..ENCODING_OFFSET + 1)?;
+    Ok(prefix.strip_prefix(b"HYLL") == Some(&[DENSE]))
 }
 
 /// Raises registers of a dense sketch, and writes only the bytes that change.

@@ -39,11 +39,10 @@ impl Run {
     fn read(bytes: &[u8], at: usize) -> Option<(Self, usize)> {
         let (rank, len, end) = match *bytes.get(at)? {
             byte @ ..0x40 => (0, byte.into(), at + 1),
-            byte @ 0x40..0x80 => (
-                0,
-                u16::from_be_bytes([byte & 0x3f, *bytes.get(at + 1)?]),
-                at + 2,
-            ),
+            byte @ 0x40..0x80 => {
+                let len = u16::from_be_bytes([byte & 0x3f, *bytes.get(at + 1)?]);
+                (0, len, at + 2)
+            }
             byte => ((byte >> 2 & 0x1f) + 1, (byte & 0x03).into(), at + 1),
         };
         let len = usize::from(len) + 1;
@@ -77,11 +76,8 @@ pub(super) fn raise(bytes: &mut Cow<'_, [u8]>, index: usize, rank: u8) -> Option
         return Some(RaiseOutcome::Unchanged);
     }
     let mut parts = Vec::new();
-    for (rank, len) in [
-        (run.rank, index_in_run),
-        (rank, 1),
-        (run.rank, run.len - index_in_run - 1),
-    ] {
+    let after = run.len - index_in_run - 1;
+    for (rank, len) in [(run.rank, index_in_run), (rank, 1), (run.rank, after)] {
         Run { rank, len }.write(&mut parts);
     }
     if bytes.len() - (end - at) + parts.len() > MAX_SPARSE_BYTES.max(bytes.len()) {

@@ -1,31 +1,27 @@
 //! Tests of the HyperLogLog commands. The expected replies and events are from Redis 7.0.
 
 use super::{REGISTERS, Reply, Sketch, estimate};
-use crate::command::parse::elements::assert_replies;
-use crate::command::testing::{Store, parse};
+use crate::command::testing::{Store, assert_replies_and_events, parse};
 use trilith_store::crc32;
 use trilith_store::random::Random;
 
 #[test]
 fn sketches_are_counted_and_merged() {
-    assert_replies(&[
-        ("PFADD a", ":1 | $ pfadd a"),
-        ("PFCOUNT a", ":0"),
-        ("PFADD a x y z", ":1 | $ pfadd a"),
-        ("PFADD a x", ":0"),
-        ("PFADD b z w", ":1 | $ pfadd b"),
-        ("PFCOUNT a b none", ":4"),
-        ("EXPIRE b 100", ":1 | g expire b"),
-        ("PFMERGE b a", "+OK | $ pfadd b"),
-        ("PFCOUNT b", ":4"),
-        ("TTL b", ":100"),
-        ("APPEND a x", ":27 | $ append a"),
-        ("PFCOUNT a", "-INVALIDOBJ Corrupted HLL object detected"),
-        ("SET s HYLL", "+OK | $ set s"),
-        (
-            "PFADD s x",
-            "-WRONGTYPE Key is not a valid HyperLogLog string value.",
-        ),
+    assert_replies_and_events(&[
+        "PFADD a => :1 | $ pfadd a",
+        "PFCOUNT a => :0",
+        "PFADD a x y z => :1 | $ pfadd a",
+        "PFADD a x => :0",
+        "PFADD b z w => :1 | $ pfadd b",
+        "PFCOUNT a b none => :4",
+        "EXPIRE b 100 => :1 | g expire b",
+        "PFMERGE b a => +OK | $ pfadd b",
+        "PFCOUNT b => :4",
+        "TTL b => :100",
+        "APPEND a x => :27 | $ append a",
+        "PFCOUNT a => -INVALIDOBJ Corrupted HLL object detected",
+        "SET s HYLL => +OK | $ set s",
+        "PFADD s x => -WRONGTYPE Key is not a valid HyperLogLog string value.",
     ]);
 }
 
@@ -58,10 +54,8 @@ fn a_corrupt_sketch_does_not_panic() {
         bytes.extend((0..rng.index(20)).map(|_| rng.next() as u8));
         let mut sketch = Sketch::open(&bytes).unwrap();
         let was_valid = sketch.merge_into(&mut [0; REGISTERS]).is_ok();
-        let is_raised = sketch
-            .raise(rng.index(REGISTERS), 1 + rng.below(51) as u8)
-            .is_ok();
-        assert!(is_raised || !was_valid);
+        let raised = sketch.raise(rng.index(REGISTERS), 1 + rng.below(51) as u8);
+        assert!(raised.is_ok() || !was_valid);
         assert_eq!(sketch.merge_into(&mut [0; REGISTERS]).is_ok(), was_valid);
     }
     for rank in [51, 63] {

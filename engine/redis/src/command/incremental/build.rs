@@ -22,9 +22,8 @@ use crate::collection::{
     Type,
 };
 use crate::command::metadata::spec::LargeValueMode;
-use crate::command::number::parse_integer;
 use crate::command::state::WrittenChunks;
-use crate::command::{Call, Command};
+use crate::command::{Call, Command, parse_integer};
 use crate::double;
 
 /// The number of the chunk that holds the [`BuildStamp`].

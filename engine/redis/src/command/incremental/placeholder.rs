@@ -29,35 +29,21 @@ pub(crate) struct Placeholder {
 impl Placeholder {
     pub fn encode(&self) -> Vec<u8> {
         let [low, high] = self.namespace.range.to_le_bytes();
-        let header = [
-            low,
-            high,
-            self.namespace.database,
-            self.kind.encode(self.record.is_large).number(),
-        ];
+        let kind = self.kind.encode(self.record.is_large).number();
+        let header = [low, high, self.namespace.database, kind];
+        let descriptor = [&header, &self.record.bytes[..]].concat();
         let mut out = Vec::new();
-        encode::command(
-            &mut out,
-            &[
-                COMMAND_NAME,
-                &self.key,
-                &[&header, &self.record.bytes[..]].concat(),
-            ],
-        );
+        encode::command(&mut out, &[COMMAND_NAME, &self.key, &descriptor]);
         out
     }
 
     /// Finds the placeholders in encoded commands, and returns them with their byte ranges.
     pub fn find_all(commands: &[u8]) -> impl Iterator<Item = (Range<usize>, Self)> {
         encode::commands_in(commands).filter_map(|(position, args)| {
-            let [
-                COMMAND_NAME,
-                key,
-                &[low, high, database, kind, ref bytes @ ..],
-            ] = args[..]
-            else {
+            let [COMMAND_NAME, key, descriptor] = args[..] else {
                 return None;
             };
+            let (&[low, high, database, kind], bytes) = descriptor.split_first_chunk()?;
             let (kind, is_large) = Type::decode(ValueType::new(kind)?).ok()?;
             let namespace = Namespace {
                 range: u16::from_le_bytes([low, high]),
@@ -67,15 +53,13 @@ impl Placeholder {
                 bytes: Bytes::copy_from_slice(bytes),
                 is_large,
             };
-            Some((
-                position,
-                Self {
-                    key: Bytes::copy_from_slice(key),
-                    namespace,
-                    kind,
-                    record,
-                },
-            ))
+            let placeholder = Self {
+                key: Bytes::copy_from_slice(key),
+                namespace,
+                kind,
+                record,
+            };
+            Some((position, placeholder))
         })
     }
 }

@@ -126,10 +126,8 @@ impl Cursors {
 
     /// Returns the range and the position at which `cursor` resumes.
     pub fn resolve(&mut self, cursor: u64) -> (u8, Position) {
-        let (kind, id) = (
-            (cursor % (1 << ISSUER_SHIFT)) >> KIND_SHIFT,
-            cursor % (1 << KIND_SHIFT),
-        );
+        let kind = (cursor % (1 << ISSUER_SHIFT)) >> KIND_SHIFT;
+        let id = cursor % (1 << KIND_SHIFT);
         let position = match kind {
             _ if cursor == 0 => Position::START,
             FROM_HASH => Position::FromHash(id % SCAN_HASHES),

@@ -12,14 +12,11 @@ use crate::archive::rdb::{
 use crate::collection::{
     Context, Dump, Limits, LiveFields, PagedChunks, Pager, StoredValue, dump_fields,
 };
-use crate::command::number::parse_integer;
-use crate::command::parse::args::Args;
+use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::argv::{integer_arg, static_arg};
-use crate::command::state::Stop;
-use crate::command::{Command, Deadline, Expiry, Reply, State, Type, Value};
+use crate::command::{Command, Deadline, Expiry, Reply, State, Stop, Type, Value, parse_integer};
 use payload::PayloadSize;
 pub(crate) use restore::restore;
-use trilith_store::Result;
 use trilith_store::record::MAX_VALUE_BYTES;
 
 const TOO_LARGE: Reply = Reply::error(
@@ -158,18 +155,14 @@ pub fn restore_target_key(args: &[Bytes]) -> Option<Bytes> {
     let [_, key, ttl, value, options @ ..] = &mut args[..] else {
         return None;
     };
-    if options
-        .iter()
-        .any(|arg| arg.eq_ignore_ascii_case(b"replace"))
-    {
+    if options.iter().any(|arg| is_keyword(arg, "replace")) {
         return None;
     }
     let key = key.clone();
     *ttl = Bytes::from_static(b"0");
     *value = dump_string(b"").into();
-    parse_restore(&mut Args::new("restore", &mut args[1..]))
-        .is_ok()
-        .then_some(key)
+    let parsed = parse_restore(&mut Args::new("restore", &mut args[1..]));
+    parsed.is_ok().then_some(key)
 }
 
 pub(crate) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
@@ -206,9 +199,8 @@ pub(crate) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let (mut out, mut strings) = (vec![dump.value_type()], StringEncoder::new(true));
     dump.put_header(&mut out);
     while dump.put_page(&chunks, &mut strings, &mut out)? {}
-    Ok(Reply::Bulk(
-        with_footer(out, dump_version(dump.value_type())).into(),
-    ))
+    let version = dump_version(dump.value_type());
+    Ok(Reply::Bulk(with_footer(out, version).into()))
 }
 
 fn dump_live_fields(hash: &LiveFields, state: &State<'_>) -> Result<Reply, Stop> {

@@ -4,8 +4,9 @@ use bytes::Bytes;
 
 use crate::command::parse::args::Args;
 use crate::command::state::{Meta, Stop};
-use crate::command::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State};
-use trilith_store::Result;
+use crate::command::{
+    Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State, parse_integer,
+};
 use trilith_store::abort::Abort;
 
 /// Headroom of about 35,000 years for the entry's timestamp, which is added to a relative time. The parser checks that the
@@ -18,18 +19,16 @@ pub(crate) enum TimeUnit {
     Millis,
 }
 
-/// Converts `number` to milliseconds, or returns `None` if the deadline would overflow.
-fn to_ms(number: i64, unit: TimeUnit, relative: bool) -> Option<i64> {
+/// Converts `number` to a deadline, or returns `None` if it would overflow.
+fn to_deadline(number: i64, unit: TimeUnit, relative: bool) -> Option<Deadline> {
     let ms = match unit {
         TimeUnit::Seconds => number.checked_mul(1000)?,
         TimeUnit::Millis => number,
     };
-    let max = if relative {
-        i64::MAX - MAX_NOW_MS
-    } else {
-        i64::MAX
-    };
-    (ms <= max).then_some(ms)
+    match relative {
+        true => (ms <= i64::MAX - MAX_NOW_MS).then_some(Deadline::In(ms)),
+        false => Some(Deadline::At(ms)),
+    }
 }
 
 /// Converts `number` to a deadline. It must be positive, as SET and its variants require.
@@ -39,12 +38,8 @@ pub(crate) fn positive_deadline(
     relative: bool,
     command: &str,
 ) -> Result<Deadline, Reply> {
-    match to_ms(number, unit, relative) {
-        Some(ms) if number > 0 => Ok(if relative {
-            Deadline::In(ms)
-        } else {
-            Deadline::At(ms)
-        }),
+    match to_deadline(number, unit, relative) {
+        Some(deadline) if number > 0 => Ok(deadline),
         _ => Err(Reply::invalid_expire(command)),
     }
 }
@@ -73,17 +68,15 @@ impl ExpiryOption {
         let is_compatible = match self {
             Self::None => true,
             Self::Flag(_) => false,
-            Self::Deadline(previous_unit, was_relative, _) => {
-                (*previous_unit, *was_relative) == (unit, relative)
+            Self::Deadline(old_unit, was_relative, _) => {
+                *old_unit == unit && *was_relative == relative
             }
         };
-        match args.next().filter(|_| is_compatible) {
-            Some(number) => {
-                *self = Self::Deadline(unit, relative, number);
-                true
-            }
-            None => false,
-        }
+        let Some(number) = args.next().filter(|_| is_compatible) else {
+            return false;
+        };
+        *self = Self::Deadline(unit, relative, number);
+        true
     }
 
     /// Records KEEPTTL or PERSIST. Returns false if it conflicts with an earlier option.
@@ -100,7 +93,7 @@ impl ExpiryOption {
             Self::None => Ok(default),
             Self::Flag(expiry) => Ok(expiry),
             Self::Deadline(unit, relative, number) => {
-                let number = crate::command::parse_integer(&number).ok_or(Reply::NOT_AN_INTEGER)?;
+                let number = parse_integer(&number).ok_or(Reply::NOT_AN_INTEGER)?;
                 positive_deadline(number, unit, relative, command).map(Expiry::Set)
             }
         }
@@ -111,13 +104,9 @@ fn parse_expire_in(args: &mut Args<'_>, unit: TimeUnit, relative: bool) -> Resul
     let key = args.take();
     let number = args.take();
     let condition = parse_condition(args)?;
-    let number = crate::command::parse_integer(&number).ok_or(Reply::NOT_AN_INTEGER)?;
-    let ms = to_ms(number, unit, relative).ok_or_else(|| Reply::invalid_expire(args.command()))?;
-    let deadline = if relative {
-        Deadline::In(ms)
-    } else {
-        Deadline::At(ms)
-    };
+    let number = parse_integer(&number).ok_or(Reply::NOT_AN_INTEGER)?;
+    let deadline =
+        to_deadline(number, unit, relative).ok_or_else(|| Reply::invalid_expire(args.command()))?;
     Ok(Command::Expire(Expire {
         key,
         deadline,
@@ -172,11 +161,8 @@ pub(crate) fn expire(expire: &Expire, state: &mut State<'_>) -> Result<Reply, St
     let Some(old) = state.meta(&expire.key)? else {
         return Ok(Reply::Int(0));
     };
-    let new_ms = expire.deadline.resolve(state.now_ms());
-    if !expire
-        .condition
-        .allows(old.deadline_ms, new_ms.unwrap_or(0))
-    {
+    let new_ms = expire.deadline.resolve(state.now_ms()).unwrap_or(0);
+    if !expire.condition.allows(old.deadline_ms, new_ms) {
         return Ok(Reply::Int(0));
     }
     set_deadline(&expire.key, Expiry::Set(expire.deadline), state)?;
@@ -338,42 +324,18 @@ mod tests {
     fn invalid_times_are_rejected_with_redis_errors() {
         let mut store = Store::at(1_000_000);
         store.run("SET k v");
-        assert_eq!(
-            store.run("SET k v EX 0"),
-            "-ERR invalid expire time in 'set' command"
-        );
-        assert_eq!(
-            store.run("SET k v PX -1"),
-            "-ERR invalid expire time in 'set' command"
-        );
-        assert_eq!(
-            store.run("SET k v EX 9223372036854776"),
-            "-ERR invalid expire time in 'set' command"
-        );
-        assert_eq!(
-            store.run("SET k v PX 9223372036854775807"),
-            "-ERR invalid expire time in 'set' command"
-        );
-        assert_eq!(
-            store.run("SETEX k 0 v"),
-            "-ERR invalid expire time in 'setex' command"
-        );
-        assert_eq!(
-            store.run("EXPIRE k 9223372036854775807"),
-            "-ERR invalid expire time in 'expire' command"
-        );
-        assert_eq!(store.run("EXPIRE k 1 FOO"), "-ERR Unsupported option FOO");
-        assert_eq!(
-            store.run("EXPIRE k 1 NX GT"),
-            "-ERR NX and XX, GT or LT options at the same time are not compatible"
-        );
-        assert_eq!(
-            store.run("EXPIRE k 1 GT LT"),
-            "-ERR GT and LT options at the same time are not compatible"
-        );
-        assert_eq!(
-            store.run("EXPIRE k x"),
-            "-ERR value is not an integer or out of range"
-        );
+        store.assert_replies(&[
+            "SET k v EX 0 => -ERR invalid expire time in 'set' command",
+            "SET k v PX -1 => -ERR invalid expire time in 'set' command",
+            "SET k v EX 9223372036854776 => -ERR invalid expire time in 'set' command",
+            "SET k v PX 9223372036854775807 => -ERR invalid expire time in 'set' command",
+            "SETEX k 0 v => -ERR invalid expire time in 'setex' command",
+            "EXPIRE k 9223372036854775807 => -ERR invalid expire time in 'expire' command",
+            "EXPIRE k 1 FOO => -ERR Unsupported option FOO",
+            "EXPIRE k 1 NX GT => \
+             -ERR NX and XX, GT or LT options at the same time are not compatible",
+            "EXPIRE k 1 GT LT => -ERR GT and LT options at the same time are not compatible",
+            "EXPIRE k x => -ERR value is not an integer or out of range",
+        ]);
     }
 }

@@ -79,8 +79,8 @@ impl<'a, S: Storage, R: Runtime> KeySnapshot<'a, S, R> {
             if Type::has_field_deadlines(meta.value_type)
                 && let Some((bytes, meta)) = records.get(record_key)?
             {
-                let last =
-                    Value::from_stored(bytes, meta)?.last_field_deadline(namespace, records)?;
+                let value = Value::from_stored(bytes, meta)?;
+                let last = value.last_field_deadline(namespace, records)?;
                 return Ok(last.is_none_or(|(last_ms, _)| last_ms > now_ms));
             }
             Ok(true)
@@ -104,9 +104,9 @@ impl<S: Storage, R: Runtime> KeyScan<'_, S, R> {
         }
         if kind.is_some() && self.may_have_expired_fields()? {
             let (snapshot, record_key) = (self.snapshot, self.records.current().0);
-            let has_fields =
-                Box::pin(snapshot.contains((self.namespace, self.now_ms), record_key)).await?;
-            kind = kind.filter(|_| has_fields);
+            if !Box::pin(snapshot.contains((self.namespace, self.now_ms), record_key)).await? {
+                kind = None;
+            }
         }
         Ok(Some((&self.records.current().0[PREFIX_BYTES..], kind)))
     }
@@ -125,9 +125,7 @@ impl<S: Storage, R: Runtime> KeyScan<'_, S, R> {
         let stored = self.records.value_type();
         let is_large = Type::decode(stored)?.1;
         let has_expired = |record| first_field_deadline(record, is_large) <= self.now_ms;
-        Ok(
-            Type::has_field_deadlines(stored)
-                && self.records.inline_value().is_none_or(has_expired),
-        )
+        let has_deadlines = Type::has_field_deadlines(stored);
+        Ok(has_deadlines && self.records.inline_value().is_none_or(has_expired))
     }
 }

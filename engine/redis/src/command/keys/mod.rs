@@ -12,10 +12,8 @@ pub(crate) mod sort;
 
 use bytes::Bytes;
 
-use super::parse::args::Args;
-use super::state::Stop;
-use super::{Command, Reply, ScanArgs, State, table};
-use trilith_store::Result;
+use super::parse::args::{Args, is_keyword};
+use super::{Command, Reply, ScanArgs, State, Stop, table};
 
 const DEFAULT_SCAN_COUNT: u64 = 10;
 
@@ -43,7 +41,7 @@ pub(super) fn parse_flush(args: &mut Args<'_>) -> Result<Command, Reply> {
     match args.next() {
         None => {}
         // In both modes the keys are removed immediately, and their space is reclaimed in the background.
-        Some(arg) if arg.eq_ignore_ascii_case(b"async") || arg.eq_ignore_ascii_case(b"sync") => {}
+        Some(arg) if is_keyword(&arg, "async") || is_keyword(&arg, "sync") => {}
         Some(_) => return Err(Reply::SYNTAX),
     }
     args.end()?;
@@ -69,11 +67,8 @@ pub(super) fn parse_scan(args: &mut Args<'_>) -> Result<Command, Reply> {
         match arg.to_ascii_lowercase().as_slice() {
             b"match" => scan.pattern = Some(args.next().ok_or(Reply::SYNTAX)?),
             b"count" => {
-                let count = u64::try_from(args.option_integer()?).unwrap_or(0);
-                if count == 0 {
-                    return Err(Reply::SYNTAX);
-                }
-                scan.count = count;
+                let count = u64::try_from(args.option_integer()?).ok();
+                scan.count = count.filter(|&count| count > 0).ok_or(Reply::SYNTAX)?;
             }
             b"novalues" => return Err(super::parse::elements::NOVALUES_ONLY_IN_HSCAN),
             b"type" => {
@@ -93,10 +88,7 @@ const FIELDS: &str = "fields";
 
 /// Returns the index of the nested command's name in the arguments of EXPLAIN, or `None` for any other command.
 pub fn explained_command_index(args: &[Bytes]) -> Option<usize> {
-    let is_keyword_at = |at: usize, name: &str| {
-        let arg: Option<&Bytes> = args.get(at);
-        arg.is_some_and(|arg| arg.eq_ignore_ascii_case(name.as_bytes()))
-    };
+    let is_keyword_at = |at: usize, name| args.get(at).is_some_and(|arg| is_keyword(arg, name));
     is_keyword_at(0, "explain").then(|| 1 + usize::from(is_keyword_at(1, FIELDS)))
 }
 
@@ -105,14 +97,10 @@ pub(super) fn parse_explain(args: &mut Args<'_>) -> Result<Command, Reply> {
         "ERR EXPLAIN requires a command that reads or writes keys, such as EXPLAIN GET key",
     );
     let argv = &mut args.rest();
-    let is_fields = |arg: &Bytes| arg.eq_ignore_ascii_case(FIELDS.as_bytes());
-    let as_fields = argv.first().is_some_and(is_fields);
+    let as_fields = argv.first().is_some_and(|arg| is_keyword(arg, FIELDS));
     let argv = &mut argv[usize::from(as_fields)..];
     // Checked before parsing, as nested EXPLAINs could exhaust the stack.
-    if argv
-        .first()
-        .is_none_or(|name| name.eq_ignore_ascii_case(b"explain"))
-    {
+    if argv.first().is_none_or(|name| is_keyword(name, "explain")) {
         return Err(NOT_EXPLAINABLE);
     }
     match table::parse(argv)? {
@@ -193,15 +181,14 @@ mod tests {
 
     #[test]
     fn scan_takes_its_options_in_any_order() {
-        let scan =
-            |cursor, pattern: Option<&'static str>, count, type_name: Option<&'static str>| {
-                Ok(Command::Scan(ScanArgs {
-                    cursor,
-                    pattern: pattern.map(|text| Bytes::from_static(text.as_bytes())),
-                    count,
-                    type_name: type_name.map(|text| Bytes::from_static(text.as_bytes())),
-                }))
-            };
+        let scan = |cursor, pattern: Option<&str>, count, type_name: Option<&str>| {
+            Ok(Command::Scan(ScanArgs {
+                cursor,
+                pattern: pattern.map(|text| text.to_owned().into()),
+                count,
+                type_name: type_name.map(|text| text.to_owned().into()),
+            }))
+        };
         assert_eq!(parse("SCAN 0"), scan(0, None, 10, None));
         assert_eq!(parse("SCAN 0 MATCH *"), scan(0, None, 10, None));
         assert_eq!(
@@ -213,15 +200,14 @@ mod tests {
     #[test]
     fn scan_rejects_invalid_arguments_with_redis_errors() {
         let mut store = Store::at(1_000_000);
-        assert_eq!(store.run("SCAN x"), "-ERR invalid cursor");
-        assert_eq!(store.run("SCAN -1"), "-ERR invalid cursor");
-        assert_eq!(store.run("SCAN 0 COUNT 0"), "-ERR syntax error");
-        assert_eq!(
-            store.run("SCAN 0 COUNT x"),
-            "-ERR value is not an integer or out of range"
-        );
-        assert_eq!(store.run("SCAN 0 COUNT"), "-ERR syntax error");
-        assert_eq!(store.run("SCAN 0 FOO"), "-ERR syntax error");
+        store.assert_replies(&[
+            "SCAN x => -ERR invalid cursor",
+            "SCAN -1 => -ERR invalid cursor",
+            "SCAN 0 COUNT 0 => -ERR syntax error",
+            "SCAN 0 COUNT x => -ERR value is not an integer or out of range",
+            "SCAN 0 COUNT => -ERR syntax error",
+            "SCAN 0 FOO => -ERR syntax error",
+        ]);
     }
 
     #[test]
@@ -240,21 +226,9 @@ mod tests {
             "EXPLAIN FIELDS EXPLAIN GET k",
             "EXPLAIN FIELDS",
         ] {
-            assert!(
-                store
-                    .run(command)
-                    .starts_with("-ERR EXPLAIN requires a command"),
-                "{command}"
-            );
+            store.assert_reply_starts_with(command, "-ERR EXPLAIN requires a command");
         }
-        assert_eq!(
-            store.run("EXPLAIN GET"),
-            "-ERR wrong number of arguments for 'get' command"
-        );
-        assert!(
-            store
-                .run("EXPLAIN NOPE")
-                .starts_with("-ERR unknown command 'NOPE'")
-        );
+        store.assert_replies(&["EXPLAIN GET => -ERR wrong number of arguments for 'get' command"]);
+        store.assert_reply_starts_with("EXPLAIN NOPE", "-ERR unknown command 'NOPE'");
     }
 }

@@ -2,11 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::command::number::parse_integer;
 use crate::command::parse::args::Args;
-use crate::command::state::Stop;
-use crate::command::{Command, DATABASES, Reply, State};
-use trilith_store::Result;
+use crate::command::{Command, DATABASES, Reply, State, Stop, parse_integer};
 
 pub(crate) const SAME_OBJECT: Reply =
     Reply::error("ERR source and destination objects are the same");
@@ -75,10 +72,9 @@ pub(crate) fn rename(
     if can_rename {
         state.rename(from, value, to)?;
     }
-    Ok(if if_absent {
-        Reply::Int(can_rename.into())
-    } else {
-        Reply::OK
+    Ok(match if_absent {
+        true => Reply::Int(can_rename.into()),
+        false => Reply::OK,
     })
 }
 
@@ -148,19 +144,18 @@ mod tests {
     fn renamenx_and_copy_without_replace_keep_the_destination() {
         let mut store = Store::at(1_000_000);
         store.run("MSET a 1 b 2");
-        assert_eq!(store.run("RENAMENX a b"), ":0");
-        assert_eq!(store.run("COPY a b"), ":0");
-        assert_eq!(store.run("GET b"), "$2");
-        assert_eq!(store.run("COPY a b REPLACE DB 0"), ":1");
-        assert_eq!(store.run("GET b"), "$1");
-        assert_eq!(store.run("RENAMENX a c"), ":1");
-        assert_eq!(store.run("RENAME a b"), "-ERR no such key");
-        assert_eq!(store.run("RENAME b b"), "+OK");
-        assert_eq!(store.run("RENAMENX b b"), ":0");
-        assert_eq!(
-            store.run("COPY b b"),
-            "-ERR source and destination objects are the same"
-        );
-        assert_eq!(store.run("COPY b c DB 16"), "-ERR DB index is out of range");
+        store.assert_replies(&[
+            "RENAMENX a b => :0",
+            "COPY a b => :0",
+            "GET b => $2",
+            "COPY a b REPLACE DB 0 => :1",
+            "GET b => $1",
+            "RENAMENX a c => :1",
+            "RENAME a b => -ERR no such key",
+            "RENAME b b => +OK",
+            "RENAMENX b b => :0",
+            "COPY b b => -ERR source and destination objects are the same",
+            "COPY b c DB 16 => -ERR DB index is out of range",
+        ]);
     }
 }

@@ -3,11 +3,8 @@
 use bytes::Bytes;
 
 use crate::collection::{Collection, Hash, List, Set, SortedSet, Stream, Type};
-use crate::command::number::parse_integer;
 use crate::command::parse::args::Args;
-use crate::command::state::Stop;
-use crate::command::{Command, Reply, State, Value, subcommand};
-use trilith_store::Result;
+use crate::command::{Command, Reply, State, Stop, Value, parse_integer, subcommand};
 
 /// An OBJECT subcommand.
 #[derive(Clone, Copy)]
@@ -103,14 +100,14 @@ fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'stati
         Type::String => "raw",
         Type::List => {
             let list = state.open::<List>(key)?;
-            let is_compact = may_be_compact(&*list, MAX_LISTPACK_LIST_BYTES as u64)
-                && list
-                    .range(state, 0..list.len())?
-                    .iter()
-                    .map(Bytes::len)
-                    .sum::<usize>()
-                    <= MAX_LISTPACK_LIST_BYTES;
-            if is_compact { "listpack" } else { "quicklist" }
+            if !may_be_compact(&*list, MAX_LISTPACK_LIST_BYTES as u64) {
+                return Ok("quicklist");
+            }
+            let elements = list.range(state, 0..list.len())?;
+            match elements.iter().map(Bytes::len).sum::<usize>() {
+                ..=MAX_LISTPACK_LIST_BYTES => "listpack",
+                _ => "quicklist",
+            }
         }
         Type::Stream => "stream",
         Type::Set => {
@@ -130,11 +127,10 @@ fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'stati
         Type::Hash => {
             let fields = state.open_live_part(key)?;
             let hash = fields.hash();
+            let is_short_pair =
+                |(field, value): &(Bytes, Bytes)| is_short(field) && is_short(value);
             let is_compact = may_be_compact(hash, MAX_LISTPACK_FIELDS)
-                && fields
-                    .all(state)?
-                    .iter()
-                    .all(|(field, value)| is_short(field) && is_short(value));
+                && fields.all(state)?.iter().all(is_short_pair);
             match hash.first_deadline_ms() {
                 _ if !is_compact => "hashtable",
                 Some(_) => "listpackex",
@@ -143,11 +139,11 @@ fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'stati
         }
         Type::SortedSet => {
             let set = state.open::<SortedSet>(key)?;
-            let is_compact = may_be_compact(&*set, MAX_LISTPACK_MEMBERS)
-                && set
-                    .range(state, 0..set.len())?
-                    .iter()
-                    .all(|(member, _)| is_short(member));
+            if !may_be_compact(&*set, MAX_LISTPACK_MEMBERS) {
+                return Ok("skiplist");
+            }
+            let members = set.range(state, 0..set.len())?;
+            let is_compact = members.iter().all(|(member, _)| is_short(member));
             if is_compact { "listpack" } else { "skiplist" }
         }
     })
@@ -168,10 +164,8 @@ mod tests {
         let mut store = Store::at(1_000_000);
         store.run("SET k v");
         let idle = store.run("OBJECT IDLETIME k");
-        assert!(
-            idle.contains("maxmemory policy") && idle.contains("idle time not tracked"),
-            "{idle}"
-        );
+        assert!(idle.contains("maxmemory policy"), "{idle}");
+        assert!(idle.contains("idle time not tracked"), "{idle}");
         let frequency = store.run("OBJECT FREQ k");
         assert!(frequency.starts_with("-ERR An LFU maxmemory policy is not selected"));
         for subcommand in ["IDLETIME", "FREQ"] {
@@ -195,10 +189,8 @@ mod tests {
             store.run(&add.replace('#', "1"));
             assert_eq!(store.run("OBJECT ENCODING k"), general);
             let bytes: i32 = store.run("OBJECT BYTES k")[1..].parse().unwrap();
-            assert!(
-                (10 * max_len..50 * max_len).contains(&bytes),
-                "{add}: {bytes}"
-            );
+            let plausible = 10 * max_len..50 * max_len;
+            assert!(plausible.contains(&bytes), "{add}: {bytes}");
             store.run("DEL k");
             store.run(&add.replace('#', &"x".repeat(65)));
             assert_eq!(store.run("OBJECT ENCODING k"), general);
@@ -218,22 +210,15 @@ mod tests {
     fn encodings_have_redis_names() {
         let mut store = Store::at(1_000_000);
         store.run(&format!("MSET n 12 w word s {}", "x".repeat(45)));
-        for (key, encoding) in [("n", "int"), ("w", "embstr"), ("s", "raw")] {
-            assert_eq!(
-                store.run(&format!("OBJECT encoding {key}")),
-                format!("${encoding}")
-            );
+        for (key, encoding) in [("n", "$int"), ("w", "$embstr"), ("s", "$raw")] {
+            assert_eq!(store.run(&format!("OBJECT encoding {key}")), encoding);
         }
-        assert_eq!(store.run("OBJECT REFCOUNT n"), ":1");
-        assert_eq!(store.run("OBJECT REFCOUNT w"), ":1");
-        assert_eq!(store.run("OBJECT ENCODING none"), "$-1");
-        assert_eq!(
-            store.run("OBJECT ENCODING"),
-            "-ERR wrong number of arguments for 'object|encoding' command"
-        );
-        assert_eq!(
-            store.run("OBJECT COLOUR w"),
-            "-ERR unknown subcommand 'COLOUR'. Try OBJECT HELP."
-        );
+        store.assert_replies(&[
+            "OBJECT REFCOUNT n => :1",
+            "OBJECT REFCOUNT w => :1",
+            "OBJECT ENCODING none => $-1",
+            "OBJECT ENCODING => -ERR wrong number of arguments for 'object|encoding' command",
+            "OBJECT COLOUR w => -ERR unknown subcommand 'COLOUR'. Try OBJECT HELP.",
+        ]);
     }
 }

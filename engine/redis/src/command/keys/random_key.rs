@@ -79,12 +79,9 @@ pub async fn random_key_by_seeking<S: Storage, R: Runtime>(
         let bounds = with_prefix(&first[..common_len]);
         for _ in 0..MAX_DRAWS {
             let byte = low + rng.index(usize::from(high.saturating_sub(low)) + 1) as u8;
+            let start = [&database_prefix, &first[..common_len], &[byte]].concat();
             let from = Range {
-                start: Some(
-                    [&database_prefix, &first[..common_len], &[byte]]
-                        .concat()
-                        .into(),
-                ),
+                start: Some(start.into()),
                 ..bounds.clone()
             };
             let found = open(from)?.next_live().await?;

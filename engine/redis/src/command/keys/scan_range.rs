@@ -104,10 +104,9 @@ pub async fn keys_in_order<S: Storage, R: Runtime>(
 ) -> Result<Reply> {
     let limit = range.limit.unwrap_or(u64::MAX);
     let mut scans = Vec::new();
-    let mut heap = if range.is_reversed {
-        MergeHeap::Descending(BinaryHeap::new())
-    } else {
-        MergeHeap::Ascending(BinaryHeap::new())
+    let mut heap = match range.is_reversed {
+        true => MergeHeap::Descending(BinaryHeap::new()),
+        false => MergeHeap::Ascending(BinaryHeap::new()),
     };
     let is_empty = !range.end.is_empty() && range.start >= range.end;
     for (namespace, now_ms) in namespaces.into_iter().filter(|_| !is_empty) {

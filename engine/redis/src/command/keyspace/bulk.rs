@@ -94,22 +94,18 @@ impl BulkEncoder {
         emit: Emit<'_>,
     ) -> Result<(), Abort> {
         if value.len() > Limits::default().max_unchunked_bytes() {
-            let mut string =
-                ByteString::from_bytes(Context::default(), Bytes::copy_from_slice(value));
+            let bytes = Bytes::copy_from_slice(value);
+            let mut string = ByteString::from_bytes(Context::default(), bytes);
             string.split_into_extents();
             self.collection = Some(Box::new(string));
             return self.end_value((database, key), deadline_ms, emit);
         }
-        emit_key(
-            self.mode.namespace_of(database, key),
-            key,
-            value,
-            Meta {
-                value_type: Type::String.encode(false),
-                deadline_ms,
-            },
-            emit,
-        );
+        let meta = Meta {
+            value_type: Type::String.encode(false),
+            deadline_ms,
+        };
+        let namespace = self.mode.namespace_of(database, key);
+        emit_key(namespace, key, value, meta, emit);
         Ok(())
     }
 
@@ -180,14 +176,10 @@ impl BulkEncoder {
             let value = Value::from_record(kind, record, deadline_ms);
             emit_key(namespace, key, &value.bytes, value.meta(), emit);
             if let first_ms @ 1.. = value.field_deadline_ms() {
-                self.ranges[usize::from(namespace.range)]
-                    .census
-                    .field_deadlines |= 1 << namespace.database;
-                emit(
-                    &field_deadline_key(namespace, key, first_ms),
-                    &[],
-                    Meta::default(),
-                );
+                let census = &mut self.ranges[usize::from(namespace.range)].census;
+                census.field_deadlines |= 1 << namespace.database;
+                let index_key = field_deadline_key(namespace, key, first_ms);
+                emit(&index_key, &[], Meta::default());
             }
         }
         Ok(())
@@ -224,10 +216,8 @@ impl BulkEncoder {
     fn range_of(&mut self, internal_key: &[u8]) -> Option<(Namespace, &mut RangeTotals)> {
         let (database, _) = split_key(internal_key)?;
         let range = u16::from_be_bytes(*internal_key.first_chunk()?);
-        Some((
-            Namespace { range, database },
-            self.ranges.get_mut(usize::from(range))?,
-        ))
+        let totals = self.ranges.get_mut(usize::from(range))?;
+        Some((Namespace { range, database }, totals))
     }
 
     /// Returns, for each range that has keys, the payload that records the key counts once the keys are stored.
@@ -242,17 +232,10 @@ impl BulkEncoder {
                 true => WriteOp::Delete,
                 false => put(totals.census.encode()),
             };
-            let garbage_markers = totals
-                .garbage
-                .into_iter()
-                .map(|key| (key, put(Bytes::from_static(&[0; 8]))));
-            (
-                range.into(),
-                effects::load_payload(
-                    garbage_markers.chain([(census_key(range).to_vec(), census)]),
-                    totals.counts,
-                ),
-            )
+            let marker = |key| (key, put(Bytes::from_static(&[0; 8])));
+            let markers = totals.garbage.into_iter().map(marker);
+            let writes = markers.chain([(census_key(range).to_vec(), census)]);
+            (range.into(), effects::load_payload(writes, totals.counts))
         })
     }
 }
@@ -273,10 +256,7 @@ fn emit_chunks(namespace: Namespace, collection: u64, chunks: &ChunkWrites, emit
 fn emit_key(namespace: Namespace, key: &[u8], value: &[u8], meta: Meta, emit: Emit<'_>) {
     emit(&internal_key(namespace, key), value, meta);
     if meta.deadline_ms != 0 {
-        emit(
-            &deadline_key(namespace, key, meta.deadline_ms),
-            &[],
-            Meta::default(),
-        );
+        let index_key = deadline_key(namespace, key, meta.deadline_ms);
+        emit(&index_key, &[], Meta::default());
     }
 }

@@ -70,10 +70,8 @@ impl Census {
         let mut out = Vec::with_capacity(16);
         put_varint(&mut out, self.last_id);
         put_varint(&mut out, self.garbage);
-        for (database, counts) in (0..)
-            .zip(self.counts)
-            .filter(|(_, counts)| counts.keys != 0)
-        {
+        let databases = (0..).zip(self.counts);
+        for (database, counts) in databases.filter(|(_, counts)| counts.keys != 0) {
             out.push(database);
             put_varint(&mut out, counts.keys as u64);
             put_varint(&mut out, counts.with_deadline as u64);

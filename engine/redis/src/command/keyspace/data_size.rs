@@ -10,6 +10,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use trilith_store::abort::Abort;
 use trilith_store::db::Meta;
@@ -35,25 +36,19 @@ pub fn key_size(internal_key: &[u8], len: u64, deadline_ms: u64) -> u64 {
 /// If reading from `records` fails or aborts.
 pub fn stored_size(records: &dyn Records, internal_key: &[u8]) -> Result<u64, Abort> {
     match records.value_len(internal_key)? {
-        Some((_, meta)) if Type::decode(meta.value_type)?.1 => {
-            let header = records.get(internal_key)?;
-            header.map_or(Ok(0), |(bytes, meta)| {
-                record_size(internal_key, bytes, meta)
-            })
-        }
-        found => Ok(found.map_or(0, |(len, meta)| {
-            key_size(internal_key, len, meta.deadline_ms)
-        })),
+        None => Ok(0),
+        Some((_, meta)) if Type::decode(meta.value_type)?.1 => match records.get(internal_key)? {
+            None => Ok(0),
+            Some((header, meta)) => record_size(internal_key, header, meta),
+        },
+        Some((len, meta)) => Ok(key_size(internal_key, len, meta.deadline_ms)),
     }
 }
 
-fn record_size(internal_key: &[u8], bytes: bytes::Bytes, meta: Meta) -> Result<u64, Abort> {
+fn record_size(internal_key: &[u8], bytes: Bytes, meta: Meta) -> Result<u64, Abort> {
     let (_, is_large) = Type::decode(meta.value_type)?;
-    Ok(key_size(
-        internal_key,
-        StoredValue { bytes, is_large }.total_bytes(),
-        meta.deadline_ms,
-    ))
+    let len = StoredValue { bytes, is_large }.total_bytes();
+    Ok(key_size(internal_key, len, meta.deadline_ms))
 }
 
 /// The size of one database in a range, or an entry's change to that size.
@@ -84,26 +79,24 @@ impl SizeChange {
         let mut databases = Sizes::default();
         for (start, end) in changes.deleted_ranges() {
             for (database, size) in (0..).zip(&mut databases) {
-                size.is_cleared |=
-                    (start..end).contains(&&key_record_bounds(Namespace { range, database }).0[..]);
+                let (first, _) = key_record_bounds(Namespace { range, database });
+                size.is_cleared |= (start..end).contains(&&first[..]);
             }
         }
-        while let Some((key, action)) = writes.next() {
+        while let Some((key, op)) = writes.next() {
             let Some((database, _)) = split_key(key) else {
                 continue;
             };
             let size = &mut databases[usize::from(database)];
-            if let WriteOp::Put(bytes, meta) = action {
+            if let WriteOp::Put(bytes, meta) = op {
                 size.bytes += record_size(key, bytes.clone(), *meta)? as i64;
             }
             if !size.is_cleared {
                 let before = stored_size(base, key);
                 if let Err(Abort::CacheMiss(_)) = before {
                     // Prefetch the remaining keys: aborting once per key would take quadratic time.
-                    let rest = writes
-                        .map(|(key, _)| key)
-                        .filter(|key| split_key(key).is_some());
-                    base.prefetch_metas(&mut rest.map(bytes::Bytes::copy_from_slice))?;
+                    let rest = writes.filter_map(|(key, _)| split_key(key).and(Some(key)));
+                    base.prefetch_metas(&mut rest.map(Bytes::copy_from_slice))?;
                 }
                 size.bytes -= before? as i64;
             }

@@ -178,7 +178,7 @@ pub(crate) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, RecordedEvent<
     std::iter::from_fn(move || {
         loop {
             let range = u16::from_le_bytes([decoder.u8()?, decoder.u8()?]).into();
-            let event_record = match decoder.u8()? {
+            let recorded = match decoder.u8()? {
                 AUTHOR => {
                     author = Author::new(decoder.u64()?);
                     continue;
@@ -199,19 +199,19 @@ pub(crate) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, RecordedEvent<
                     author,
                 }),
             };
-            return Some((range, event_record));
+            return Some((range, recorded));
         }
     })
 }
 
 /// Whether a flush is among the recorded events.
 pub(crate) fn has_flush(events: &[u8]) -> bool {
-    decode(events).any(|(_, event_record)| matches!(event_record, RecordedEvent::Flush))
+    decode(events).any(|(_, recorded)| matches!(recorded, RecordedEvent::Flush))
 }
 
 /// Returns the single-key changes among the recorded events.
 pub(crate) fn changes(events: &[u8]) -> impl Iterator<Item = Event<'_>> {
-    decode(events).filter_map(|(_, event_record)| match event_record {
+    decode(events).filter_map(|(_, recorded)| match recorded {
         RecordedEvent::Change(event) => Some(event),
         RecordedEvent::Clear | RecordedEvent::Flush | RecordedEvent::Message(_) => None,
     })
@@ -224,13 +224,11 @@ mod tests {
 
     #[test]
     fn an_author_applies_only_to_its_own_events() {
-        let (mut change, namespace) = (
-            Vec::new(),
-            Namespace {
-                range: 0,
-                database: 0,
-            },
-        );
+        let namespace = Namespace {
+            range: 0,
+            database: 0,
+        };
+        let mut change = Vec::new();
         put_change(&mut change, namespace, b"k", SET, None);
         let (len, author) = (change.len(), |number| Author::new(number).unwrap());
         let spans = [(author(7), len..2 * len), (author(8), 2 * len..3 * len)];
@@ -245,29 +243,22 @@ mod tests {
 
     #[test]
     fn event_names_match_redis() {
-        let mut store = Store::at(1_000);
-        for (line, expected) in [
-            ("SET k 1", "$ set k"),
-            ("SET k 1 EX 5", "$ set k, g expire k"),
-            ("SET k 1 KEEPTTL", "$ set k"),
-            ("GETEX k PERSIST", "g persist k"),
-            ("GETEX k EX 5", "g expire k"),
-            ("RENAME k l", "g rename_from k, g rename_to l"),
-            ("COPY l k", "g copy_to k"),
-            ("INCR k", "$ incrby k"),
-            ("APPEND k v", "$ append k"),
-            ("EXPIRE k 5", "g expire k"),
-            ("PERSIST k", "g persist k"),
-            ("EXPIRE k 0", "g del k"),
-            ("DEL k l", "g del l"),
-            ("DEL k l", ""),
-            (
-                "SET k v; INCR k; APPEND k v; DEL k",
-                "$ set k, $ append k, g del k",
-            ),
-        ] {
-            store.run(line);
-            assert_eq!(store.events(), expected, "{line}");
-        }
+        Store::at(1_000).assert_events(&[
+            "SET k 1 => $ set k",
+            "SET k 1 EX 5 => $ set k, g expire k",
+            "SET k 1 KEEPTTL => $ set k",
+            "GETEX k PERSIST => g persist k",
+            "GETEX k EX 5 => g expire k",
+            "RENAME k l => g rename_from k, g rename_to l",
+            "COPY l k => g copy_to k",
+            "INCR k => $ incrby k",
+            "APPEND k v => $ append k",
+            "EXPIRE k 5 => g expire k",
+            "PERSIST k => g persist k",
+            "EXPIRE k 0 => g del k",
+            "DEL k l => g del l",
+            "DEL k l =>",
+            "SET k v; INCR k; APPEND k v; DEL k => $ set k, $ append k, g del k",
+        ]);
     }
 }

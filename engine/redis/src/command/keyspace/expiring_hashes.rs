@@ -39,9 +39,8 @@ impl CountChange {
         base: &dyn Records,
         changes: &Changes,
     ) -> Result<Option<Box<Self>>, Abort> {
-        let reindexed =
-            (changes.writes()).filter_map(|(record_key, _)| split_field_deadline(record_key));
-        let hashes = SortedSet::from_vec(reindexed.collect());
+        let keys = changes.writes().map(|(key, _)| key);
+        let hashes = SortedSet::from_vec(keys.filter_map(split_field_deadline).collect());
         if hashes.is_empty() && !changes.has_range_deletes() {
             return Ok(None);
         }
@@ -51,34 +50,29 @@ impl CountChange {
         };
         for (start, end) in changes.deleted_ranges() {
             for (database, is_cleared) in (0..).zip(&mut change.is_cleared) {
-                *is_cleared |=
-                    (start..end).contains(&&key_record_bounds(Namespace { range, database }).0[..]);
+                let (first, _) = key_record_bounds(Namespace { range, database });
+                *is_cleared |= (start..end).contains(&&first[..]);
             }
         }
         // A later write to a key replaces an earlier one.
         let mut expires_after = BTreeMap::<&[u8], _>::new();
-        for (record_key, action) in changes.writes() {
-            if let WriteOp::DeleteRange(end) = action {
+        for (record_key, op) in changes.writes() {
+            if let WriteOp::DeleteRange(end) = op {
                 for (key, after) in &mut expires_after {
                     Option::take_if(after, |_| (record_key..&end[..]).contains(key));
                 }
             } else if let Some(hash) = split_key(record_key).filter(|hash| hashes.contains(hash)) {
-                let expires = matches!(action, WriteOp::Put(_, meta) if has_field_deadlines(meta));
+                let expires = matches!(op, WriteOp::Put(_, meta) if has_field_deadlines(meta));
                 expires_after.insert(record_key, Some((usize::from(hash.0), expires)));
             }
         }
-        let written = || {
-            (expires_after.iter()).filter_map(|(&record_key, &after)| Some((record_key, after?)))
-        };
-        base.prefetch_metas(
-            &mut written().map(|(record_key, _)| Bytes::copy_from_slice(record_key)),
-        )?;
-        for (record_key, (database, after)) in written() {
+        let written = expires_after
+            .iter()
+            .filter_map(|(&key, &after)| Some((key, after?)));
+        base.prefetch_metas(&mut written.clone().map(|(key, _)| Bytes::copy_from_slice(key)))?;
+        for (key, (database, after)) in written {
             let before = !change.is_cleared[database]
-                && base
-                    .meta(record_key)?
-                    .as_ref()
-                    .is_some_and(has_field_deadlines);
+                && base.meta(key)?.as_ref().is_some_and(has_field_deadlines);
             change.added[database] += i64::from(after) - i64::from(before);
         }
         Ok(Some(Box::new(change)))

@@ -164,13 +164,12 @@ pub fn census_key(range: u16) -> [u8; PREFIX_BYTES] {
 
 /// Returns the internal key of a collection's garbage marker.
 pub(super) fn garbage_key(namespace: Namespace, collection: u64) -> Vec<u8> {
-    let kind_prefix = prefix(namespace.range, GARBAGE);
-    [
-        &kind_prefix[..],
-        &[namespace.database],
-        &collection.to_be_bytes(),
-    ]
-    .concat()
+    marker_key(namespace, GARBAGE, &collection.to_be_bytes())
+}
+
+fn marker_key(namespace: Namespace, kind: u8, suffix: &[u8]) -> Vec<u8> {
+    let prefix = prefix(namespace.range, kind);
+    [&prefix[..], &[namespace.database], suffix].concat()
 }
 
 /// Decodes a garbage marker into the next chunk to sweep.
@@ -210,12 +209,7 @@ pub(super) fn is_chunk_key(record_key: &[u8]) -> bool {
 
 /// Returns the internal key of the marker for a key that must be pruned.
 pub(super) fn pruning_key(namespace: Namespace, key: &[u8]) -> Vec<u8> {
-    [
-        &prefix(namespace.range, PRUNING)[..],
-        &[namespace.database],
-        key,
-    ]
-    .concat()
+    marker_key(namespace, PRUNING, key)
 }
 
 /// Returns the bounds of a range's pruning markers. The database and the user key follow the prefix.

@@ -8,26 +8,26 @@ use crate::command::parse::args::Args;
 use crate::command::parse::elements::{MultiPop, NOT_POSITIVE, bulks, count, parse_end};
 use crate::command::reply::long::{self, Shape};
 use crate::command::state::OpenCollection;
-use crate::command::{Reply, State, Stop};
+use crate::command::{EventKind, Reply, State, Stop};
 
 const ENDS: [&str; 2] = ["left", "right"];
 
-fn push_event(end: End) -> (char, &'static str) {
+fn push_event(end: End) -> EventKind {
     ('l', if end == End::Front { "lpush" } else { "rpush" })
 }
 
-fn pop_event(end: End) -> (char, &'static str) {
+fn pop_event(end: End) -> EventKind {
     ('l', if end == End::Front { "lpop" } else { "rpop" })
 }
 
-pub(in crate::command) fn lpush(
+pub(crate) fn lpush(
     (key, elements): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     push(state.open(key)?, End::Front, elements, state)
 }
 
-pub(in crate::command) fn lpushx(
+pub(crate) fn lpushx(
     (key, elements): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -37,14 +37,14 @@ pub(in crate::command) fn lpushx(
     }
 }
 
-pub(in crate::command) fn rpush(
+pub(crate) fn rpush(
     (key, elements): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     push(state.open(key)?, End::Back, elements, state)
 }
 
-pub(in crate::command) fn rpushx(
+pub(crate) fn rpushx(
     (key, elements): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -82,12 +82,10 @@ fn pop_many(
     let reply = if count > 1 && state.should_build(list.bytes()) {
         let (original, (mut taken, kept)) = (list.clone(), split_off(0..list.len(), end, count));
         list.trim(state, kept)?;
-        long::reply(
-            state,
-            Shape::Array,
-            taken.end - taken.start,
-            move |chunks| original.page(chunks, &mut taken, end).map(bulks),
-        )?
+        let len = taken.end - taken.start;
+        long::reply(state, Shape::Array, len, move |chunks| {
+            original.page(chunks, &mut taken, end).map(bulks)
+        })?
     } else {
         Reply::Array(bulks(list.pop(state, end, count)?))
     };
@@ -95,9 +93,7 @@ fn pop_many(
     Ok(Some(reply))
 }
 
-pub(in crate::command) fn parse_pop<'a>(
-    args: &mut Args<'a>,
-) -> Result<(&'a Bytes, Option<u64>), Reply> {
+pub(crate) fn parse_pop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u64>), Reply> {
     match (args.take_ref(), args.len()) {
         (key, 0) => Ok((key, None)),
         (key, 1) => Ok((key, Some(args.integer_at_least(0, NOT_POSITIVE)?))),
@@ -105,14 +101,14 @@ pub(in crate::command) fn parse_pop<'a>(
     }
 }
 
-pub(in crate::command) fn lpop(
+pub(crate) fn lpop(
     (key, count): (&Bytes, Option<u64>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     pop(key, End::Front, count, state)
 }
 
-pub(in crate::command) fn rpop(
+pub(crate) fn rpop(
     (key, count): (&Bytes, Option<u64>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -130,17 +126,17 @@ fn pop(key: &Bytes, end: End, count: Option<u64>, state: &mut State<'_>) -> Resu
 }
 
 /// Parses the keys of BLPOP or BRPOP, and validates the timeout.
-pub(in crate::command) fn parse_bpop<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
+pub(crate) fn parse_bpop<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
     let (timeout, keys) = args.rest_ref().split_last().ok_or(Reply::SYNTAX)?;
     parse_timeout(timeout)?;
     Ok(keys)
 }
 
-pub(in crate::command) fn blpop(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(crate) fn blpop(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     pop_any(keys, End::Front, state)
 }
 
-pub(in crate::command) fn brpop(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(crate) fn brpop(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     pop_any(keys, End::Back, state)
 }
 
@@ -154,18 +150,18 @@ fn pop_any(keys: &[Bytes], end: End, state: &mut State<'_>) -> Result<Reply, Sto
     Ok(Reply::NullArray)
 }
 
-pub(in crate::command) fn parse_lmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+pub(crate) fn parse_lmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
     MultiPop::parse(args, ENDS)
 }
 
-pub(in crate::command) fn parse_blmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+pub(crate) fn parse_blmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
     // The timeout comes first, but Redis checks it last.
     let (timeout, pop) = (args.take_ref(), parse_lmpop(args)?);
     parse_timeout(timeout)?;
     Ok(pop)
 }
 
-pub(in crate::command) fn lmpop(pop: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(crate) fn lmpop(pop: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     for key in pop.keys {
         if let Some(elements) = pop_many(key, pop.end, pop.count, state)? {
             return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), elements]));
@@ -175,14 +171,14 @@ pub(in crate::command) fn lmpop(pop: MultiPop<'_>, state: &mut State<'_>) -> Res
 }
 
 /// The arguments of LMOVE and RPOPLPUSH, and of their blocking forms.
-pub(in crate::command) struct MoveArgs<'a> {
+pub(crate) struct MoveArgs<'a> {
     source: &'a Bytes,
     destination: &'a Bytes,
     from: End,
     to: End,
 }
 
-pub(in crate::command) fn parse_lmove<'a>(args: &mut Args<'a>) -> Result<MoveArgs<'a>, Reply> {
+pub(crate) fn parse_lmove<'a>(args: &mut Args<'a>) -> Result<MoveArgs<'a>, Reply> {
     let move_args = MoveArgs {
         source: args.take_ref(),
         destination: args.take_ref(),
@@ -193,7 +189,7 @@ pub(in crate::command) fn parse_lmove<'a>(args: &mut Args<'a>) -> Result<MoveArg
     Ok(move_args)
 }
 
-pub(in crate::command) fn parse_rpoplpush<'a>(args: &mut Args<'a>) -> Result<MoveArgs<'a>, Reply> {
+pub(crate) fn parse_rpoplpush<'a>(args: &mut Args<'a>) -> Result<MoveArgs<'a>, Reply> {
     let move_args = MoveArgs {
         source: args.take_ref(),
         destination: args.take_ref(),
@@ -210,12 +206,9 @@ fn check_timeout(args: &mut Args<'_>) -> Result<(), Reply> {
         .map_or(Ok(()), |arg| parse_timeout(arg).map(drop))
 }
 
-pub(in crate::command) fn lmove(
-    move_args: MoveArgs<'_>,
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
-    let MoveArgs { from, to, .. } = move_args;
-    let mut source = state.open::<List>(move_args.source)?;
+pub(crate) fn lmove(args: MoveArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let MoveArgs { from, to, .. } = args;
+    let mut source = state.open::<List>(args.source)?;
     let at = match from {
         End::Front => 0,
         End::Back => source.len().saturating_sub(1),
@@ -223,13 +216,13 @@ pub(in crate::command) fn lmove(
     let Some(element) = source.get(state, at)? else {
         return Ok(Reply::Null);
     };
-    if move_args.source == move_args.destination {
+    if args.source == args.destination {
         // Pushing first keeps the list from being empty in between, which would lose its deadline in the AOF.
         source.push(state, to, &element)?;
         source.pop(state, from, 1)?;
         state.save_as(source, &[push_event(to), pop_event(from)])?;
     } else {
-        let mut destination = state.open::<List>(move_args.destination)?;
+        let mut destination = state.open::<List>(args.destination)?;
         destination.push(state, to, &element)?;
         source.pop(state, from, 1)?;
         state.save_as(destination, &[push_event(to)])?;

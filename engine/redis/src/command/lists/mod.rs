@@ -130,13 +130,10 @@ pub(super) fn lrem(
         return Ok(count(removed));
     }
     let list = state.open::<List>(key)?.into_inner();
-    let (len, rest) = (
-        list.len(),
-        pages_without(list, element.clone(), from, max_count),
-    );
-    state
-        .replace_with_remainder(key, len, &(signed_count, element), rest)
-        .map(count)
+    let len = list.len();
+    let rest = pages_without(list, element.clone(), from, max_count);
+    let removed = state.replace_with_remainder(key, len, &(signed_count, element), rest)?;
+    Ok(count(removed))
 }
 
 /// Returns the pages of `list` without the first `max_count` occurrences of `element`, counted from the end `from`.

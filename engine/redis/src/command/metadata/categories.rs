@@ -95,23 +95,18 @@ fn is_in(group: Option<Group>, flags: &[Flag], category: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::metadata::subcommands::SUBCOMMANDS;
     use crate::command::table::find;
 
     fn find_subcommand(parent: &str, name: &str) -> (&'static Subcommand, &'static Spec) {
-        let row = SUBCOMMANDS
-            .iter()
-            .find(|row| (row.parent, row.name) == (parent, name));
-        (row.unwrap(), find(parent.as_bytes()).unwrap())
+        let spec = find(parent.as_bytes()).unwrap();
+        (spec.subcommand(name.as_bytes()).unwrap(), spec)
     }
 
     #[test]
     fn subcommands_have_categories_of_their_own() {
         let (kill, client) = find_subcommand("client", "kill");
-        assert_eq!(
-            kill.categories(client),
-            ["admin", "slow", "dangerous", "connection"]
-        );
+        let expected = ["admin", "slow", "dangerous", "connection"];
+        assert_eq!(kill.categories(client), expected);
         let (id, client) = find_subcommand("client", "id");
         assert_eq!(id.categories(client), ["slow", "connection"]);
         assert_eq!(client.categories(), ["slow"]);

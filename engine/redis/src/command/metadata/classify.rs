@@ -86,19 +86,16 @@ impl Command {
         }
     }
 
-    /// Whether the command's entry must record [bounds](crate::command::entry::payload::Bounds): it may save a collection, runs in a
+    /// Whether the command's entry must record [bounds](crate::command::Bounds): it may save a collection, runs in a
     /// database other than 0, can use more memory than its arguments and one value, may change a deadline or may use a
     /// chunked string.
     #[inline]
     pub fn needs_bounds(&self, quota: Quota) -> bool {
+        let is_metered = matches!(quota, Quota::Memory(_));
         match self {
             Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_) => true,
-            Self::Call(_) if matches!(quota, Quota::Memory(_)) => true,
-            _ if (self.sets_deadline() || self.may_use_chunks())
-                && matches!(quota, Quota::Memory(_)) =>
-            {
-                true
-            }
+            Self::Call(_) if is_metered => true,
+            _ if (self.sets_deadline() || self.may_use_chunks()) && is_metered => true,
             _ => self.semantics() > 2,
         }
     }

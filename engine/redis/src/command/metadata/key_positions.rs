@@ -22,6 +22,11 @@ pub struct KeyPositions {
 }
 
 impl KeyPositions {
+    /// Creates the positions from `first` to `last`, every `step` arguments.
+    const fn new(first: usize, last: isize, step: usize) -> Self {
+        Self { first, last, step }
+    }
+
     /// Returns the key positions in a command with `argc` arguments, including its name.
     pub fn positions(self, argc: usize) -> impl Iterator<Item = usize> {
         self.range(argc).step_by(self.step.max(1))
@@ -39,46 +44,14 @@ impl KeyPositions {
     }
 }
 
-pub(crate) const NO_KEY: KeyPositions = KeyPositions {
-    first: 0,
-    last: 0,
-    step: 0,
-};
-pub(crate) const ONE_KEY: KeyPositions = KeyPositions {
-    first: 1,
-    last: 1,
-    step: 1,
-};
-pub(crate) const TWO_KEYS: KeyPositions = KeyPositions {
-    first: 1,
-    last: 2,
-    step: 1,
-};
-pub(crate) const SECOND_IS_KEY: KeyPositions = KeyPositions {
-    first: 2,
-    last: 2,
-    step: 1,
-};
-pub(crate) const KEYS_FROM_SECOND: KeyPositions = KeyPositions {
-    first: 2,
-    last: -1,
-    step: 1,
-};
-pub(crate) const ALL_KEYS: KeyPositions = KeyPositions {
-    first: 1,
-    last: -1,
-    step: 1,
-};
-pub(crate) const KEY_VALUES: KeyPositions = KeyPositions {
-    first: 1,
-    last: -1,
-    step: 2,
-};
-pub(crate) const KEYS_BEFORE_LAST: KeyPositions = KeyPositions {
-    first: 1,
-    last: -2,
-    step: 1,
-};
+pub(crate) const NO_KEY: KeyPositions = KeyPositions::new(0, 0, 0);
+pub(crate) const ONE_KEY: KeyPositions = KeyPositions::new(1, 1, 1);
+pub(crate) const TWO_KEYS: KeyPositions = KeyPositions::new(1, 2, 1);
+pub(crate) const SECOND_IS_KEY: KeyPositions = KeyPositions::new(2, 2, 1);
+pub(crate) const KEYS_FROM_SECOND: KeyPositions = KeyPositions::new(2, -1, 1);
+pub(crate) const ALL_KEYS: KeyPositions = KeyPositions::new(1, -1, 1);
+pub(crate) const KEY_VALUES: KeyPositions = KeyPositions::new(1, -1, 2);
+pub(crate) const KEYS_BEFORE_LAST: KeyPositions = KeyPositions::new(1, -2, 1);
 
 /// Keys whose positions depend on other arguments (Redis's `movablekeys`). They follow the keys of [`KeyPositions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,8 +85,7 @@ impl MovableKeys {
                 position..position.checked_add(len)?
             }
             Self::Streams(_) => {
-                let (at, _) =
-                    options(arguments, 0).find(|(_, name)| is_keyword(name, "streams"))?;
+                let (at, _) = options(arguments, 0).find(|(_, arg)| is_keyword(arg, "streams"))?;
                 at + 1..at + 1 + (arguments.len() - at - 1) / 2
             }
             Self::GeoStore(position) => options(arguments, position - 1)
@@ -173,12 +145,9 @@ impl Spec {
         if self.movable != Some(MovableKeys::Sort) {
             return None;
         }
+        let is_pattern = |value: &Bytes| value.contains(&b'*');
         options(arguments, 1)
-            .filter(|(at, _)| {
-                arguments
-                    .get(at + 1)
-                    .is_some_and(|value| value.contains(&b'*'))
-            })
+            .filter(|(at, _)| arguments.get(at + 1).is_some_and(is_pattern))
             .find_map(|(_, arg)| ["BY", "GET"].into_iter().find(|name| is_keyword(arg, name)))
     }
 }
@@ -201,65 +170,23 @@ mod tests {
 
     #[test]
     fn movable_keys_are_found_and_values_are_not_taken_for_options() {
+        use MovableKeys::{Counted, CountedPairs, GeoStore, Sort, Streams};
+        let xreadgroup = "XREADGROUP NOACK GROUP g streams STREAMS a >";
+        let georadius = "GEORADIUS k 0 0 1 m STORE a STOREDIST b";
         for (keys, movable, line, expected) in [
-            (
-                NO_KEY,
-                MovableKeys::Counted(1),
-                "LMPOP 2 a b LEFT",
-                &[2, 3][..],
-            ),
-            (NO_KEY, MovableKeys::Counted(1), "LMPOP 9 a LEFT", &[]),
-            (NO_KEY, MovableKeys::Counted(1), "LMPOP -1 a LEFT", &[]),
-            (
-                NO_KEY,
-                MovableKeys::CountedPairs(1),
-                "MSETEX 2 a 1 b 2 NX",
-                &[2, 4],
-            ),
-            (NO_KEY, MovableKeys::CountedPairs(1), "MSETEX 2 a 1 b", &[]),
-            (
-                ONE_KEY,
-                MovableKeys::Counted(2),
-                "ZUNIONSTORE to 1 a",
-                &[1, 3],
-            ),
-            (
-                NO_KEY,
-                MovableKeys::Streams(1),
-                "XREAD STREAMS streams b 0 0",
-                &[2, 3],
-            ),
-            (
-                NO_KEY,
-                MovableKeys::Streams(4),
-                "XREADGROUP NOACK GROUP g streams STREAMS a >",
-                &[6],
-            ),
-            (
-                ONE_KEY,
-                MovableKeys::GeoStore(5),
-                "GEORADIUSBYMEMBER k store 1 m",
-                &[1],
-            ),
-            (
-                ONE_KEY,
-                MovableKeys::GeoStore(6),
-                "GEORADIUS k 0 0 1 m STORE a STOREDIST b",
-                &[1, 9],
-            ),
-            (
-                ONE_KEY,
-                MovableKeys::Sort,
-                "SORT store BY store ALPHA",
-                &[1],
-            ),
-            (
-                ONE_KEY,
-                MovableKeys::Sort,
-                "SORT k STORE store ALPHA",
-                &[1, 3],
-            ),
-            (ONE_KEY, MovableKeys::Sort, "SORT k STORE", &[1]),
+            (NO_KEY, Counted(1), "LMPOP 2 a b LEFT", &[2, 3][..]),
+            (NO_KEY, Counted(1), "LMPOP 9 a LEFT", &[]),
+            (NO_KEY, Counted(1), "LMPOP -1 a LEFT", &[]),
+            (NO_KEY, CountedPairs(1), "MSETEX 2 a 1 b 2 NX", &[2, 4]),
+            (NO_KEY, CountedPairs(1), "MSETEX 2 a 1 b", &[]),
+            (ONE_KEY, Counted(2), "ZUNIONSTORE to 1 a", &[1, 3]),
+            (NO_KEY, Streams(1), "XREAD STREAMS streams b 0 0", &[2, 3]),
+            (NO_KEY, Streams(4), xreadgroup, &[6]),
+            (ONE_KEY, GeoStore(5), "GEORADIUSBYMEMBER k store 1 m", &[1]),
+            (ONE_KEY, GeoStore(6), georadius, &[1, 9]),
+            (ONE_KEY, Sort, "SORT store BY store ALPHA", &[1]),
+            (ONE_KEY, Sort, "SORT k STORE store ALPHA", &[1, 3]),
+            (ONE_KEY, Sort, "SORT k STORE", &[1]),
         ] {
             let spec = Spec {
                 keys,

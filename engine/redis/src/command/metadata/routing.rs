@@ -87,15 +87,14 @@ impl Spec {
             .and_then(|name| self.subcommand(name));
         let accesses = self.key_accesses_of(subcommand);
         let is_comparison = |arg: &Bytes| Comparison::from_name(arg).is_some();
+        let mut after_value = options.iter().skip(1);
         match self.name {
             "delex" if options.iter().any(is_comparison) => &DELETE,
             "delex" => &DELETE_KEY,
             "bitfield" if is_read_only_bitfield(options) => &READ,
             "bitfield" => &READ_UPDATE,
-            "put" | "set" if options.iter().skip(1).any(|arg| is_keyword(arg, "get")) => {
-                &READ_UPDATE
-            }
-            "put" | "set" if options.iter().skip(1).any(is_comparison) => &UPDATE,
+            "put" | "set" if after_value.clone().any(|arg| is_keyword(arg, "get")) => &READ_UPDATE,
+            "put" | "set" if after_value.any(is_comparison) => &UPDATE,
             "put" | "set" => &OVERWRITE,
             _ if position == self.keys.first => &accesses[0],
             _ => &accesses[accesses.len() - 1],
@@ -117,7 +116,7 @@ fn is_read_only_bitfield(mut operations: &[Bytes]) -> bool {
 
 pub(crate) const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
 pub(crate) const UNORDERED: &[&str] = &["nondeterministic_output_order"];
-const FROM_ALL_CHUNKS: &[&str] = &[
+const FROM_ALL_NODES: &[&str] = &[
     "nondeterministic_output",
     "request_policy:all_nodes",
     "response_policy:special",
@@ -127,7 +126,7 @@ pub(crate) const FROM_ALL_SHARDS: &[&str] = &[
     "request_policy:all_shards",
     "response_policy:special",
 ];
-const ON_ALL_CHUNKS: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
+const ON_ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 pub(crate) const ON_ALL_SHARDS: &[&str] =
     &["request_policy:all_shards", "response_policy:all_succeeded"];
 pub(crate) const MULTI_SHARD_SUM: &[&str] =
@@ -158,7 +157,7 @@ pub(crate) fn tips(name: &str) -> &'static [&'static str] {
         "latency|reset" => &["request_policy:all_nodes", "response_policy:agg_sum"],
         "acl|deluser" | "acl|save" | "acl|setuser" | "client|setinfo" | "client|setname"
         | "config|resetstat" | "config|rewrite" | "config|set" | "script|flush" | "script|load"
-        | "slowlog|reset" => ON_ALL_CHUNKS,
+        | "slowlog|reset" => ON_ALL_NODES,
         "function|kill" | "script|kill" => {
             &["request_policy:all_shards", "response_policy:one_succeeded"]
         }
@@ -172,7 +171,7 @@ pub(crate) fn tips(name: &str) -> &'static [&'static str] {
             FROM_ALL_SHARDS
         }
         "latency|doctor" | "latency|histogram" | "latency|history" | "latency|latest" => {
-            FROM_ALL_CHUNKS
+            FROM_ALL_NODES
         }
         "slowlog|get" => &["request_policy:all_nodes", "nondeterministic_output"],
         "slowlog|len" => &[

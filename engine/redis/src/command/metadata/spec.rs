@@ -43,8 +43,8 @@ pub struct Spec {
     pub removal_event: (char, &'static str),
     /// Redis's command tips: which nodes receive the command, and how their replies are combined.
     pub tips: &'static [&'static str],
-    /// The oldest [`SEMANTICS`](crate::command::SEMANTICS) that supports the command. Its log entries record this, so that an older
-    /// version can distinguish them from corruption.
+    /// The oldest [`SEMANTICS`](crate::command::SEMANTICS) that supports the command. Its log entries record this, so that
+    /// an older version can distinguish them from corruption.
     pub semantics: u8,
     /// Returns whether the arguments use an option that semantics 4 added to an older command.
     pub has_newer_option: Option<fn(&mut Args<'_>) -> bool>,
@@ -79,7 +79,7 @@ pub(crate) const ROW: Spec = Spec {
 pub enum LargeValueMode {
     /// Accesses only a small part of a value, or is limited by its quota.
     Bounded,
-    /// [Builds](crate::command::Plan) a large result incrementally.
+    /// [Builds](crate::command::BuildPlan) a large result incrementally.
     Builds,
     /// Removes the named elements. If there are very many, rebuilds the value without them.
     RemovesByName,
@@ -338,7 +338,6 @@ pub(crate) fn accepts(arity: i32, argc: usize) -> bool {
 
 #[cold]
 fn key_too_long(len: usize) -> Reply {
-    Reply::Error(
-        format!("ERR key of {len} bytes is too long; the limit is {MAX_KEY_BYTES} bytes").into(),
-    )
+    let text = format!("ERR key of {len} bytes is too long; the limit is {MAX_KEY_BYTES} bytes");
+    Reply::Error(text.into())
 }

@@ -212,9 +212,8 @@ pub fn subcommand(args: &[Bytes]) -> Result<&'static Subcommand, Reply> {
     let Some(row) = spec.subcommand(name) else {
         let quoted = String::from_utf8_lossy(&name[..name.len().min(MAX_QUOTED_BYTES)]);
         let command = spec.name.to_ascii_uppercase();
-        return Err(Reply::Error(
-            format!("ERR unknown subcommand '{quoted}'. Try {command} HELP.").into(),
-        ));
+        let text = format!("ERR unknown subcommand '{quoted}'. Try {command} HELP.");
+        return Err(Reply::Error(text.into()));
     };
     if !accepts(row.arity, args.len()) {
         return Err(Reply::wrong_arity(&row.full_name()));
@@ -275,32 +274,20 @@ mod tests {
 
     #[test]
     fn rows_are_in_order_and_belong_to_commands() {
-        let names: Vec<_> = SUBCOMMANDS
-            .iter()
-            .map(|row| (row.parent, row.name))
-            .collect();
-        assert!(names.is_sorted_by(|a, b| a < b));
-        assert!(
-            SUBCOMMANDS
-                .iter()
-                .all(|row| find(row.parent.as_bytes()).is_some())
-        );
+        assert!(SUBCOMMANDS.is_sorted_by(|a, b| (a.parent, a.name) < (b.parent, b.name)));
+        for row in SUBCOMMANDS {
+            assert!(find(row.parent.as_bytes()).is_some(), "{}", row.parent);
+        }
     }
 
     #[test]
     fn lookup_ignores_case_and_checks_arity() {
         assert_eq!(lookup("CLUSTER Slots"), Ok("slots"));
-        assert_eq!(
-            lookup("CLUSTER KEYSLOT"),
-            Err(Reply::wrong_arity("cluster|keyslot"))
-        );
-        assert_eq!(lookup("CLUSTER"), Err(Reply::wrong_arity("cluster")));
-        assert_eq!(
-            lookup("RING nope"),
-            Err(Reply::error(
-                "ERR unknown subcommand 'nope'. Try RING HELP."
-            ))
-        );
+        let wrong_arity = |name| Err(Reply::wrong_arity(name));
+        assert_eq!(lookup("CLUSTER KEYSLOT"), wrong_arity("cluster|keyslot"));
+        assert_eq!(lookup("CLUSTER"), wrong_arity("cluster"));
+        let unknown = Reply::error("ERR unknown subcommand 'nope'. Try RING HELP.");
+        assert_eq!(lookup("RING nope"), Err(unknown));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use crate::command::Reply;
 
 /// One argument, or a group of them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Argument {
     name: String,
     /// The argument's type, as named in Redis.
@@ -25,12 +25,8 @@ pub(super) fn arguments(usage: &str) -> Vec<Reply> {
         .replace('<', " < ")
         .replace('>', " > ")
         .replace('|', " | ");
-    let mut words = spaced.split_whitespace();
-    parse_sequence(&mut words)
-        .0
-        .iter()
-        .map(Argument::reply)
-        .collect()
+    let (arguments, _) = parse_sequence(&mut spaced.split_whitespace());
+    arguments.iter().map(Argument::reply).collect()
 }
 
 /// Parses up to the end or a closing bracket. Also returns whether that part is repeated.
@@ -88,22 +84,17 @@ impl Argument {
             name: word.to_ascii_lowercase(),
             kind,
             token: is_token.then(|| word.to_owned()),
-            is_optional: false,
-            is_multiple: false,
-            parts: Vec::new(),
+            ..Self::default()
         }
     }
 
     fn compound(kind: &'static str, parts: Vec<Self>) -> Self {
+        let name = parts.first().map(|part| part.name.clone());
         Self {
-            name: parts
-                .first()
-                .map_or_else(String::new, |part| part.name.clone()),
+            name: name.unwrap_or_default(),
             kind,
-            token: None,
-            is_optional: false,
-            is_multiple: false,
             parts,
+            ..Self::default()
         }
     }
 
@@ -133,15 +124,9 @@ impl Argument {
         if let Some(token) = &self.token {
             pairs.push(("token", Reply::text(token.clone())));
         }
-        let flags = [
-            (self.is_optional, "optional"),
-            (self.is_multiple, "multiple"),
-        ];
-        let flags: Vec<_> = flags
-            .into_iter()
-            .filter(|(is_set, _)| *is_set)
-            .map(|(_, name)| Reply::Simple(name.into()))
-            .collect();
+        let optional = self.is_optional.then(|| Reply::Simple("optional".into()));
+        let multiple = self.is_multiple.then(|| Reply::Simple("multiple".into()));
+        let flags: Vec<_> = optional.into_iter().chain(multiple).collect();
         if !flags.is_empty() {
             pairs.push(("flags", Reply::Array(flags)));
         }
@@ -149,12 +134,8 @@ impl Argument {
             let parts = self.parts.iter().map(Self::reply);
             pairs.push(("arguments", Reply::Array(parts.collect())));
         }
-        let pairs = pairs.into_iter();
-        Reply::Map(
-            pairs
-                .map(|(name, value)| (Reply::fixed(name), value))
-                .collect(),
-        )
+        let entry = |(name, value)| (Reply::fixed(name), value);
+        Reply::Map(pairs.into_iter().map(entry).collect())
     }
 }
 

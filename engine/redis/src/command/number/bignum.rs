@@ -82,9 +82,7 @@ impl BigUint {
             let (difference, second_borrow) = difference.overflowing_sub(u32::from(borrow));
             (*limb, borrow) = (difference, first_borrow || second_borrow);
         }
-        while self.limbs.last() == Some(&0) {
-            self.limbs.pop();
-        }
+        trim_high_zeros(&mut self.limbs);
     }
 
     /// Returns the 128 most significant bits, the number of bits below them, and whether any of those is set.
@@ -92,12 +90,11 @@ impl BigUint {
         let shift = self.bits().saturating_sub(128);
         let (limb_shift, bit_shift) = (shift / 32, shift % 32);
         let limb = |index: usize| u64::from(self.limbs.get(index).copied().unwrap_or(0));
-        let bits = (limb_shift..limb_shift + 4)
-            .rev()
-            .fold(0, |bits: u128, index| {
-                let pair = limb(index + 1) << 32 | limb(index);
-                bits << 32 | u128::from((pair >> bit_shift) as u32)
-            });
+        let indexes = (limb_shift..limb_shift + 4).rev();
+        let bits = indexes.fold(0, |bits: u128, index| {
+            let pair = limb(index + 1) << 32 | limb(index);
+            bits << 32 | u128::from((pair >> bit_shift) as u32)
+        });
         let is_inexact = self.limbs[..limb_shift].iter().any(|&limb| limb != 0)
             || limb(limb_shift) & ((1 << bit_shift) - 1) != 0;
         (bits, shift, is_inexact)
@@ -113,9 +110,7 @@ impl BigUint {
                 *limb = (value / u64::from(DECIMAL_BASE)) as u32;
                 remainder = value % u64::from(DECIMAL_BASE);
             }
-            while rest.last() == Some(&0) {
-                rest.pop();
-            }
+            trim_high_zeros(&mut rest);
             parts.push(remainder);
         }
         let mut text = parts.pop().unwrap_or(0).to_string();
@@ -126,12 +121,16 @@ impl BigUint {
     }
 }
 
+fn trim_high_zeros(limbs: &mut Vec<u32>) {
+    while limbs.last() == Some(&0) {
+        limbs.pop();
+    }
+}
+
 impl From<u64> for BigUint {
     fn from(number: u64) -> Self {
         let mut limbs = vec![number as u32, (number >> 32) as u32];
-        while limbs.last() == Some(&0) {
-            limbs.pop();
-        }
+        trim_high_zeros(&mut limbs);
         Self { limbs }
     }
 }

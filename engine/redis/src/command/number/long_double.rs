@@ -91,12 +91,8 @@ impl LongDouble {
             large - small - i128::from(is_inexact)
         };
         let is_negative = first_is_negative != (sum < 0);
-        let sum = round(
-            is_negative,
-            sum.unsigned_abs(),
-            first_exponent - GUARD_BITS,
-            is_inexact,
-        );
+        let exponent = first_exponent - GUARD_BITS;
+        let sum = round(is_negative, sum.unsigned_abs(), exponent, is_inexact);
         (!matches!(sum, Self::Infinite { .. })).then_some(sum)
     }
 
@@ -187,10 +183,8 @@ fn split_point(text: &[u8]) -> Option<(Vec<u8>, i64)> {
 }
 
 fn split_exponent(text: &[u8], marker: u8) -> Option<(&[u8], i64)> {
-    match text
-        .iter()
-        .position(|byte| byte.eq_ignore_ascii_case(&marker))
-    {
+    let is_marker = |byte: &u8| byte.eq_ignore_ascii_case(&marker);
+    match text.iter().position(is_marker) {
         Some(at) => Some((&text[..at], read_exponent(&text[at + 1..])?)),
         None => Some((text, 0)),
     }
@@ -215,12 +209,8 @@ fn parse_decimal(text: &[u8], is_negative: bool) -> Option<LongDouble> {
     if exponent >= 0 {
         number.multiply_by_pow5(power);
         let (bits, shift, is_inexact) = number.top_bits();
-        return within_limits(round(
-            is_negative,
-            bits,
-            exponent + shift as i32,
-            is_inexact,
-        ));
+        let exponent = exponent + shift as i32;
+        return within_limits(round(is_negative, bits, exponent, is_inexact));
     }
     let mut divisor = BigUint::from(1);
     divisor.multiply_by_pow5(power);

@@ -40,18 +40,8 @@ mod tests {
 
     #[test]
     fn integers_round_trip() {
-        for number in [
-            0,
-            1,
-            -1,
-            9,
-            10,
-            -10,
-            1_234_567_890_123,
-            i64::MAX,
-            i64::MIN,
-            i64::MAX - 1,
-        ] {
+        let large = [1_234_567_890_123, i64::MAX, i64::MIN, i64::MAX - 1];
+        for number in [0, 1, -1, 9, 10, -10].into_iter().chain(large) {
             let mut text = Vec::new();
             format_integer(&mut text, number);
             assert_eq!(parse_integer(&text), Some(number));
@@ -60,24 +50,15 @@ mod tests {
 
     #[test]
     fn non_canonical_integers_are_rejected() {
-        for text in [
-            "",
-            "-",
-            "+1",
-            "01",
-            "-0",
-            "-01",
-            " 1",
-            "1 ",
-            "1.0",
-            "0x1",
-            "a",
-            "00",
-            "1a",
+        let malformed = [
+            "", "-", "+1", "01", "-0", "-01", " 1", "1 ", "1.0", "0x1", "a", "00", "1a",
+        ];
+        let out_of_range = [
             "9223372036854775808",
             "-9223372036854775809",
             "99999999999999999999",
-        ] {
+        ];
+        for text in malformed.into_iter().chain(out_of_range) {
             assert_eq!(parse_integer(text.as_bytes()), None, "{text:?}");
         }
     }

@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 
-use crate::command::Reply;
-use crate::command::number::parse_integer;
+use crate::command::{Reply, parse_integer};
 
 /// The unparsed arguments of a command, after its name. The command table has checked their number against the arity, so
 /// the required arguments are present.
 ///
 /// A parser either takes arguments ([`take`](Self::take), [`next`](Self::next), [`rest`](Self::rest)) or borrows them
 /// ([`take_ref`](Self::take_ref), [`next_ref`](Self::next_ref), [`rest_ref`](Self::rest_ref)). The parser of a
-/// [`Call`](crate::command::Call) should borrow: the call keeps its arguments, so taking one costs a reference count increment.
+/// [`Call`](crate::command::Call) should borrow: the call keeps its arguments, so taking one costs a reference count
+/// increment.
 #[derive(Debug)]
 pub struct Args<'a> {
     name: &'static str,
@@ -136,10 +136,9 @@ impl<'a> Args<'a> {
 
     /// Fails with a syntax error if any argument remains.
     pub(crate) fn end(&self) -> Result<(), Reply> {
-        if self.len() == 0 {
-            Ok(())
-        } else {
-            Err(Reply::SYNTAX)
+        match self.len() {
+            0 => Ok(()),
+            _ => Err(Reply::SYNTAX),
         }
     }
 }

@@ -86,11 +86,8 @@ impl Command {
             }
             Self::Set(set) => add_set(out, set, &[]),
             Self::SetIf(command) => {
-                let comparison = [
-                    static_arg(command.comparison.name()),
-                    command.operand.clone(),
-                ];
-                add_set(out, &command.set, &comparison);
+                let name = static_arg(command.comparison.name());
+                add_set(out, &command.set, &[name, command.operand.clone()]);
             }
             Self::GetEx { key, expiry } => {
                 out.push(key.clone());
@@ -120,9 +117,7 @@ impl Command {
             Self::Publish { published, .. } => {
                 out.extend([published.channel.clone(), published.message.clone()]);
             }
-            Self::SwapDatabases(pair) => {
-                out.extend(pair.map(|database| integer_arg(database.into())))
-            }
+            Self::SwapDatabases(pair) => out.extend(pair.map(i64::from).map(integer_arg)),
             Self::Rename { keys, .. } => out.extend_from_slice(keys),
             Self::Copy {
                 keys,
@@ -130,11 +125,7 @@ impl Command {
                 database,
             } => {
                 out.extend_from_slice(keys);
-                add_option(
-                    out,
-                    "DB",
-                    database.map(|database| integer_arg(database.into())),
-                );
+                add_option(out, "DB", database.map(i64::from).map(integer_arg));
                 out.extend(replace.then(|| static_arg("REPLACE")));
             }
             Self::Restore(restore) => restore.append_args(out),
@@ -184,12 +175,9 @@ pub(crate) fn static_arg(text: &'static str) -> Bytes {
 }
 
 fn add_option(out: &mut Vec<Bytes>, name: &'static str, value: Option<Bytes>) {
-    out.extend(
-        value
-            .map(|value| [static_arg(name), value])
-            .into_iter()
-            .flatten(),
-    );
+    if let Some(value) = value {
+        out.extend([static_arg(name), value]);
+    }
 }
 
 pub(crate) fn integer_arg(number: i64) -> Bytes {
@@ -206,28 +194,20 @@ fn add_deadline(out: &mut Vec<Bytes>, deadline: Deadline) {
 }
 
 fn add_conditions(out: &mut Vec<Bytes>, condition: ExpireCondition) {
-    let options = [
-        (condition.absent, "NX"),
-        (condition.present, "XX"),
-        (condition.later, "GT"),
-        (condition.earlier, "LT"),
-    ];
-    out.extend(
-        options
-            .into_iter()
-            .filter(|(is_set, _)| *is_set)
-            .map(|(_, name)| static_arg(name)),
-    );
+    out.extend(condition.absent.then(|| static_arg("NX")));
+    out.extend(condition.present.then(|| static_arg("XX")));
+    out.extend(condition.later.then(|| static_arg("GT")));
+    out.extend(condition.earlier.then(|| static_arg("LT")));
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::command::testing::parse;
+    use crate::command::testing::{SAMPLE_COMMANDS, parse};
     use crate::command::{Parsed, table};
 
     #[test]
     fn every_command_round_trips_through_its_args() {
-        for line in crate::command::testing::SAMPLE_COMMANDS {
+        for line in SAMPLE_COMMANDS {
             let command = parse(line).unwrap();
             let mut args = command.to_args();
             let Ok(Parsed::Store(reparsed)) = table::parse(&mut args) else {

@@ -18,39 +18,38 @@ pub(crate) const HANDLE_BYTES: usize = 256;
 
 pub(crate) const NOVALUES_ONLY_IN_HSCAN: Reply =
     Reply::error("ERR NOVALUES option can only be used in HSCAN");
-/// The error for a `numkeys` that is not positive.
-pub(crate) const NO_KEYS: &str = "ERR numkeys should be greater than 0";
 
 /// Returns an integer reply for a count, length or index.
 pub(crate) fn count(number: u64) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// Converts elements to bulk string replies.
 pub(crate) fn bulks(elements: Vec<Bytes>) -> Vec<Reply> {
     elements.into_iter().map(Reply::Bulk).collect()
 }
 
-/// Parses the arguments of a command that takes only a key.
 pub(crate) fn parse_key<'a>(args: &mut Args<'a>) -> Result<&'a Bytes, Reply> {
     Ok(args.take_ref())
 }
 
-/// Parses a key and one element.
 pub(crate) fn parse_key_element<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes), Reply> {
     Ok((args.take_ref(), args.take_ref()))
 }
 
-/// Parses a key and two more arguments.
 pub(crate) fn parse_three_args<'a>(args: &mut Args<'a>) -> Result<[&'a Bytes; 3], Reply> {
     Ok([args.take_ref(), args.take_ref(), args.take_ref()])
 }
 
-/// Parses a key and all remaining arguments.
 pub(crate) fn parse_key_elements<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, &'a [Bytes]), Reply> {
     Ok((args.take_ref(), args.rest_ref()))
+}
+
+/// Parses `numkeys`, which must be positive, and that many keys. Returns `None` if there are fewer.
+pub(crate) fn parse_counted_keys<'a>(args: &mut Args<'a>) -> Result<Option<&'a [Bytes]>, Reply> {
+    let count = args.integer_at_least(1, "ERR numkeys should be greater than 0")?;
+    Ok(args.next_refs(count.try_into().unwrap_or(usize::MAX)))
 }
 
 /// Parses an integer whose sign selects the behaviour. Rejects `i64::MIN`, which cannot be negated.
@@ -93,11 +92,7 @@ pub(crate) struct MultiPop<'a> {
 impl<'a> MultiPop<'a> {
     /// Parses the arguments from `numkeys` on. `ends` is as for [`parse_end`].
     pub(crate) fn parse(args: &mut Args<'a>, ends: [&str; 2]) -> Result<Self, Reply> {
-        let keys = args
-            .integer_at_least(1, NO_KEYS)?
-            .try_into()
-            .unwrap_or(usize::MAX);
-        let keys = args.next_refs(keys).ok_or(Reply::SYNTAX)?;
+        let keys = parse_counted_keys(args)?.ok_or(Reply::SYNTAX)?;
         let end = parse_end(args, ends)?;
         let count = match args.next_ref() {
             None => 1,
@@ -141,10 +136,9 @@ impl SampleArgs {
         if with_values && count.abs() > i64::MAX / 2 {
             return Err(Reply::error("ERR value is out of range"));
         }
-        let sampling = if count < 0 {
-            Sampling::Repeating
-        } else {
-            Sampling::Distinct
+        let sampling = match count {
+            ..0 => Sampling::Repeating,
+            _ => Sampling::Distinct,
         };
         Ok(Some(Self {
             count: count.unsigned_abs(),
@@ -248,19 +242,15 @@ impl Scan<'_> {
         cursor: u64,
         found: impl Iterator<Item = (Bytes, Option<Bytes>)>,
     ) -> Reply {
-        let with_values = self
-            .options
-            .as_ref()
-            .is_ok_and(|options| options.with_values);
-        let glob = self.options.ok().and_then(|options| options.pattern);
+        let options = self.options.ok();
+        let with_values = options.is_some_and(|options| options.with_values);
+        let glob = options.and_then(|options| options.pattern);
         let items = found
             .filter(|(name, _)| glob.is_none_or(|glob| pattern::matches(glob, name)))
             .flat_map(|(name, value)| std::iter::once(name).chain(value.filter(|_| with_values)))
             .map(Reply::Bulk);
-        Reply::Array(vec![
-            Reply::text(cursor.to_string()),
-            Reply::Array(items.collect()),
-        ])
+        let cursor = Reply::text(cursor.to_string());
+        Reply::Array(vec![cursor, Reply::Array(items.collect())])
     }
 }
 
@@ -284,31 +274,6 @@ pub(crate) fn bytes_to_combine(mut sizes: impl Iterator<Item = (u64, u64)>, scan
         .map(|(_, bytes)| bytes.min(members * BYTES_PER_LOOKUP))
         .sum();
     bytes.max(members * 32) + lookup_bytes
-}
-
-/// Runs each line on packed and on large collections. Expects its reply, then ` | ` and its keyspace events, if any.
-#[cfg(test)]
-pub(crate) fn assert_replies(lines: &[(&str, &str)]) {
-    use crate::collection::Limits;
-
-    let large = Limits {
-        packed_bytes: 0,
-        chunk_bytes: 64,
-    };
-    for limits in [Limits::default(), large] {
-        let mut store = crate::command::testing::Store::at(1_000_000).with_limits(limits);
-        for (line, expected) in lines {
-            let wrong_type = crate::command::testing::format_reply(&Reply::WRONG_TYPE);
-            let reply = store.run(line).replace(&wrong_type, "-WRONGTYPE");
-            let events = if reply.starts_with('-') {
-                String::new()
-            } else {
-                store.events()
-            };
-            let expected = expected.split_once(" | ").unwrap_or((expected, ""));
-            assert_eq!((&*reply, &*events), expected, "{line}, {limits:?}");
-        }
-    }
 }
 
 #[cfg(test)]

@@ -141,10 +141,8 @@ mod tests {
             let found = find(spec.name.as_bytes()).unwrap();
             assert_eq!(found.name, spec.name);
             assert_eq!(TABLE[found.index()].name, spec.name);
-            assert_eq!(
-                find(spec.name.to_uppercase().as_bytes()).unwrap().name,
-                spec.name
-            );
+            let upper_case = spec.name.to_uppercase();
+            assert_eq!(find(upper_case.as_bytes()).unwrap().name, spec.name);
         }
         assert!(find(b"").is_none());
         assert!(find(b"ge").is_none());
@@ -217,10 +215,8 @@ mod tests {
             if spec.name == "restore" {
                 continue;
             }
-            let example = EXAMPLES
-                .iter()
-                .map(|line| split_args(line))
-                .find(|line| line[0] == spec.name);
+            let mut examples = EXAMPLES.iter().copied().map(split_args);
+            let example = examples.find(|line| line[0] == spec.name);
             let mut line = example.unwrap_or_else(|| minimal_command(spec));
             let count = spec.key_positions(&line).count();
             let Ok(Parsed::Store(command)) = parse(&mut line) else {
@@ -230,13 +226,9 @@ mod tests {
             if spec.name != "explain" && !spec.is_container() {
                 let writes = spec.has_flag(Flag::Write);
                 assert_eq!(command.is_write(), writes, "{}", spec.name);
-                assert_eq!(
-                    !command.is_write(),
-                    spec.has_flag(Flag::ReadOnly),
-                    "{}",
-                    spec.name
-                );
-                let removes = |key_use: &KeyAccess| key_use.flags.contains(&"delete");
+                let is_read_only = spec.has_flag(Flag::ReadOnly);
+                assert_eq!(!command.is_write(), is_read_only, "{}", spec.name);
+                let removes = |access: &KeyAccess| access.flags.contains(&"delete");
                 // These commands choose their events at run time.
                 let has_dynamic_event = [
                     "blmove",
@@ -267,14 +259,10 @@ mod tests {
     /// Older releases can read the commands with semantics 2 from a log. Rows added later must declare a newer version.
     #[test]
     fn table_rows_declare_their_semantics_version() {
-        let logged = TABLE.iter().filter(|spec| spec.is_store_command());
+        let mut logged = TABLE.iter().filter(|spec| spec.is_store_command());
         let legacy_count = logged.clone().filter(|spec| spec.semantics == 2).count();
         assert_eq!(legacy_count, 59, "a new row must declare its semantics");
-        assert!(
-            logged
-                .clone()
-                .all(|spec| (2..=SEMANTICS).contains(&spec.semantics))
-        );
+        assert!(logged.all(|spec| (2..=SEMANTICS).contains(&spec.semantics)));
     }
 
     #[test]
@@ -294,15 +282,10 @@ mod tests {
 
     #[test]
     fn an_unknown_command_is_named_with_its_first_arguments() {
-        assert_eq!(
-            parse(&mut split_args("FOO a b")),
-            Err(Reply::error(
-                "ERR unknown command 'FOO', with args beginning with: 'a' 'b' "
-            ))
-        );
-        let long = "x".repeat(1000);
-        let Err(Reply::Error(text)) = parse(&mut split_args(&format!("{long} {long} {long}")))
-        else {
+        let unknown = Reply::error("ERR unknown command 'FOO', with args beginning with: 'a' 'b' ");
+        assert_eq!(parse(&mut split_args("FOO a b")), Err(unknown));
+        let long = Bytes::from("x".repeat(1000));
+        let Err(Reply::Error(text)) = parse(&mut vec![long; 3]) else {
             panic!("expected an unknown command error");
         };
         assert!(text.len() < 400, "{}", text.len());
@@ -311,15 +294,8 @@ mod tests {
 
     #[test]
     fn an_oversized_key_is_rejected() {
-        let mut fits = vec![
-            Bytes::from_static(b"GET"),
-            Bytes::from(vec![b'k'; MAX_KEY_BYTES]),
-        ];
-        assert!(parse(&mut fits).is_ok());
-        let mut long = vec![
-            Bytes::from_static(b"GET"),
-            Bytes::from(vec![b'k'; MAX_KEY_BYTES + 1]),
-        ];
-        assert!(parse(&mut long).is_err());
+        let get = |key_len| parse(&mut ["GET".into(), vec![b'k'; key_len].into()]);
+        assert!(get(MAX_KEY_BYTES).is_ok());
+        assert!(get(MAX_KEY_BYTES + 1).is_err());
     }
 }

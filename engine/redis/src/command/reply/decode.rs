@@ -1,11 +1,8 @@
 //! Deserialises replies that another node has encoded. The sender controls how deeply lists are nested, so the depth is
 //! limited to prevent a stack overflow.
 
-use std::borrow::Cow;
 use std::fmt;
-use std::marker::PhantomData;
 
-use bytes::Bytes;
 use serde::de::{DeserializeSeed, EnumAccess, Error, SeqAccess, VariantAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -103,24 +100,16 @@ impl<'de> Visitor<'de> for ReplySeed {
 
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Reply, A::Error> {
         let (kind, content) = data.variant::<Kind>()?;
-        let items =
-            |content: A::Variant| content.newtype_variant_seed(ListSeed::new(self.nested()?));
-        let pairs = |content: A::Variant| {
-            content.newtype_variant_seed(ListSeed::new(PairSeed(self.nested()?)))
-        };
+        let items = |content: A::Variant| content.newtype_variant_seed(ListSeed(self.nested()?));
+        let pairs =
+            |content: A::Variant| content.newtype_variant_seed(ListSeed(PairSeed(self.nested()?)));
         Ok(match kind {
-            Kind::Simple => Reply::Simple(content.newtype_variant::<Cow<'static, str>>()?),
-            Kind::Error => Reply::Error(content.newtype_variant::<Cow<'static, str>>()?),
+            Kind::Simple => Reply::Simple(content.newtype_variant()?),
+            Kind::Error => Reply::Error(content.newtype_variant()?),
             Kind::Int => Reply::Int(content.newtype_variant()?),
-            Kind::Bulk => Reply::Bulk(content.newtype_variant::<Bytes>()?),
-            Kind::Null => {
-                content.unit_variant()?;
-                Reply::Null
-            }
-            Kind::NullArray => {
-                content.unit_variant()?;
-                Reply::NullArray
-            }
+            Kind::Bulk => Reply::Bulk(content.newtype_variant()?),
+            Kind::Null => content.unit_variant().map(|()| Reply::Null)?,
+            Kind::NullArray => content.unit_variant().map(|()| Reply::NullArray)?,
             Kind::Array => Reply::Array(items(content)?),
             Kind::Set => Reply::Set(items(content)?),
             Kind::Map => Reply::Map(pairs(content)?),
@@ -168,39 +157,27 @@ impl<'de> Visitor<'de> for PairSeed {
 }
 
 /// Deserialises a list, using the same seed for every element.
-struct ListSeed<S, T> {
-    element_seed: S,
-    marker: PhantomData<T>,
-}
+struct ListSeed<S>(S);
 
-impl<S, T> ListSeed<S, T> {
-    fn new(element_seed: S) -> Self {
-        Self {
-            element_seed,
-            marker: PhantomData,
-        }
-    }
-}
+impl<'de, S: DeserializeSeed<'de> + Copy> DeserializeSeed<'de> for ListSeed<S> {
+    type Value = Vec<S::Value>;
 
-impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> DeserializeSeed<'de> for ListSeed<S, T> {
-    type Value = Vec<T>;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Vec<T>, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         deserializer.deserialize_seq(self)
     }
 }
 
-impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> Visitor<'de> for ListSeed<S, T> {
-    type Value = Vec<T>;
+impl<'de, S: DeserializeSeed<'de> + Copy> Visitor<'de> for ListSeed<S> {
+    type Value = Vec<S::Value>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a list of replies")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<T>, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self::Value, A::Error> {
         let declared_len = elements.size_hint().unwrap_or(0);
         let mut list = Vec::with_capacity(declared_len.min(MAX_PREALLOCATED_ELEMENTS));
-        while let Some(element) = elements.next_element_seed(self.element_seed)? {
+        while let Some(element) = elements.next_element_seed(self.0)? {
             list.push(element);
         }
         Ok(list)

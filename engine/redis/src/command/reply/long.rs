@@ -38,19 +38,17 @@ impl Paging {
     /// Returns the policy for replies that are written directly to a client. Paging requires a caller that `can_stream`.
     #[inline]
     pub fn direct(can_stream: bool) -> Self {
-        if can_stream {
-            Self::IfLong
-        } else {
-            Self::Never
+        match can_stream {
+            true => Self::IfLong,
+            false => Self::Never,
         }
     }
 
     /// Returns the policy for replies that reach the client through another node or a transaction.
     pub fn indirect(can_stream: bool) -> Self {
-        if can_stream {
-            Self::IfLarge
-        } else {
-            Self::Never
+        match can_stream {
+            true => Self::IfLarge,
+            false => Self::Never,
         }
     }
 }
@@ -105,16 +103,11 @@ pub(crate) fn reply(
             false => items.append(&mut page),
         }
     }
-    paged_with_first_page(
-        state,
-        shape,
-        len,
-        bytes,
-        move |chunks: &dyn Chunks| match items.is_empty() {
-            true => pager(chunks),
-            false => Ok(std::mem::take(&mut items)),
-        },
-    )
+    let pages = move |chunks: &dyn Chunks| match items.is_empty() {
+        true => pager(chunks),
+        false => Ok(std::mem::take(&mut items)),
+    };
+    paged_with_first_page(state, shape, len, bytes, pages)
 }
 
 /// Builds a bulk reply from a byte range of `string`, paged if it is too large.
@@ -123,20 +116,15 @@ pub(crate) fn bulk(
     mut remaining: std::ops::Range<usize>,
     string: ByteString,
 ) -> Result<Reply, Stop> {
-    if remaining.len() as u64 <= max_unpaged_bytes(state) {
+    let len = remaining.len() as u64;
+    if len <= max_unpaged_bytes(state) {
         return Ok(Reply::Bulk(string.read(state, remaining)?));
     }
-    paged(
-        state,
-        Shape::Bulk,
-        remaining.len() as u64,
-        move |chunks: &dyn Chunks| {
-            let bytes = string.page(chunks, &mut remaining)?;
-            Ok(Vec::from_iter(
-                (!bytes.is_empty()).then_some(Reply::Bulk(bytes)),
-            ))
-        },
-    )
+    paged(state, Shape::Bulk, len, move |chunks: &dyn Chunks| {
+        let bytes = string.page(chunks, &mut remaining)?;
+        let page = (!bytes.is_empty()).then_some(Reply::Bulk(bytes));
+        Ok(Vec::from_iter(page))
+    })
 }
 
 /// Returns the size above which a reply is paged.
@@ -173,10 +161,8 @@ fn paged_with_first_page(
 ) -> Result<Reply, Stop> {
     // The host pins the pre-transaction state, so overlay the chunks that the transaction has written.
     let written = state.written_chunks(|_| true)?;
-    let read = move |chunks: &dyn Chunks| pager(&written.over(chunks));
-    state
-        .pagers
-        .push(Pager::Elements(Box::new(read), held_bytes));
+    let read = Box::new(move |chunks: &dyn Chunks| pager(&written.over(chunks)));
+    state.pagers.push(Pager::Elements(read, held_bytes));
     Ok(Reply::Paged((shape, len, state.pagers.len() as u64 - 1)))
 }
 

@@ -171,9 +171,7 @@ impl From<&Error> for Reply {
             ErrorKind::Newer => format!(
                 "IOERR stored data was written by a newer version of Trilith; upgrade this node ({error})"
             ),
-            _ => {
-                format!("IOERR storage error; check the disk and the server log ({error})")
-            }
+            _ => format!("IOERR storage error; check the disk and the server log ({error})"),
         };
         Self::Error(text.into())
     }
@@ -257,9 +255,9 @@ impl<'a> Encoder<'a> {
             Reply::Formatted(text) => self.formatted(text),
             Reply::Pairs(pairs) => {
                 self.begin(Shape::Pairs, pairs.len());
-                pairs
-                    .iter()
-                    .for_each(|(first, second)| self.pair(first, second));
+                for (first, second) in pairs {
+                    self.pair(first, second);
+                }
             }
             Reply::Keyed(pairs) => {
                 self.keyed_header(pairs.len());
@@ -411,10 +409,8 @@ mod tests {
         assert_eq!(resp2(&Reply::fixed("")), "$0\r\n\r\n");
         assert_eq!(resp2(&Reply::Null), "$-1\r\n");
         assert_eq!(resp2(&Reply::NullArray), "*-1\r\n");
-        assert_eq!(
-            resp2(&Reply::Array(vec![Reply::Int(1), Reply::Array(vec![])])),
-            "*2\r\n:1\r\n*0\r\n"
-        );
+        let nested = Reply::Array(vec![Reply::Int(1), Reply::Array(vec![])]);
+        assert_eq!(resp2(&nested), "*2\r\n:1\r\n*0\r\n");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Encodes a reply with [long](crate::command::long) parts, a page at a time.
+//! Encodes a reply with [long](super::long) parts, a page at a time.
 
 use trilith_store::{Error, ErrorKind, Result};
 
@@ -91,13 +91,8 @@ impl ReplyStream {
     }
 
     async fn read_deferred(&mut self, long: LongReply) -> Result<()> {
-        let missing = || {
-            Error::new(
-                ErrorKind::Failed,
-                "reading the replies of a transaction",
-                "some are missing",
-            )
-        };
+        const CONTEXT: &str = "reading the replies of a transaction";
+        let missing = || Error::new(ErrorKind::Failed, CONTEXT, "some are missing");
         let page = long.next().await?.ok_or_else(missing)?;
         self.buffered_bytes += page.iter().map(Reply::held_bytes).sum::<usize>();
         self.deferred = page.into_iter();

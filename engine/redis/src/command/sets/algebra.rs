@@ -5,55 +5,49 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::archive::rdb::Piece;
-use crate::collection::{Chunks, Collection, Page, ReadPages, Set, Type};
+use crate::collection::{Chunks, Collection, Page, Pager, ReadPages, Set, Type};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements::{
-    HANDLE_BYTES, NO_KEYS, Operator, bulks, bytes_to_combine, count,
+    HANDLE_BYTES, Operator, bulks, bytes_to_combine, count, parse_counted_keys,
 };
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop, parse_integer};
 use trilith_store::abort::Abort;
 use trilith_store::sorted::{sort_cold_by_key, sort_long};
 
-pub(in crate::command) fn parse_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
+pub(crate) fn parse_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
     Ok(args.rest_ref())
 }
 
-pub(in crate::command) fn sinter(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
-    Ok(Reply::Set(bulks(combine(
-        Operator::Intersection,
-        keys,
-        state,
-    )?)))
+pub(crate) fn sinter(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    let members = combine(Operator::Intersection, keys, state)?;
+    Ok(Reply::Set(bulks(members)))
 }
 
-pub(in crate::command) fn sunion(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(crate) fn sunion(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(Reply::Set(bulks(combine(Operator::Union, keys, state)?)))
 }
 
-pub(in crate::command) fn sdiff(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
-    Ok(Reply::Set(bulks(combine(
-        Operator::Difference,
-        keys,
-        state,
-    )?)))
+pub(crate) fn sdiff(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    let members = combine(Operator::Difference, keys, state)?;
+    Ok(Reply::Set(bulks(members)))
 }
 
-pub(in crate::command) fn sinterstore(
+pub(crate) fn sinterstore(
     (to, keys): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     store(to, Operator::Intersection, keys, state)
 }
 
-pub(in crate::command) fn sunionstore(
+pub(crate) fn sunionstore(
     (to, keys): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     store(to, Operator::Union, keys, state)
 }
 
-pub(in crate::command) fn sdiffstore(
+pub(crate) fn sdiffstore(
     (to, keys): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -61,15 +55,11 @@ pub(in crate::command) fn sdiffstore(
 }
 
 /// Parses the keys and the optional limit.
-pub(in crate::command) fn parse_sintercard<'a>(
+pub(crate) fn parse_sintercard<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a [Bytes], Option<usize>), Reply> {
     const TOO_MANY: Reply = Reply::error("ERR Number of keys can't be greater than number of args");
-    let keys = args
-        .integer_at_least(1, NO_KEYS)?
-        .try_into()
-        .unwrap_or(usize::MAX);
-    let keys = args.next_refs(keys).ok_or(TOO_MANY)?;
+    let keys = parse_counted_keys(args)?.ok_or(TOO_MANY)?;
     let mut limit = 0;
     while let Some(arg) = args.next_ref() {
         if !is_keyword(arg, "limit") || args.len() == 0 {
@@ -80,14 +70,13 @@ pub(in crate::command) fn parse_sintercard<'a>(
     Ok((keys, limit.try_into().ok().filter(|&limit| limit > 0)))
 }
 
-pub(in crate::command) fn sintercard(
+pub(crate) fn sintercard(
     (keys, limit): (&[Bytes], Option<usize>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let Some(limit) = limit else {
-        return Ok(count(
-            combine(Operator::Intersection, keys, state)?.len() as u64
-        ));
+        let members = combine(Operator::Intersection, keys, state)?;
+        return Ok(count(members.len() as u64));
     };
     let sets = open(Operator::Intersection, keys, state)?;
     // The batch size doubles, so that cache misses restart the command only a logarithmic number of times.
@@ -188,22 +177,20 @@ fn filter(
 
 /// Pages through the members of the first `scanned` sets, filtered by the remaining sets.
 fn pages_of(operator: Operator, sets: Vec<Set>, scanned: usize) -> impl ReadPages {
-    let membership = if operator == Operator::Difference {
-        Membership::InNone
-    } else {
-        Membership::InAll
+    let membership = match operator {
+        Operator::Difference => Membership::InNone,
+        _ => Membership::InAll,
     };
-    let (mut index, mut pager) = (0, crate::collection::Pager::default());
+    let (mut index, mut pager) = (0, Pager::default());
     move |chunks: &dyn Chunks| {
         let Some(set) = sets[..scanned].get(index) else {
             return Ok(None);
         };
         let mut next = pager;
         let page = set.page(chunks, &mut next)?;
-        let next = if page.is_empty() {
-            (index + 1, Default::default())
-        } else {
-            (index, next)
+        let next = match page.is_empty() {
+            true => (index + 1, Pager::default()),
+            false => (index, next),
         };
         let kept = filter(page, membership, &sets[scanned..], chunks)?;
         (index, pager) = next;
@@ -218,10 +205,9 @@ fn store(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let sets = open(operator, keys, state)?;
-    let scanned = if operator == Operator::Union {
-        sets.len()
-    } else {
-        1
+    let scanned = match operator {
+        Operator::Union => sets.len(),
+        _ => 1,
     };
     let bytes = bytes_to_combine(sets.iter().map(|set| (set.len(), set.bytes())), scanned);
     if let Some(sources) = state.large_sources(bytes, keys)? {

@@ -23,12 +23,8 @@ pub fn spop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Resul
     let mut set = state.open::<Set>(key)?;
     let (random, sample_size) = (state.random().fork(), count.unwrap_or(1));
     let in_place = |set: &mut Set, chunks: &dyn Chunks| {
-        let members = set.random(
-            chunks,
-            &mut random.clone(),
-            sample_size.try_into().unwrap_or(usize::MAX),
-            Sampling::Distinct,
-        )?;
+        let count = sample_size.try_into().unwrap_or(usize::MAX);
+        let members = set.random(chunks, &mut random.clone(), count, Sampling::Distinct)?;
         for member in &members {
             set.remove(chunks, member)?;
         }
@@ -66,33 +62,21 @@ fn pop_incrementally(
         unread: len,
     };
     let mut rest_sampler = reply_sampler.clone();
-    let reply = long::paged(
-        state,
-        Shape::Set,
-        sample_size,
-        move |chunks: &dyn Chunks| {
-            loop {
-                match reply_sampler.page(chunks, true)? {
-                    Some(members) if members.is_empty() => {}
-                    members => return Ok(bulks(members.unwrap_or_default())),
-                }
-            }
-        },
-    )?;
-    state.replace_with_remainder(
-        key,
-        len,
-        &(seed, sample_size),
-        move |chunks: &dyn Chunks| {
-            if sample_size == len {
-                return Ok(None);
-            }
-            Ok(rest_sampler
-                .page(chunks, false)?
-                .map(Piece::Set)
-                .map(Page::Elements))
-        },
-    )?;
+    let popped = move |chunks: &dyn Chunks| loop {
+        match reply_sampler.page(chunks, true)? {
+            Some(members) if members.is_empty() => {}
+            members => return Ok(bulks(members.unwrap_or_default())),
+        }
+    };
+    let rest = move |chunks: &dyn Chunks| {
+        if sample_size == len {
+            return Ok(None);
+        }
+        let members = rest_sampler.page(chunks, false)?;
+        Ok(members.map(Piece::Set).map(Page::Elements))
+    };
+    let reply = long::paged(state, Shape::Set, sample_size, popped)?;
+    state.replace_with_remainder(key, len, &(seed, sample_size), rest)?;
     Ok(reply)
 }
 

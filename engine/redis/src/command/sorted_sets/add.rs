@@ -113,12 +113,8 @@ pub fn parse<'a>(args: &mut Args<'a>) -> Result<AddArgs<'a>, Reply> {
 pub fn zadd(add: AddArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let options = add.options;
     let mut set = state.open::<SortedSet>(add.key)?;
-    set.prefetch_writes(
-        state,
-        add.elements
-            .iter()
-            .map(|&(member, score)| (member, Some(score))),
-    )?;
+    let with_score = |&(member, score): &(_, f64)| (member, Some(score));
+    set.prefetch_writes(state, add.elements.iter().map(with_score))?;
     let (mut counted, mut new) = (0, None);
     for (member, given) in add.elements {
         new = match options.needs_old_score() {

@@ -1,10 +1,11 @@
 //! ZUNION, ZINTER, ZDIFF, their STORE forms, and ZINTERCARD.
 
 use std::cmp::Ordering;
+use std::iter::repeat;
 
 use bytes::Bytes;
 
-use super::input::Input;
+use super::input::{Input, Position};
 use super::{Element, elements_reply, store};
 use crate::archive::rdb::Piece;
 use crate::collection::{Chunks, Merge, Page, ReadPages, Type};
@@ -107,6 +108,7 @@ fn parse_options(args: &mut Args<'_>, key_count: usize) -> Result<Options, Reply
     const NOT_A_WEIGHT: Reply = Reply::error("ERR weight value is not a float");
     let command = args.command();
     let combines_scores = matches!(command, "zunion" | "zunionstore" | "zinter" | "zinterstore");
+    let returns_members = matches!(command, "zunion" | "zinter" | "zdiff");
     let mut options = Options::default();
     while let Some(arg) = args.next_ref() {
         if is_keyword(arg, "weights") && combines_scores {
@@ -116,8 +118,7 @@ fn parse_options(args: &mut Args<'_>, key_count: usize) -> Result<Options, Reply
         } else if is_keyword(arg, "aggregate") && combines_scores {
             options.aggregate = Aggregate::parse(args.take_ref())?;
             options.has_count_aggregate |= matches!(options.aggregate, Aggregate::Count);
-        } else if is_keyword(arg, "withscores") && matches!(command, "zunion" | "zinter" | "zdiff")
-        {
+        } else if is_keyword(arg, "withscores") && returns_members {
             options.with_scores = true;
         } else if is_keyword(arg, "limit") && command == "zintercard" && args.len() > 0 {
             options.limit = args.integer_at_least(0, "ERR LIMIT can't be negative")?;
@@ -152,20 +153,14 @@ impl SetOperation {
         if options.has_count_aggregate && state.scope.bounds.semantics < METERED_SINCE {
             return Err(Reply::SYNTAX.into());
         }
-        let weights = options
-            .weights
-            .iter()
-            .copied()
-            .chain(std::iter::repeat(1.0));
+        let weights = options.weights.iter().copied().chain(repeat(1.0));
         let mut inputs: Vec<_> = inputs.into_iter().zip(weights).zip(operands.keys).collect();
         let mut duplicate_weights = Vec::new();
         if operator != Operator::Difference {
             // Smallest first is cheapest for an intersection. Redis also sums in this order, which determines the rounding.
             sort_cold_by_key(&mut inputs, |((input, _), _)| input.len());
-            let equal = inputs
-                .iter()
-                .take_while(|(_, key)| *key == inputs[0].1)
-                .count();
+            let first = inputs[0].1;
+            let equal = inputs.iter().take_while(|(_, key)| *key == first).count();
             duplicate_weights.extend(inputs.drain(1..equal).map(|((_, weight), _)| weight));
         }
         Ok(Self {
@@ -193,10 +188,9 @@ impl SetOperation {
     ) -> Result<Vec<Element>, Abort> {
         let aggregate = self.options.aggregate.merge_fn();
         let term = |score, weight| self.options.aggregate.term(score, weight);
-        let duplicate_weights = if index == 0 {
-            &self.duplicate_weights[..]
-        } else {
-            &[]
+        let duplicate_weights = match index {
+            0 => &self.duplicate_weights[..],
+            _ => &[],
         };
         for (_, score) in &mut elements {
             let terms = duplicate_weights.iter().map(|weight| match self.operator {
@@ -226,25 +220,23 @@ impl SetOperation {
             }
         }
         sort_long(&mut elements, |a, b| {
-            (a.1, &a.0)
-                .partial_cmp(&(b.1, &b.0))
-                .unwrap_or(Ordering::Equal)
+            let order = (a.1, &a.0).partial_cmp(&(b.1, &b.0));
+            order.unwrap_or(Ordering::Equal)
         });
         Ok(elements)
     }
 
     /// Pages through the result. For a union, a member appears once for each input that contains it.
     fn into_pages(self) -> impl ReadPages {
-        let (mut index, mut position) = (0, super::input::Position::default());
+        let (mut index, mut position) = (0, Position::default());
         move |chunks: &dyn Chunks| {
             let Some((input, _)) = self.scanned().get(index) else {
                 return Ok(None);
             };
             let (page, next) = input.page(chunks, position)?;
-            let next = if page.is_empty() {
-                (index + 1, Default::default())
-            } else {
-                (index, next)
+            let next = match page.is_empty() {
+                true => (index + 1, Position::default()),
+                false => (index, next),
             };
             let selected = self.select(chunks, page, index)?;
             (index, position) = next;
@@ -262,29 +254,20 @@ fn combine(
     let (destination, keys) = (operands.destination, operands.keys);
     let operation = SetOperation::open(operator, operands, state)?;
     let Some(key) = destination else {
-        return Ok(elements_reply(
-            operation.elements(state)?,
-            operation.options.with_scores,
-        ));
+        let elements = operation.elements(state)?;
+        return Ok(elements_reply(elements, operation.options.with_scores));
     };
-    let sizes = operation
-        .inputs
-        .iter()
-        .map(|(input, _)| (input.len(), input.bytes()));
-    let Some(sources) =
-        state.large_sources(bytes_to_combine(sizes, operation.scanned().len()), keys)?
-    else {
+    let inputs = operation.inputs.iter();
+    let sizes = inputs.map(|(input, _)| (input.len(), input.bytes()));
+    let bytes = bytes_to_combine(sizes, operation.scanned().len());
+    let Some(sources) = state.large_sources(bytes, keys)? else {
         return store(key, operation.elements(state)?, state);
     };
-    let Options {
-        weights, aggregate, ..
-    } = &operation.options;
+    let aggregate = operation.options.aggregate;
+    let weights = operation.options.weights.iter().copied().map(f64::to_bits);
     let computed = Computed {
         kind: Type::SortedSet,
-        parameters: (
-            Vec::from_iter(weights.iter().map(|weight| weight.to_bits())),
-            *aggregate as u8,
-        ),
+        parameters: (Vec::from_iter(weights), aggregate as u8),
         merge: Some(aggregate.merge_fn()),
         pages: operation.into_pages(),
     };

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Element;
-use crate::collection::{Chunks, Collection, End, Set, SortedSet, Type};
+use crate::collection::{Chunks, Collection, End, Pager, Set, SortedSet, Type};
 use crate::command::{State, Stop};
 use trilith_store::abort::Abort;
 
@@ -13,7 +13,7 @@ const SET_SCORE: f64 = 1.0;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Position {
     rank: u64,
-    pager: crate::collection::Pager,
+    pager: Pager,
 }
 
 pub(super) enum Input {
@@ -105,8 +105,6 @@ impl Input {
 }
 
 fn scored(members: Vec<Bytes>) -> Vec<Element> {
-    members
-        .into_iter()
-        .map(|member| (member, SET_SCORE))
-        .collect()
+    let with_score = |member| (member, SET_SCORE);
+    members.into_iter().map(with_score).collect()
 }

@@ -43,17 +43,12 @@ impl<'a> Interval<'a> {
             let index = parse_integer(arg).ok_or(Reply::NOT_AN_INTEGER);
             index.map(|index| if from == End::Back { -1 - index } else { index })
         };
-        Ok(match by {
-            BoundKind::Rank => Self::Indexes(index(low)?, index(high)?),
-            BoundKind::Score => Self::Between(
-                Boundary::parse_score(low, false)?,
-                Boundary::parse_score(high, true)?,
-            ),
-            BoundKind::Member => Self::Between(
-                Boundary::parse_member(low, false)?,
-                Boundary::parse_member(high, true)?,
-            ),
-        })
+        let boundary = match by {
+            BoundKind::Rank => return Ok(Self::Indexes(index(low)?, index(high)?)),
+            BoundKind::Score => Boundary::parse_score,
+            BoundKind::Member => Boundary::parse_member,
+        };
+        Ok(Self::Between(boundary(low, false)?, boundary(high, true)?))
     }
 
     /// The ranks of the interval's elements. The range never ends before it starts.
@@ -69,7 +64,7 @@ impl<'a> Interval<'a> {
 }
 
 impl<'a> Boundary<'a> {
-    fn parse_score(arg: &[u8], is_upper: bool) -> Result<Self, Reply> {
+    fn parse_score(arg: &'a [u8], is_upper: bool) -> Result<Self, Reply> {
         let (text, is_after) = match arg {
             [b'(', text @ ..] => (text, !is_upper),
             text => (text, is_upper),

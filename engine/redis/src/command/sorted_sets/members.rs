@@ -63,12 +63,11 @@ pub fn parse_rank<'a>(args: &mut Args<'a>) -> Result<RankArgs<'a>, Reply> {
 
 pub fn zrank(query: RankArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(query.key)?;
-    let rank = set
-        .rank(state, query.member)?
-        .map(|rank| match query.is_reversed {
-            true => count(set.len() - 1 - rank),
-            false => count(rank),
-        });
+    let rank = set.rank(state, query.member)?;
+    let rank = rank.map(|rank| match query.is_reversed {
+        true => count(set.len() - 1 - rank),
+        false => count(rank),
+    });
     if !query.with_score {
         return Ok(rank.unwrap_or(Reply::Null));
     }
@@ -92,10 +91,8 @@ pub fn zrem((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result
 pub fn parse_zrandmember<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, Option<SampleArgs>), Reply> {
-    Ok((
-        args.take_ref(),
-        SampleArgs::parse(args, Some("withscores"))?,
-    ))
+    let key = args.take_ref();
+    Ok((key, SampleArgs::parse(args, Some("withscores"))?))
 }
 
 pub fn zrandmember(
@@ -115,8 +112,6 @@ pub fn zrandmember(
 pub fn zscan(scan: Scan<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(scan.key)?;
     let (cursor, found) = set.scan(state, scan.cursor, scan.count(&*set)?)?;
-    let found = found
-        .into_iter()
-        .map(|(member, score)| (member, Some(double::text(score))));
-    Ok(scan.reply(cursor, found))
+    let with_text = |(member, score)| (member, Some(double::text(score)));
+    Ok(scan.reply(cursor, found.into_iter().map(with_text)))
 }

@@ -35,25 +35,19 @@ fn pair((member, score): Element) -> [Reply; 2] {
 
 /// Returns the members, each followed by its score if `with_scores`.
 fn flatten(elements: Vec<Element>, with_scores: bool) -> Vec<Reply> {
+    let elements = elements.into_iter();
     match with_scores {
-        true => elements.into_iter().flat_map(pair).collect(),
-        false => elements
-            .into_iter()
-            .map(|(member, _)| Reply::Bulk(member))
-            .collect(),
+        true => elements.flat_map(pair).collect(),
+        false => elements.map(|(member, _)| Reply::Bulk(member)).collect(),
     }
 }
 
 fn elements_reply(elements: Vec<Element>, with_scores: bool) -> Reply {
-    match with_scores {
-        true => Reply::Pairs(
-            elements
-                .into_iter()
-                .map(|element| pair(element).into())
-                .collect(),
-        ),
-        false => Reply::Array(flatten(elements, false)),
+    if !with_scores {
+        return Reply::Array(flatten(elements, false));
     }
+    let pairs = elements.into_iter().map(|element| pair(element).into());
+    Reply::Pairs(pairs.collect())
 }
 
 /// Replaces any value at `key` with a sorted set, and replies with its size.

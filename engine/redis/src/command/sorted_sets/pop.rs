@@ -55,44 +55,34 @@ pub fn zpop(
     (key, end, count): (&Bytes, End, Option<u64>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let shape = if count.is_some() {
-        Shape::Pairs
-    } else {
-        Shape::Array
-    };
-    pop(
-        state.open(key)?,
-        end,
-        count.unwrap_or(1),
-        (shape, |popped| flatten(popped, true)),
-        state,
-    )
+    let shape = count.map_or(Shape::Array, |_| Shape::Pairs);
+    let set = state.open(key)?;
+    pop(set, end, count.unwrap_or(1), (shape, flat_pairs), state)
 }
 
 pub fn bzpop(request: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    Ok(
-        match pop_first(&request, |popped| flatten(popped, true), state)? {
-            Some([key, Reply::Array(pair)]) => {
-                Reply::Array([key].into_iter().chain(pair).collect())
-            }
-            _ => Reply::NullArray,
-        },
-    )
+    Ok(match pop_first(&request, flat_pairs, state)? {
+        Some([key, Reply::Array(pair)]) => Reply::Array([key].into_iter().chain(pair).collect()),
+        _ => Reply::NullArray,
+    })
 }
 
 pub fn zmpop(request: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let pairs: ToReplies = |popped| {
-        popped
-            .into_iter()
-            .map(|element| Reply::Array(pair(element).into()))
-            .collect()
-    };
-    Ok(pop_first(&request, pairs, state)?
-        .map_or(Reply::NullArray, |items| Reply::Array(items.into())))
+    let popped = pop_first(&request, nested_pairs, state)?;
+    Ok(popped.map_or(Reply::NullArray, |items| Reply::Array(items.into())))
 }
 
 /// Converts members to the items of a reply.
 type ToReplies = fn(Vec<Element>) -> Vec<Reply>;
+
+fn flat_pairs(elements: Vec<Element>) -> Vec<Reply> {
+    flatten(elements, true)
+}
+
+fn nested_pairs(elements: Vec<Element>) -> Vec<Reply> {
+    let pairs = elements.into_iter().map(pair);
+    pairs.map(|pair| Reply::Array(pair.into())).collect()
+}
 
 /// Pops from the first key that exists. Returns that key and the array of popped elements.
 fn pop_first(
@@ -100,19 +90,12 @@ fn pop_first(
     to_replies: ToReplies,
     state: &mut State<'_>,
 ) -> Result<Option<[Reply; 2]>, Stop> {
-    for key in request.keys {
+    let MultiPop { keys, end, count } = *request;
+    for key in keys {
         let set = state.open::<SortedSet>(key)?;
         if set.exists() {
-            return Ok(Some([
-                Reply::Bulk(key.clone()),
-                pop(
-                    set,
-                    request.end,
-                    request.count,
-                    (Shape::Array, to_replies),
-                    state,
-                )?,
-            ]));
+            let popped = pop(set, end, count, (Shape::Array, to_replies), state)?;
+            return Ok(Some([Reply::Bulk(key.clone()), popped]));
         }
     }
     Ok(None)

@@ -106,22 +106,15 @@ pub fn zrange(selection: Selection<'_>, state: &mut State<'_>) -> Result<Reply, 
     let set = state.open::<SortedSet>(selection.key)?.into_inner();
     let mut remaining = selection.ranks(&set, state)?;
     let (from, with_scores) = (selection.from, selection.with_scores);
-    let shape = if with_scores {
-        Shape::Pairs
-    } else {
-        Shape::Array
+    let shape = match with_scores {
+        true => Shape::Pairs,
+        false => Shape::Array,
     };
-    long::reply(
-        state,
-        shape,
-        remaining.end - remaining.start,
-        move |chunks| {
-            Ok(flatten(
-                set.page(chunks, &mut remaining, from)?,
-                with_scores,
-            ))
-        },
-    )
+    let len = remaining.end - remaining.start;
+    long::reply(state, shape, len, move |chunks| {
+        let page = set.page(chunks, &mut remaining, from)?;
+        Ok(flatten(page, with_scores))
+    })
 }
 
 pub fn zrangestore(
@@ -136,16 +129,13 @@ pub fn zrangestore(
             kind: Type::SortedSet,
             parameters: ranks.clone(),
             pages: move |chunks: &dyn Chunks| {
-                Ok(Page::from_elements(
-                    Piece::SortedSet,
-                    set.page(chunks, &mut ranks, End::Front)?,
-                ))
+                let page = set.page(chunks, &mut ranks, End::Front)?;
+                Ok(Page::from_elements(Piece::SortedSet, page))
             },
             merge: None,
         };
-        return state
-            .store_computed(destination, 0, sources, computed)
-            .map(count);
+        let stored = state.store_computed(destination, 0, sources, computed)?;
+        return Ok(count(stored));
     }
     let elements = set.range(state, ranks)?;
     store(destination, elements, state)

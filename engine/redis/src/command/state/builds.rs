@@ -56,13 +56,8 @@ impl State<'_> {
             let namespace = self.namespace(key);
             let record = self.record(&internal_key(namespace, key))?;
             let record = record.filter(|(_, meta)| is_alive(meta.deadline_ms, self.scope.now_ms));
-            sources.push((
-                namespace,
-                key.clone(),
-                record
-                    .map(|(bytes, meta)| Value::from_stored(bytes, meta))
-                    .transpose()?,
-            ));
+            let value = record.map(|(bytes, meta)| Value::from_stored(bytes, meta));
+            sources.push((namespace, key.clone(), value.transpose()?));
         }
         Ok(Some(Sources(sources)))
     }
@@ -95,13 +90,8 @@ impl State<'_> {
         computed: Computed<impl Hash, impl ReadPages + 'static>,
     ) -> Result<u64, Stop> {
         let input = BuildInput::Pages(Box::new(computed.pages), computed.merge);
-        let draft = self.build(
-            self.namespace(key),
-            computed.kind,
-            sources,
-            &computed.parameters,
-            input,
-        )?;
+        let (namespace, kind) = (self.namespace(key), computed.kind);
+        let draft = self.build(namespace, kind, sources, &computed.parameters, input)?;
         self.link(key, deadline_ms, &draft)?;
         Ok(draft.len)
     }
@@ -113,10 +103,8 @@ impl State<'_> {
         source: &Bytes,
         order: ListOrder,
     ) -> Result<u64, Stop> {
-        let (sources, input) = (
-            self.single_source(source)?,
-            BuildInput::Sorted(self.pages_of(source)?, order.clone()),
-        );
+        let sources = self.single_source(source)?;
+        let input = BuildInput::Sorted(self.pages_of(source)?, order.clone());
         let draft = self.build(self.namespace(key), Type::List, sources, &order, input)?;
         self.link(key, 0, &draft)?;
         Ok(draft.len)
@@ -133,11 +121,8 @@ impl State<'_> {
         let Some(value) = self.get(key)? else {
             return Ok(Box::new(|_: &dyn Chunks| Ok(None)));
         };
-        collection::pages(
-            value.kind,
-            self.unseeded_context(self.namespace(key)),
-            value.into_collection(),
-        )
+        let context = self.unseeded_context(self.namespace(key));
+        collection::pages(value.kind, context, value.into_collection())
     }
 
     /// Returns the value that the host has built for this plan. If there is none, requests the build and aborts the run.
@@ -159,13 +144,10 @@ impl State<'_> {
         parameters.hash_into(&mut hasher);
         written.hash(&mut hasher);
         for (namespace, _, value) in &sources {
-            (
-                namespace,
-                value
-                    .as_ref()
-                    .map(|value| (value.kind as u8, value.is_large)),
-            )
-                .hash(&mut hasher);
+            let layout = value
+                .as_ref()
+                .map(|value| (value.kind as u8, value.is_large));
+            (namespace, layout).hash(&mut hasher);
             if let Some(value) = value {
                 self.identity(*namespace, value)?.hash(&mut hasher);
             }
@@ -234,10 +216,8 @@ impl State<'_> {
                 record,
             }
             .encode();
-            self.builds
-                .get_or_insert_default()
-                .linked
-                .push(namespace.range);
+            let builds = self.builds.get_or_insert_default();
+            builds.linked.push(namespace.range);
         }
         let target = Target {
             deadline_ms,
@@ -252,13 +232,9 @@ impl State<'_> {
         range: u16,
         increment: &BuildIncrement,
     ) -> Result<u64, Abort> {
-        let (namespace, mut id) = (
-            Namespace {
-                range,
-                database: increment.database,
-            },
-            increment.id,
-        );
+        let database = increment.database;
+        let namespace = Namespace { range, database };
+        let mut id = increment.id;
         if increment.stamp.increments == 0 {
             id = self.new_id(range)?;
             self.add_garbage(namespace, id)?;
@@ -269,15 +245,9 @@ impl State<'_> {
             increments: increment.stamp.increments.wrapping_add(1),
             ..increment.stamp
         };
-        self.put_chunks(
-            namespace,
-            id,
-            increment
-                .chunks
-                .iter()
-                .cloned()
-                .chain([(STAMP_CHUNK, Some(stamp.encode()))]),
-        );
+        let stamp_chunk = (STAMP_CHUNK, Some(stamp.encode()));
+        let chunks = increment.chunks.iter().cloned().chain([stamp_chunk]);
+        self.put_chunks(namespace, id, chunks);
         Ok(id)
     }
 }

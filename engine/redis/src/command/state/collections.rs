@@ -170,14 +170,14 @@ impl State<'_> {
         }
         let saved = collection.save(&mut || self.new_id(target.namespace.range))?;
         let before = self.record(&internal_key(target.namespace, target.key))?;
-        let unchanged = saved
+        let is_unchanged =
+            |new: &&StoredValue| before.is_some_and(|(old, _)| new.eq_ignoring_changes(&old));
+        let id = saved
             .record
             .as_ref()
-            .filter(|new| before.is_some_and(|(old, _)| new.eq_ignoring_changes(&old)));
-        match unchanged
-            .and_then(StoredValue::id)
-            .filter(|_| saved.journal_bytes == 0)
-        {
+            .filter(is_unchanged)
+            .and_then(StoredValue::id);
+        match id.filter(|_| saved.journal_bytes == 0) {
             Some(id) => self.put_chunks(target.namespace, id, saved.chunks),
             None => self.store(&target, C::TYPE, saved, &[])?,
         }
@@ -232,10 +232,8 @@ impl State<'_> {
             return Ok(());
         };
         let id = record.id();
-        let lengths = saved
-            .chunks
-            .iter()
-            .map(|(_, bytes)| bytes.as_ref().map_or(0, Bytes::len));
+        let chunks = saved.chunks.iter();
+        let lengths = chunks.map(|(_, bytes)| bytes.as_ref().map_or(0, Bytes::len));
         self.check_saved(lengths.chain([record.bytes.len()]))?;
         self.put_chunks(namespace, id.unwrap_or(0), saved.chunks);
         let value = Value::from_record(kind, record, deadline_ms);
@@ -247,10 +245,7 @@ impl State<'_> {
             return Err(NOT_UPGRADED.into());
         }
         let replaced = self.replace_known(namespace, key, Some(value), target.original)?;
-        self.discard(
-            namespace,
-            replaced.filter(|replaced| replaced.collection != id),
-        )?;
+        self.discard(namespace, replaced.filter(|old| old.collection != id))?;
         self.journal(namespace, saved.journal_bytes, |out| {
             if is_new && replaced.is_some() {
                 encode::del(out, key);
@@ -260,11 +255,7 @@ impl State<'_> {
                 journal_deadline(out, key, deadline_ms);
             }
         });
-        for &event in if events.is_empty() {
-            &[UNNAMED]
-        } else {
-            events
-        } {
+        for &event in events.iter().chain(events.is_empty().then_some(&UNNAMED)) {
             self.notify_at(namespace, key, event, Some(kind));
         }
         Ok(())
@@ -277,15 +268,14 @@ impl State<'_> {
         chunks: impl IntoIterator<Item = (u64, Option<Bytes>)>,
     ) {
         for (chunk, bytes) in chunks {
-            let place = ChunkKey {
+            let key = ChunkKey {
                 namespace,
                 collection,
                 chunk,
-            }
-            .internal_key();
+            };
             match bytes {
-                Some(bytes) => self.put_plain(&place, bytes),
-                None => self.changes.write(&place, WriteOp::Delete),
+                Some(bytes) => self.put_plain(&key.internal_key(), bytes),
+                None => self.changes.write(&key.internal_key(), WriteOp::Delete),
             }
         }
     }
@@ -307,10 +297,8 @@ impl State<'_> {
             deadline_ms: value.deadline_ms,
             ..self.target(to, Origin::Created)
         };
-        let (from, to) = (
-            self.context(from.0, from.1),
-            self.context(target.namespace, to),
-        );
+        let from = self.context(from.0, from.1);
+        let to = self.context(target.namespace, to);
         let (kind, range) = (value.kind, target.namespace.range);
         // The copy borrows this state for reading, so its id is only allocated afterwards.
         let mut next_id = || Ok(self.census(range)?.last_id + 1);
@@ -319,15 +307,8 @@ impl State<'_> {
             Quota::Memory(_) => usize::MAX,
             Quota::SavedBytes(bytes) => bytes,
         };
-        let copy = collection::copy(
-            kind,
-            self,
-            from,
-            value.into_collection(),
-            to,
-            max_bytes,
-            &mut next_id,
-        )?;
+        let stored = value.into_collection();
+        let copy = collection::copy(kind, self, from, stored, to, max_bytes, &mut next_id)?;
         let copy = copy.ok_or_else(|| quota.rejection())?;
         if copy.record.as_ref().is_some_and(|record| record.is_large) {
             self.new_id(range)?;
@@ -350,13 +331,8 @@ impl State<'_> {
         };
         if value.is_large && self.should_build(bytes) {
             let sources = Sources(vec![(namespace, from.clone(), Some(value.clone()))]);
-            let draft = self.build(
-                self.namespace(to),
-                value.kind,
-                sources,
-                &(),
-                BuildInput::Chunks(namespace, header),
-            )?;
+            let input = BuildInput::Chunks(namespace, header);
+            let draft = self.build(self.namespace(to), value.kind, sources, &(), input)?;
             return self.link(to, value.deadline_ms, &draft).map(|()| true);
         }
         Ok(false)

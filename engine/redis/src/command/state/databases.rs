@@ -16,9 +16,8 @@ use trilith_store::sorted::SortedSet;
 impl State<'_> {
     pub(super) fn census(&self, range: u16) -> Result<Census, Abort> {
         let record = self.record(&census_key(range))?;
-        Ok(Census::decode(
-            record.as_ref().map(|(bytes, _)| &bytes[..]),
-        )?)
+        let bytes = record.as_ref().map(|(bytes, _)| &bytes[..]);
+        Ok(Census::decode(bytes)?)
     }
 
     /// Modifies a range's census, and returns the result.
@@ -39,9 +38,8 @@ impl State<'_> {
     /// index.
     pub(super) fn new_id(&mut self, range: u16) -> Result<u64, Abort> {
         self.ends_blind_writes = true;
-        Ok(self
-            .update_census(range, |census| census.last_id += 1)?
-            .last_id)
+        let census = self.update_census(range, |census| census.last_id += 1)?;
+        Ok(census.last_id)
     }
 
     /// Adds `change` to a database's key counts.
@@ -140,10 +138,8 @@ impl State<'_> {
             match only_database {
                 Some(database) => {
                     namespace.database = database;
-                    self.delete_between(
-                        &key_record_bounds(namespace).0,
-                        &deadline_index_bounds(namespace).1,
-                    );
+                    let (start, _) = key_record_bounds(namespace);
+                    self.delete_between(&start, &deadline_index_bounds(namespace).1);
                     if census.has_field_deadlines(database) {
                         let (start, end) = field_deadline_index_bounds(namespace);
                         self.delete_between(&start, &end);

@@ -32,8 +32,7 @@ impl State<'_> {
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<(), Abort> {
-        let mut record_keys =
-            keys.map(|key| internal_key(self.namespace(key), key).to_vec().into());
-        self.records.prefetch_metas(&mut record_keys)
+        let mut keys = keys.map(|key| internal_key(self.namespace(key), key).to_vec().into());
+        self.records.prefetch_metas(&mut keys)
     }
 }

@@ -193,16 +193,12 @@ impl State<'_> {
         old_ms: u64,
         new_ms: u64,
     ) -> Result<(), Abort> {
+        let Namespace { range, database } = namespace;
         if old_ms != 0 {
-            self.changes
-                .write(&field_deadline_key(namespace, key, old_ms), WriteOp::Delete);
-        } else if !self
-            .census(namespace.range)?
-            .has_field_deadlines(namespace.database)
-        {
-            self.update_census(namespace.range, |census| {
-                census.field_deadlines |= 1 << namespace.database
-            })?;
+            let index_key = field_deadline_key(namespace, key, old_ms);
+            self.changes.write(&index_key, WriteOp::Delete);
+        } else if !self.census(range)?.has_field_deadlines(database) {
+            self.update_census(range, |census| census.field_deadlines |= 1 << database)?;
             self.ends_blind_writes = true;
         }
         if new_ms != 0 {

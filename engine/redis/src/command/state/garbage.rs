@@ -4,8 +4,7 @@ use bytes::Bytes;
 
 use super::write::OldRecord;
 use super::{State, Value};
-use crate::collection;
-use crate::collection::Namespace;
+use crate::collection::{self, Namespace};
 use crate::command::entry::payload::Sweep;
 use crate::command::keyspace::{garbage_key, internal_key, pruning_key};
 use trilith_store::abort::Abort;
@@ -25,12 +24,8 @@ impl State<'_> {
         }
     }
 
-    pub(super) fn add_garbage(
-        &mut self,
-        namespace: Namespace,
-        collection: u64,
-    ) -> Result<(), Abort> {
-        self.put_garbage_marker(namespace, collection, 0);
+    pub(super) fn add_garbage(&mut self, namespace: Namespace, id: u64) -> Result<(), Abort> {
+        self.put_garbage_marker(namespace, id, 0);
         self.update_census(namespace.range, |census| census.garbage += 1)
             .map(drop)
     }
@@ -52,24 +47,16 @@ impl State<'_> {
 
     /// Removes chunks of a collection, if it is marked as garbage.
     pub(in crate::command) fn sweep(&mut self, range: u16, sweep: &Sweep) -> Result<(), Abort> {
-        let (namespace, collection) = (
-            Namespace {
-                range,
-                database: sweep.database,
-            },
-            sweep.collection,
-        );
-        let marker = garbage_key(namespace, collection);
+        let (database, id) = (sweep.database, sweep.collection);
+        let namespace = Namespace { range, database };
+        let marker = garbage_key(namespace, id);
         if self.record_meta(&marker)?.is_none() {
             return Ok(());
         }
-        self.put_chunks(
-            namespace,
-            collection,
-            sweep.chunks.iter().map(|&chunk| (chunk, None)),
-        );
+        let deletes = sweep.chunks.iter().map(|&chunk| (chunk, None));
+        self.put_chunks(namespace, id, deletes);
         match sweep.next_chunk {
-            Some(next_chunk) => self.put_garbage_marker(namespace, collection, next_chunk),
+            Some(next_chunk) => self.put_garbage_marker(namespace, id, next_chunk),
             None => self.remove_marker(range, &marker)?,
         }
         Ok(())
@@ -98,12 +85,8 @@ impl State<'_> {
             && let value = Value::from_stored(bytes, meta)?
             && let Some(id) = value.id().filter(|_| value.needs_pruning())
         {
-            let saved = collection::prune(
-                value.kind,
-                self,
-                self.unseeded_context(namespace),
-                value.into_collection(),
-            )?;
+            let context = self.unseeded_context(namespace);
+            let saved = collection::prune(value.kind, self, context, value.into_collection())?;
             self.put_chunks(namespace, id, saved.chunks);
             if let Some(header) = saved.record {
                 self.changes

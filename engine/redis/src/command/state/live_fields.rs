@@ -66,9 +66,8 @@ impl State<'_> {
                 pages,
                 merge: None,
             };
-            return self
-                .store_computed(to, deadline_ms, sources, computed)
-                .map(drop);
+            self.store_computed(to, deadline_ms, sources, computed)?;
+            return Ok(());
         }
         let mut copy = self.create::<Hash>(to);
         copy.expire_at(deadline_ms);

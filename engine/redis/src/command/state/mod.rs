@@ -206,9 +206,8 @@ impl<'a> State<'a> {
             database,
             ..self.namespace(key)
         };
-        self.changes
-            .written(&internal_key(namespace, key))
-            .is_some()
+        let record_key = internal_key(namespace, key);
+        self.changes.written(&record_key).is_some()
     }
 
     /// The record of `key`, if the key is alive.
@@ -222,8 +221,8 @@ impl<'a> State<'a> {
     fn get_at(&mut self, namespace: Namespace, key: &[u8]) -> Result<Option<Value>, Abort> {
         let mut record_key = InternalKey::EMPTY;
         let found = self.record(record_key.set(namespace, key))?;
-        let deadline_ms =
-            self.deadline_of(namespace, key, found.as_ref().map(|&(_, meta)| meta))?;
+        let meta = found.as_ref().map(|&(_, meta)| meta);
+        let deadline_ms = self.deadline_of(namespace, key, meta)?;
         self.value_if_alive(key, found, deadline_ms)
     }
 
@@ -244,10 +243,10 @@ impl<'a> State<'a> {
         deadline_ms: Option<u64>,
     ) -> Result<Option<Value>, Abort> {
         let is_alive = self.record_lookup(key, deadline_ms);
-        let alive = found.filter(|_| is_alive);
-        alive
-            .map(|(bytes, meta)| Value::from_stored(bytes, meta))
-            .transpose()
+        match found {
+            Some((bytes, meta)) if is_alive => Value::from_stored(bytes, meta).map(Some),
+            _ => Ok(None),
+        }
     }
 
     /// The type and the deadline of `key`, if the key is alive. Does not fetch a large value.
@@ -259,10 +258,8 @@ impl<'a> State<'a> {
         let found = self.record_meta(&internal_key(namespace, key))?;
         let deadline_ms = self.deadline_of(namespace, key, found)?;
         let is_alive = self.record_lookup(key, deadline_ms);
-        found
-            .filter(|_| is_alive)
-            .map(Meta::from_stored)
-            .transpose()
+        let alive = found.filter(|_| is_alive);
+        alive.map(Meta::from_stored).transpose()
     }
 
     /// The type of `key` and, for a string, its length, if the key is alive. Does not fetch a large value.
@@ -279,11 +276,8 @@ impl<'a> State<'a> {
         if found.is_some_and(|(_, meta)| meta.value_type == Type::String.encode(true))
             && let Some((header, meta)) = self.record(&record_key)?
         {
-            found = Some((
-                self.string_of(namespace, Value::from_stored(header, meta)?)?
-                    .len(),
-                meta,
-            ));
+            let string = self.string_of(namespace, Value::from_stored(header, meta)?)?;
+            found = Some((string.len(), meta));
         }
         let deadline_ms = self.deadline_of(namespace, key, found.map(|(_, meta)| meta))?;
         let is_alive = self.record_lookup(key, deadline_ms);
@@ -336,9 +330,8 @@ impl<'a> State<'a> {
 
     /// Loads the records of all `keys` with at most one abort.
     fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), Abort> {
-        let mut record_keys =
-            keys.map(|key| internal_key(self.namespace(key), key).to_vec().into());
-        self.records.prefetch(&mut record_keys, self.meter.limit())
+        let mut keys = keys.map(|key| internal_key(self.namespace(key), key).to_vec().into());
+        self.records.prefetch(&mut keys, self.meter.limit())
     }
 
     fn record(&self, record_key: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
@@ -368,9 +361,9 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Adds a keyspace event for `key`. `value_type` is the type of its current value, if it has one.
-    pub fn notify(&mut self, key: &[u8], kind: EventKind, value_type: Option<Type>) {
-        self.notify_at(self.namespace(key), key, kind, value_type);
+    /// Adds a keyspace event for `key`. `kind` is the type of its current value, if it has one.
+    pub fn notify(&mut self, key: &[u8], event: EventKind, kind: Option<Type>) {
+        self.notify_at(self.namespace(key), key, event, kind);
     }
 
     /// Adds a Pub/Sub message.
@@ -384,10 +377,10 @@ impl<'a> State<'a> {
         &mut self,
         namespace: Namespace,
         key: &[u8],
-        kind: EventKind,
-        value_type: Option<Type>,
+        event: EventKind,
+        kind: Option<Type>,
     ) {
-        events::put_change(&mut self.changes.events, namespace, key, kind, value_type);
+        events::put_change(&mut self.changes.events, namespace, key, event, kind);
     }
 }
 

@@ -62,10 +62,8 @@ impl State<'_> {
         let scale =
             Limits::default().increment_bytes() / self.scope.bounds.limits.increment_bytes();
         // The last quarter is reserved for saving.
-        self.meter.attempt(
-            |remaining| remaining / scale / 4 * 3,
-            || remove(collection, self),
-        )
+        let share = |remaining| remaining / scale / 4 * 3;
+        self.meter.attempt(share, || remove(collection, self))
     }
 
     /// Rebuilds a stream, passing each piece to `edit`, which returns whether to keep it. Returns the decrease in `size`.
@@ -89,10 +87,8 @@ impl State<'_> {
             Ok(page)
         };
         let (draft, meta) = self.build_remainder(key, parameters, Box::new(rest))?;
-        let after = Stream::open(
-            draft.context.clone(),
-            draft.record.clone().ok_or(Abort::OverQuota)?,
-        )?;
+        let record = draft.record.clone().ok_or(Abort::OverQuota)?;
+        let after = Stream::open(draft.context.clone(), record)?;
         let removed = size(&before, self)?.saturating_sub(size(&after, self)?);
         if removed > 0 {
             self.link_as(key, meta.deadline_ms, &draft, events)?;
@@ -106,20 +102,11 @@ impl State<'_> {
         parameters: &dyn Parameters,
         rest: Box<dyn ReadPages>,
     ) -> Result<(Draft, Meta), Stop> {
-        let (sources, meta) = (
-            self.single_source(key)?,
-            self.meta(key)?.ok_or(Abort::OverQuota)?,
-        );
-        Ok((
-            self.build(
-                self.namespace(key),
-                meta.kind,
-                sources,
-                parameters,
-                BuildInput::Pages(rest, None),
-            )?,
-            meta,
-        ))
+        let sources = self.single_source(key)?;
+        let meta = self.meta(key)?.ok_or(Abort::OverQuota)?;
+        let input = BuildInput::Pages(rest, None);
+        let draft = self.build(self.namespace(key), meta.kind, sources, parameters, input)?;
+        Ok((draft, meta))
     }
 
     #[cold]
@@ -151,12 +138,9 @@ impl State<'_> {
         let remaining = self.visible_len(&draft)?;
         if draft.len == 0 {
             let event = self.spec.and_then(|row| row.event);
-            self.store(
-                &self.target(key, Origin::Existing),
-                meta.kind,
-                SavedChanges::default(),
-                event.as_slice(),
-            )?;
+            let target = self.target(key, Origin::Existing);
+            let emptied = SavedChanges::default();
+            self.store(&target, meta.kind, emptied, event.as_slice())?;
         } else if remaining < len {
             self.link(key, meta.deadline_ms, &draft)?;
         }

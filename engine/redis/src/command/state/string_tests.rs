@@ -5,13 +5,10 @@ use trilith_store::random::Random;
 
 use crate::archive::rdb::{DumpedValue, read_dump};
 use crate::collection::Limits;
-use crate::command::testing::Store;
+use crate::command::testing::{Store, parse, tiny_limits};
 use crate::command::{Command, Quota, Reply};
 
-const TINY: Limits = Limits {
-    packed_bytes: 0,
-    chunk_bytes: 16,
-};
+const TINY: Limits = tiny_limits(16);
 
 /// Limits under which no string in these tests is chunked.
 const UNCHUNKED: Limits = Limits {
@@ -26,10 +23,8 @@ fn random_line(random: &mut Random) -> String {
         .map(|_| ['a', 'b', '\0'][random.index(3)])
         .collect();
     let (at, bit, bit_value) = (random.below(6000), random.below(48_000), random.below(2));
-    let (from, to) = (
-        random.below(8000) as i64 - 3000,
-        random.below(8000) as i64 - 3000,
-    );
+    let from = random.below(8000) as i64 - 3000;
+    let to = random.below(8000) as i64 - 3000;
     match random.below(22) {
         0 => format!("SET {key} {text} GET"),
         1 => format!("APPEND {key} {text}"),
@@ -113,11 +108,9 @@ fn chunked_strings_survive_dump_and_restore() {
 #[test]
 fn reads_are_charged_for_what_they_allocate() {
     let mut store = Store::at(1);
+    let value = "x".repeat(5000);
     for key in 0..100 {
-        store.run(&format!(
-            "SET {key} {} EX 9; EXPIRE {key} 10",
-            "x".repeat(5000)
-        ));
+        store.run(&format!("SET {key} {value} EX 9; EXPIRE {key} 10"));
     }
     store.run("SETBIT sparse 4000000000 1");
     store.quota = Quota::Memory(600_000);
@@ -125,11 +118,7 @@ fn reads_are_charged_for_what_they_allocate() {
     assert!(store.run(&mget).len() > 500_000);
     assert!(store.run("INCR sparse").contains("not an integer"));
     for line in ["SET sparse 1 GET", "GETEX sparse"] {
-        assert!(
-            crate::command::testing::parse(line)
-                .unwrap()
-                .needs_bounds(store.quota)
-        );
+        assert!(parse(line).unwrap().needs_bounds(store.quota));
         assert!(store.run(line).contains("KiB of memory"));
     }
 }

@@ -87,9 +87,8 @@ impl State<'_> {
         value: Value,
     ) -> Result<Value, Abort> {
         let deadline_ms = value.deadline_ms;
-        let bytes = self
-            .string_of(namespace, value)?
-            .read(self, 0..usize::MAX)?;
+        let string = self.string_of(namespace, value)?;
+        let bytes = string.read(self, 0..usize::MAX)?;
         Ok(Value::string(bytes, deadline_ms))
     }
 
@@ -167,22 +166,19 @@ impl State<'_> {
         let had_record = self.put_unjournaled(namespace, key, new)?;
         let outgrown = old.filter(|old| deadline_ms != 0 && old.is_short_string());
         let args_len: usize = args.iter().map(|arg| arg.len()).sum();
-        self.journal(
-            namespace,
-            args_len + outgrown.map_or(0, |old| old.bytes.len()),
-            |out| {
-                if let Some(old) = outgrown {
-                    encode::set(out, key, &old.bytes, 0);
-                } else if old.is_none() && had_record {
-                    // The key had expired, but an AOF loader expires no keys until it has finished.
-                    encode::del(out, key);
-                }
-                encode::command(out, args);
-                if outgrown.is_some() {
-                    journal_deadline(out, key, deadline_ms);
-                }
-            },
-        );
+        let len = args_len + outgrown.map_or(0, |old| old.bytes.len());
+        self.journal(namespace, len, |out| {
+            if let Some(old) = outgrown {
+                encode::set(out, key, &old.bytes, 0);
+            } else if old.is_none() && had_record {
+                // The key had expired, but an AOF loader expires no keys until it has finished.
+                encode::del(out, key);
+            }
+            encode::command(out, args);
+            if outgrown.is_some() {
+                journal_deadline(out, key, deadline_ms);
+            }
+        });
         Ok(())
     }
 }

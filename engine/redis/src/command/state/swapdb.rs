@@ -17,10 +17,8 @@ impl State<'_> {
         before: &[Reply],
     ) -> Result<Reply, Abort> {
         let undo_point = self.begin(command.spec());
-        match self
-            .swap_all(pair, before)
-            .inspect_err(|_| self.undo(undo_point))
-        {
+        let swapped = self.swap_all(pair, before);
+        match swapped.inspect_err(|_| self.undo(undo_point)) {
             Ok(()) => Ok(Reply::OK),
             Err(Stop::Reply(reply)) => Ok(reply),
             Err(Stop::Abort(abort)) => Err(abort),

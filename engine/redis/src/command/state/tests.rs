@@ -2,12 +2,9 @@
 
 use crate::collection::Limits;
 use crate::command::Quota;
-use crate::command::testing::Store;
+use crate::command::testing::{Store, tiny_limits};
 
-const TINY: Limits = Limits {
-    packed_bytes: 0,
-    chunk_bytes: 64,
-};
+const TINY: Limits = tiny_limits(64);
 
 /// A store with a large list of a hundred elements at `key`.
 fn with_list(key: &str) -> Store {
@@ -21,16 +18,14 @@ fn with_list(key: &str) -> Store {
 #[test]
 fn each_database_has_its_own_keys_and_count() {
     let mut store = with_list("{a}list");
-    assert_eq!(
-        store.run("SET {a}k zero; COPY {a}list {a}list DB 3; MOVE {a}k 3; DBSIZE"),
-        "[+OK :1 :1 :1]"
-    );
+    store.assert_replies(&[
+        "SET {a}k zero; COPY {a}list {a}list DB 3; MOVE {a}k 3; DBSIZE => [+OK :1 :1 :1]",
+    ]);
     store.database = 3;
-    assert_eq!(
-        store.run("MOVE {a}list 0; DBSIZE; LINDEX {a}list 50"),
-        "[:0 :2 $element-50]"
-    );
-    assert_eq!(store.run("FLUSHDB; DBSIZE; GET {a}k"), "[+OK :0 $-1]");
+    store.assert_replies(&[
+        "MOVE {a}list 0; DBSIZE; LINDEX {a}list 50 => [:0 :2 $element-50]",
+        "FLUSHDB; DBSIZE; GET {a}k => [+OK :0 $-1]",
+    ]);
     store.database = 0;
     assert_eq!(store.run("DBSIZE; LINDEX {a}list 50"), "[:1 $element-50]");
 }
@@ -41,41 +36,25 @@ fn a_command_over_its_quota_writes_nothing() {
     store.quota = Quota::SavedBytes(1024);
     let rejection = store.run("RENAME {a}from {b}to");
     assert!(rejection.contains("more than 1 KiB"), "{rejection}");
-    assert_eq!(
-        (store.events(), store.journal()),
-        (String::new(), String::new())
-    );
+    assert_eq!(store.events() + &store.journal(), "");
     // Within a slot only the header moves.
-    assert_eq!(
-        store.run("RENAME {a}from {a}to; LLEN {a}to; DBSIZE"),
-        "[+OK :100 :1]"
-    );
+    store.assert_replies(&["RENAME {a}from {a}to; LLEN {a}to; DBSIZE => [+OK :100 :1]"]);
 }
 
 #[test]
 fn aof_commands_have_one_key_and_end_in_database_0() {
     let mut store = Store::at(1_000);
-    for (now_ms, database, line, expected) in [
-        (
-            1_000,
-            0,
-            "RPUSH l a; PEXPIRE l 5",
-            "RPUSH l a; PEXPIREAT l 1005",
-        ),
-        (1_000, 0, "COPY l m", "RPUSH m a; PEXPIREAT m 1005"),
-        (2_000, 0, "RPUSH l b", "DEL l; RPUSH l b"),
-        (
-            2_000,
-            0,
-            "RPOPLPUSH l n; FLUSHDB; SET k v",
-            "DEL l; SET k v",
-        ),
-        (2_000, 7, "INCR k", "SELECT 7; SET k 1; SELECT 0"),
-    ] {
-        (store.now_ms, store.database) = (now_ms, database);
-        store.run(line);
-        assert_eq!(store.journal(), expected, "{line}");
-    }
+    store.assert_journals(&[
+        "RPUSH l a; PEXPIRE l 5 => RPUSH l a; PEXPIREAT l 1005",
+        "COPY l m => RPUSH m a; PEXPIREAT m 1005",
+    ]);
+    store.now_ms = 2_000;
+    store.assert_journals(&[
+        "RPUSH l b => DEL l; RPUSH l b",
+        "RPOPLPUSH l n; FLUSHDB; SET k v => DEL l; SET k v",
+    ]);
+    store.database = 7;
+    store.assert_journals(&["INCR k => SELECT 7; SET k 1; SELECT 0"]);
 }
 
 /// A transaction of `count` commands, with `#` in each replaced by its number.
@@ -88,11 +67,8 @@ fn repeated(line: &str, count: usize) -> String {
 fn a_transaction_over_its_quota_writes_nothing() {
     let mut store = with_list("list");
     store.quota = Quota::Memory(64 << 10);
-    let rejection = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 999 x", 100)));
-    assert!(
-        rejection.starts_with("-ERR request needs more than 64 KiB"),
-        "{rejection}"
-    );
+    let line = format!("FLUSHALL; {}", repeated("SETRANGE k# 999 x", 100));
+    store.assert_reply_starts_with(&line, "-ERR request needs more than 64 KiB");
     assert_eq!(store.events() + &store.journal(), "");
     assert_eq!(store.run("DBSIZE; LLEN list"), "[:1 :100]");
 }
@@ -111,8 +87,7 @@ fn a_record_is_charged_once_however_often_it_is_read_or_written() {
     store.run("SETBIT bits 800000 1");
     store.quota = Quota::Memory(100 << 10);
     for line in ["GETBIT bits #", "SETBIT bits # 1"] {
-        let reply = store.run(&repeated(line, 200));
-        assert!(reply.starts_with('['), "{reply}");
+        store.assert_reply_starts_with(&repeated(line, 200), "[");
     }
     assert_eq!(store.run("BITCOUNT bits"), ":201");
 }
@@ -151,55 +126,34 @@ fn referring_to_a_large_value_many_times_is_rejected() {
 #[test]
 fn strlen_is_not_charged_for_the_value() {
     let mut store = Store::at(1_000);
-    let for_all = |line: &str| {
-        let lines = (0..20).map(|number| line.replace('#', &number.to_string()));
-        lines.collect::<Vec<_>>().join("; ")
-    };
-    store.run(&for_all(&format!("SET {{k}}# {}", "x".repeat(100_000))));
+    store.run(&repeated(
+        &format!("SET {{k}}# {}", "x".repeat(100_000)),
+        20,
+    ));
     store.quota = Quota::Memory(64 << 10);
-    assert!(
-        store
-            .run(&for_all("GETRANGE {k}# 0 0"))
-            .contains("KiB of memory")
-    );
-    let lengths = store.run(&for_all("STRLEN {k}#"));
+    let rejection = store.run(&repeated("GETRANGE {k}# 0 0", 20));
+    assert!(rejection.contains("KiB of memory"));
+    let lengths = store.run(&repeated("STRLEN {k}#", 20));
     assert_eq!(lengths.matches(":100000").count(), 20, "{lengths}");
 }
 
 #[test]
 fn the_aof_records_string_edits_without_the_value() {
     let mut store = Store::at(1_000);
-    for (now_ms, line, expected) in [
-        (1_000, "SETBIT b 80000 1", "SETBIT b 80000 1"),
-        (
-            1_000,
-            "SETRANGE b 5 xy; APPEND b z",
-            "SETRANGE b 5 xy; APPEND b z",
-        ),
-        (
-            1_000,
-            "BITFIELD b INCRBY u8 0 3",
-            "BITFIELD b INCRBY u8 0 3",
-        ),
-        (
-            1_000,
-            "PEXPIRE b 5; APPEND b z",
-            "PEXPIREAT b 1005; APPEND b z",
-        ),
-        (2_000, "SETRANGE b 0 new", "DEL b; SETRANGE b 0 new"),
+    store.assert_journals(&[
+        "SETBIT b 80000 1 => SETBIT b 80000 1",
+        "SETRANGE b 5 xy; APPEND b z => SETRANGE b 5 xy; APPEND b z",
+        "BITFIELD b INCRBY u8 0 3 => BITFIELD b INCRBY u8 0 3",
+        "PEXPIRE b 5; APPEND b z => PEXPIREAT b 1005; APPEND b z",
+    ]);
+    store.now_ms = 2_000;
+    store.assert_journals(&[
+        "SETRANGE b 0 new => DEL b; SETRANGE b 0 new",
         // A loader drops a short string whose deadline has passed, so no later command may depend on one.
-        (2_000, "PEXPIRE b 5", "SET b new PXAT 2005"),
-        (2_000, "APPEND b !", "SET b new! PXAT 2005"),
-        (
-            2_000,
-            "SETRANGE b 2000 x",
-            "SET b new!; SETRANGE b 2000 x; PEXPIREAT b 2005",
-        ),
-    ] {
-        store.now_ms = now_ms;
-        store.run(line);
-        assert_eq!(store.journal(), expected, "{line}");
-    }
+        "PEXPIRE b 5 => SET b new PXAT 2005",
+        "APPEND b ! => SET b new! PXAT 2005",
+        "SETRANGE b 2000 x => SET b new!; SETRANGE b 2000 x; PEXPIREAT b 2005",
+    ]);
 }
 
 #[test]

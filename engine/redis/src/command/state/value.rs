@@ -85,11 +85,8 @@ impl Value {
     /// The id of the value's chunks, if it has any.
     #[inline]
     pub(super) fn id(&self) -> Option<u64> {
-        self.bytes
-            .first_chunk()
-            .filter(|_| self.is_large)
-            .copied()
-            .map(u64::from_le_bytes)
+        let id = self.bytes.first_chunk().filter(|_| self.is_large);
+        id.copied().map(u64::from_le_bytes)
     }
 
     pub(in crate::command) fn from_stored(bytes: Bytes, meta: db::Meta) -> Result<Self, Abort> {

@@ -48,11 +48,8 @@ impl State<'_> {
         self.journal(namespace, key.len() + value.bytes.len(), |out| {
             encode::set(out, key, &value.bytes, value.deadline_ms)
         });
-        let value = self.chunk_if_longer(
-            self.scope.bounds.limits.max_unchunked_bytes(),
-            namespace,
-            value,
-        )?;
+        let max_bytes = self.scope.bounds.limits.max_unchunked_bytes();
+        let value = self.chunk_if_longer(max_bytes, namespace, value)?;
         self.put_unjournaled(namespace, key, value).map(drop)
     }
 
@@ -84,12 +81,8 @@ impl State<'_> {
     pub fn delete(&mut self, key: &[u8]) -> Result<(), Abort> {
         let namespace = self.namespace(key);
         if self.remove(namespace, key)? {
-            self.notify_at(
-                namespace,
-                key,
-                self.spec.map_or(DELETED, |row| row.removal_event),
-                None,
-            );
+            let event = self.spec.map_or(DELETED, |row| row.removal_event);
+            self.notify_at(namespace, key, event, None);
         }
         Ok(())
     }
@@ -102,10 +95,9 @@ impl State<'_> {
         }
         self.discard(namespace, replaced)?;
         let now_ms = self.scope.now_ms;
-        Ok(
-            replaced
-                .is_some_and(|old| is_alive(old.deadline_ms, now_ms) && old.expired_fields == 0),
-        )
+        let was_alive =
+            |old: OldRecord| is_alive(old.deadline_ms, now_ms) && old.expired_fields == 0;
+        Ok(replaced.is_some_and(was_alive))
     }
 
     /// Removes `key` instead of setting it with a deadline in the past. Redis counts that as an expired key.
@@ -142,16 +134,9 @@ impl State<'_> {
             0 => limits.max_unchunked_bytes(),
             _ => limits.max_edited_bytes(),
         };
-        let value = self.chunk_if_longer(max_bytes, namespace, value)?;
-        self.replace(
-            namespace,
-            key,
-            Some(Value {
-                deadline_ms,
-                ..value
-            }),
-        )?;
-        Ok(())
+        let mut value = self.chunk_if_longer(max_bytes, namespace, value)?;
+        value.deadline_ms = deadline_ms;
+        self.replace(namespace, key, Some(value)).map(drop)
     }
 
     /// Writes or removes a key's record, and updates the deadline indexes and counts. Reports the old record if it has
@@ -269,10 +254,9 @@ impl State<'_> {
         len: usize,
         commands: impl FnOnce(&mut Vec<u8>),
     ) {
-        let copies = if self.scope.logs_effects {
-            EFFECT_COPIES
-        } else {
-            1
+        let copies = match self.scope.logs_effects {
+            true => EFFECT_COPIES,
+            false => 1,
         };
         self.journal_bytes += copies * len as u64 + COMMAND_OVERHEAD_BYTES;
         if !self.scope.has_journal {

@@ -15,43 +15,42 @@ use crate::command::incremental::build::STAMP_CHUNK;
 #[derive(Default)]
 pub struct WrittenChunks(BTreeMap<ChunkKey, Option<Bytes>>);
 
-struct Layered<'a>(&'a WrittenChunks, &'a dyn Chunks);
+struct Layered<'a> {
+    written: &'a WrittenChunks,
+    below: &'a dyn Chunks,
+}
 
 impl WrittenChunks {
     /// Returns a view of these chunks layered over `below`.
     pub fn over<'a>(&'a self, below: &'a dyn Chunks) -> impl Chunks {
-        Layered(self, below)
+        let written = self;
+        Layered { written, below }
     }
 
     /// Converts the chunks to writes. They must all belong to one value.
     pub fn into_writes(self) -> ChunkWrites {
-        self.0
-            .into_iter()
-            .map(|(key, bytes)| (key.chunk, bytes))
-            .collect()
+        let chunks = self.0.into_iter();
+        chunks.map(|(key, bytes)| (key.chunk, bytes)).collect()
     }
 }
 
 /// Omits the collection ids, which may differ between runs.
 impl Hash for WrittenChunks {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.0
-            .iter()
-            .for_each(|(key, bytes)| (key.chunk, bytes).hash(hasher));
+        for (key, bytes) in &self.0 {
+            (key.chunk, bytes).hash(hasher);
+        }
     }
 }
 
 impl Chunks for Layered<'_> {
     fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
-        self.0
-            .0
-            .get(&key)
-            .cloned()
-            .map_or_else(|| self.1.find(key), Ok)
+        let written = self.written.0.get(&key).cloned();
+        written.map_or_else(|| self.below.find(key), Ok)
     }
 
     fn prefetch(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
-        self.1.prefetch(keys)
+        self.below.prefetch(keys)
     }
 }
 
@@ -62,18 +61,16 @@ impl State<'_> {
         filter: impl Fn(ChunkKey) -> bool,
     ) -> Result<WrittenChunks, Abort> {
         let mut chunks = BTreeMap::new();
-        for (key, action) in self.changes.writes() {
+        for (key, op) in self.changes.writes() {
             if let Some(key) =
                 ChunkKey::parse(key).filter(|&key| key.chunk != STAMP_CHUNK && filter(key))
             {
                 self.meter.retain(96)?;
-                chunks.insert(
-                    key,
-                    match action {
-                        WriteOp::Put(bytes, _) => Some(bytes.clone()),
-                        _ => None,
-                    },
-                );
+                let bytes = match op {
+                    WriteOp::Put(bytes, _) => Some(bytes.clone()),
+                    _ => None,
+                };
+                chunks.insert(key, bytes);
             }
         }
         Ok(WrittenChunks(chunks))

@@ -2,16 +2,15 @@
 
 use bytes::Bytes;
 
-use super::super::state::Stop;
-use super::super::{Reply, State};
 use super::ids::{self, NewId};
 use super::trim::Trim;
 use super::{id_reply, open_existing};
 use crate::collection::stream::{Counters, Id};
 use crate::collection::{Collection, End, Stream};
 use crate::command::parse::args::{Args, is_keyword};
+use crate::command::{Reply, State, Stop};
 
-pub(in crate::command) struct AddArgs<'a> {
+pub(crate) struct AddArgs<'a> {
     key: &'a Bytes,
     may_create: bool,
     trim: Trim,
@@ -19,7 +18,7 @@ pub(in crate::command) struct AddArgs<'a> {
     fields: &'a [Bytes],
 }
 
-pub(in crate::command) fn parse_xadd<'a>(args: &mut Args<'a>) -> Result<AddArgs<'a>, Reply> {
+pub(crate) fn parse_xadd<'a>(args: &mut Args<'a>) -> Result<AddArgs<'a>, Reply> {
     let key = args.take_ref();
     let (mut may_create, mut trim, mut id) = (true, Trim::default(), NewId::Automatic);
     while let Some(arg) = args.next_ref() {
@@ -49,7 +48,7 @@ pub(in crate::command) fn parse_xadd<'a>(args: &mut Args<'a>) -> Result<AddArgs<
     })
 }
 
-pub(in crate::command) fn xadd(add: AddArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(crate) fn xadd(add: AddArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut stream = state.open::<Stream>(add.key)?;
     if !stream.exists() && !add.may_create {
         return Ok(Reply::Null);
@@ -63,7 +62,7 @@ pub(in crate::command) fn xadd(add: AddArgs<'_>, state: &mut State<'_>) -> Resul
     Ok(id_reply(id))
 }
 
-pub(in crate::command) struct SetIdArgs<'a> {
+pub(crate) struct SetIdArgs<'a> {
     key: &'a Bytes,
     last_id: Id,
     entries_added: Option<i64>,
@@ -72,7 +71,7 @@ pub(in crate::command) struct SetIdArgs<'a> {
     is_restore: bool,
 }
 
-pub(in crate::command) fn parse_xsetid<'a>(args: &mut Args<'a>) -> Result<SetIdArgs<'a>, Reply> {
+pub(crate) fn parse_xsetid<'a>(args: &mut Args<'a>) -> Result<SetIdArgs<'a>, Reply> {
     let (key, last_id) = (args.take_ref(), ids::parse_exact(args.take_ref())?);
     let (mut entries_added, mut max_deleted_id, mut repeats) = (None, None, 0);
     while let Some(arg) = args.next_ref() {
@@ -104,10 +103,7 @@ pub(in crate::command) fn parse_xsetid<'a>(args: &mut Args<'a>) -> Result<SetIdA
     })
 }
 
-pub(in crate::command) fn xsetid(
-    args: SetIdArgs<'_>,
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
+pub(crate) fn xsetid(args: SetIdArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut stream = open_existing(args.key, state)?;
     let (old, is_legacy) = (stream.counters(), stream.is_legacy());
     if args.last_id < old.max_deleted_id && !args.is_restore && !is_legacy {
@@ -130,14 +126,12 @@ pub(in crate::command) fn xsetid(
     let max_deleted_id = args
         .max_deleted_id
         .filter(|&id| id != Id::MIN || !is_legacy);
-    stream.set_counters(
-        state,
-        Counters {
-            last_id: args.last_id,
-            max_deleted_id: max_deleted_id.unwrap_or(old.max_deleted_id),
-            entries_added,
-        },
-    )?;
+    let counters = Counters {
+        last_id: args.last_id,
+        max_deleted_id: max_deleted_id.unwrap_or(old.max_deleted_id),
+        entries_added,
+    };
+    stream.set_counters(state, counters)?;
     state.save(stream)?;
     Ok(Reply::OK)
 }

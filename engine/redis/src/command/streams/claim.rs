@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::super::number::parse_integer;
-use super::super::state::{OpenCollection, Stop};
-use super::super::{Reply, State};
 use super::pending::idle_ms;
 use super::{CONSUMER_CREATED, c_string, entry_reply, first_ranks, id_reply, ids, open_group};
 use crate::collection::Stream;
 use crate::collection::stream::{Activity, Delivery, Entry, Group, Id, PendingEntry, Position};
 use crate::command::parse::args::{Args, is_keyword};
+use crate::command::state::{OpenCollection, Stop};
+use crate::command::{Reply, State, parse_integer};
 
 /// XAUTOCLAIM examines up to this many pending entries for each one that it may claim.
 const ATTEMPTS_PER_CLAIM: u64 = 10;
@@ -20,7 +19,7 @@ const DEFAULT_COUNT: u64 = 100;
 const MAX_COUNT: u64 = i64::MAX as u64 / 16;
 
 /// The leading arguments of XCLAIM and XAUTOCLAIM.
-pub(in crate::command) struct Claimant<'a> {
+pub(crate) struct Claimant<'a> {
     key: &'a Bytes,
     group: &'a Bytes,
     consumer: &'a Bytes,
@@ -46,11 +45,8 @@ impl Options {
             min_idle_ms: parse_integer_arg(args, "min-idle-time")?,
             ..Self::default()
         };
-        let ids: Vec<Id> = raw_args
-            .iter()
-            .skip(1)
-            .map_while(|arg| ids::parse_exact(arg).ok())
-            .collect();
+        let rest = raw_args.iter().skip(1);
+        let ids: Vec<Id> = rest.map_while(|arg| ids::parse_exact(arg).ok()).collect();
         args.next_refs(ids.len());
         while let Some(arg) = args.next_ref() {
             match (&arg.to_ascii_lowercase()[..], args.len()) {
@@ -80,10 +76,8 @@ impl Options {
     /// Whether this is the form that an AOF or an import uses, which also makes deleted entries pending: see
     /// `archive::rdb::stream::commands::claims`.
     fn is_restore(&self) -> bool {
-        self.force_count == 2
-            && self.ids_only
-            && self.time_ms.is_some()
-            && self.retry_count.is_some()
+        let has_delivery = self.time_ms.is_some() && self.retry_count.is_some();
+        self.force_count == 2 && self.ids_only && has_delivery
     }
 }
 
@@ -143,13 +137,11 @@ fn parse_claimant<'a>(args: &mut Args<'a>) -> Claimant<'a> {
     }
 }
 
-pub(in crate::command) fn parse_xclaim<'a>(
-    args: &mut Args<'a>,
-) -> Result<(Claimant<'a>, &'a [Bytes]), Reply> {
+pub(crate) fn parse_xclaim<'a>(args: &mut Args<'a>) -> Result<(Claimant<'a>, &'a [Bytes]), Reply> {
     Ok((parse_claimant(args), args.rest_ref()))
 }
 
-pub(in crate::command) fn xclaim(
+pub(crate) fn xclaim(
     (claimant, raw_args): (Claimant<'_>, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -193,16 +185,14 @@ pub(in crate::command) fn xclaim(
     Ok(Reply::Array(claims.replies))
 }
 
-pub(in crate::command) struct AutoClaimArgs<'a> {
+pub(crate) struct AutoClaimArgs<'a> {
     claimant: Claimant<'a>,
     options: Options,
     start: Id,
     count: u64,
 }
 
-pub(in crate::command) fn parse_xautoclaim<'a>(
-    args: &mut Args<'a>,
-) -> Result<AutoClaimArgs<'a>, Reply> {
+pub(crate) fn parse_xautoclaim<'a>(args: &mut Args<'a>) -> Result<AutoClaimArgs<'a>, Reply> {
     const BAD_COUNT: &str = "ERR COUNT must be > 0";
     let mut request = AutoClaimArgs {
         claimant: parse_claimant(args),
@@ -228,19 +218,13 @@ pub(in crate::command) fn parse_xautoclaim<'a>(
     Ok(request)
 }
 
-pub(in crate::command) fn xautoclaim(
-    request: AutoClaimArgs<'_>,
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
+pub(crate) fn xautoclaim(request: AutoClaimArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let (stream, group) = open_group(request.claimant.key, request.claimant.group, "", state)?;
     let ranks = stream.pending_ranks(state, &group, None, request.start..=Id::MAX)?;
     let attempts = request.count * ATTEMPTS_PER_CLAIM;
     // Reads one extra entry, which becomes the cursor.
     let candidates = stream.pending_range(state, &group, None, first_ranks(ranks, attempts + 1))?;
-    let ids: Vec<Id> = candidates
-        .iter()
-        .map(|pending| pending.delivery.id)
-        .collect();
+    let ids: Vec<Id> = candidates.iter().map(|entry| entry.delivery.id).collect();
     stream.prefetch(state, &ids)?;
     let (mut claims, mut cursor) = (Claims::default(), Id::MIN);
     for (attempt, PendingEntry { delivery, .. }) in (0..).zip(candidates) {

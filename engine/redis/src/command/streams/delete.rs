@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use trilith_store::sorted::SortedSet;
 
-use super::super::state::{OpenCollection, Stop};
-use super::super::{Reply, State};
 use super::{ids, removals};
 use crate::collection::stream::Id;
 use crate::collection::{Collection, Stream};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements;
+use crate::command::state::{OpenCollection, Stop};
+use crate::command::{Reply, State};
 
 /// The replies for each ID.
 const NOT_FOUND: Reply = Reply::Int(-1);
@@ -32,14 +32,12 @@ pub(super) enum ReferencePolicy {
 
 impl ReferencePolicy {
     pub(super) fn parse(arg: &[u8]) -> Option<Self> {
-        let options = [
-            ("keepref", Self::Keep),
-            ("delref", Self::Delete),
-            ("acked", Self::Acknowledged),
-        ];
-        options
-            .into_iter()
-            .find_map(|(name, option)| is_keyword(arg, name).then_some(option))
+        match arg {
+            _ if is_keyword(arg, "keepref") => Some(Self::Keep),
+            _ if is_keyword(arg, "delref") => Some(Self::Delete),
+            _ if is_keyword(arg, "acked") => Some(Self::Acknowledged),
+            _ => None,
+        }
     }
 
     /// Applies the policy before entries are removed. Returns the IDs that are still referenced and must be kept.
@@ -66,7 +64,7 @@ impl ReferencePolicy {
     }
 }
 
-pub(in crate::command) fn xdel(
+pub(crate) fn xdel(
     (key, id_args): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -88,17 +86,16 @@ fn parse_options(raw_args: &[Bytes]) -> Result<(ReferencePolicy, &[Bytes]), Repl
             ids = Some(id_args.ok_or(Reply::error(
                 "ERR The `numids` parameter must match the number of arguments",
             ))?);
-        } else if policy
-            .replace(ReferencePolicy::parse(arg).ok_or(Reply::SYNTAX)?)
-            .is_some()
-        {
+        } else if policy.is_none() {
+            policy = Some(ReferencePolicy::parse(arg).ok_or(Reply::SYNTAX)?);
+        } else {
             return Err(Reply::SYNTAX);
         }
     }
     Ok((policy.unwrap_or_default(), ids.ok_or(Reply::SYNTAX)?))
 }
 
-pub(in crate::command) fn xdelex(
+pub(crate) fn xdelex(
     (key, raw_args): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -123,7 +120,7 @@ pub(in crate::command) fn xdelex(
     Ok(Reply::Array(replies))
 }
 
-pub(in crate::command) fn xackdel(
+pub(crate) fn xackdel(
     (key, group, raw_args): (&Bytes, &Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
-use super::super::state::{OpenCollection, Stop};
-use super::super::{Reply, State};
 use super::pending::{idle_before_ms, idle_ms};
 use super::read::ranks_after;
 use super::{CONSUMER_CREATED, entry_reply, first_ranks, id_reply};
 use crate::collection::Stream;
 use crate::collection::stream::{Activity, Delivery, Entry, Group, Id};
+use crate::command::state::{OpenCollection, Stop};
+use crate::command::{Reply, State};
 
 /// The options that only XREADGROUP has.
-pub(in crate::command) struct GroupReader<'a> {
+pub(crate) struct GroupReader<'a> {
     pub(super) group: &'a Bytes,
     pub(super) consumer: &'a Bytes,
     pub(super) requires_ack: bool,
@@ -30,12 +30,8 @@ impl GroupReader<'_> {
     ) -> Result<Vec<Reply>, Stop> {
         let (mut replies, mut deliveries) = self.claim(&mut stream, &mut group, count, state)?;
         let (mut position, time_ms) = (group.position, state.now_ms());
-        let ranks = ranks_after(
-            &stream,
-            position.last_id,
-            count - replies.len() as u64,
-            state,
-        )?;
+        let remaining = count - replies.len() as u64;
+        let ranks = ranks_after(&stream, position.last_id, remaining, state)?;
         let entries = stream.range(state, ranks)?;
         if entries.is_empty() && stream.is_legacy() {
             return Ok(replies);
@@ -74,14 +70,13 @@ impl GroupReader<'_> {
         let Some(min_idle_ms) = self.min_idle_ms else {
             return Ok((Vec::new(), Vec::new()));
         };
-        let mut deliveries =
-            stream.find_idle(state, group, idle_before_ms(min_idle_ms, state), count)?;
+        let before_ms = idle_before_ms(min_idle_ms, state);
+        let mut deliveries = stream.find_idle(state, group, before_ms, count)?;
         let mut replies = Vec::new();
         for delivery in &mut deliveries {
-            let entry = stream.get(state, delivery.id)?;
-            replies.extend(
-                entry.map(|entry| claim_reply(entry, idle_ms(delivery, state), delivery.count)),
-            );
+            if let Some(entry) = stream.get(state, delivery.id)? {
+                replies.push(claim_reply(entry, idle_ms(delivery, state), delivery.count));
+            }
             delivery.time_ms = state.now_ms();
             delivery.count = delivery.count.saturating_add(1);
         }
@@ -97,9 +92,8 @@ impl GroupReader<'_> {
         count: u64,
         state: &mut State<'_>,
     ) -> Result<Vec<Reply>, Stop> {
-        let owner = stream
-            .consumer(state, &group, self.consumer)?
-            .unwrap_or_default();
+        let owner = stream.consumer(state, &group, self.consumer)?;
+        let owner = owner.unwrap_or_default();
         let ranks = stream.pending_ranks(state, &group, Some(&owner), start..=Id::MAX)?;
         let owned = stream.pending_range(state, &group, Some(&owner), first_ranks(ranks, count))?;
         let ids: Vec<Id> = owned.iter().map(|pending| pending.delivery.id).collect();
@@ -114,13 +108,8 @@ impl GroupReader<'_> {
             deliveries.push(Delivery { id, time_ms, count });
             replies.push(entry_reply(entry));
         }
-        self.save(
-            stream,
-            group,
-            Activity::at(state.now_ms(), false),
-            &deliveries,
-            state,
-        )?;
+        let activity = Activity::at(state.now_ms(), false);
+        self.save(stream, group, activity, &deliveries, state)?;
         Ok(replies)
     }
 
@@ -144,10 +133,6 @@ impl GroupReader<'_> {
 /// An entry with its idle time and the number of its earlier deliveries.
 fn claim_reply(entry: Entry, idle_ms: i64, count: i64) -> Reply {
     let fields = Reply::Array(entry.fields.into_iter().map(Reply::Bulk).collect());
-    Reply::Array(vec![
-        id_reply(entry.id),
-        fields,
-        Reply::Int(idle_ms),
-        Reply::Int(count),
-    ])
+    let (idle, count) = (Reply::Int(idle_ms), Reply::Int(count));
+    Reply::Array(vec![id_reply(entry.id), fields, idle, count])
 }

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::super::state::{OpenCollection, Stop};
-use super::super::{Reply, State};
 use super::{CONSUMER_CREATED, SubcommandArgs, ids, removals};
 use crate::collection::Stream;
 use crate::collection::stream::{Activity, Group, Position};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements;
+use crate::command::state::{OpenCollection, Stop};
+use crate::command::{Reply, State};
 
 const NO_KEY: Reply = Reply::error(
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
@@ -27,10 +27,8 @@ struct Options {
 
 impl Options {
     fn parse(subcommand: &SubcommandArgs<'_>) -> Result<Self, Reply> {
-        let mut args = Args::shared(
-            subcommand.command,
-            subcommand.arguments.get(2..).unwrap_or_default(),
-        );
+        let after_id = subcommand.arguments.get(2..).unwrap_or_default();
+        let mut args = Args::shared(subcommand.command, after_id);
         let mut options = Self::default();
         while let Some(arg) = args.next_ref() {
             if subcommand.name == "create" && is_keyword(arg, "mkstream") {
@@ -54,14 +52,14 @@ impl Options {
 
     fn position(
         &self,
-        subcommand: &SubcommandArgs<'_>,
+        args: &SubcommandArgs<'_>,
         stream: &Stream,
         id: &[u8],
     ) -> Result<Position, Reply> {
-        if subcommand.arguments.len() > MAX_ARGS {
-            return Err(subcommand.syntax_error());
+        if args.arguments.len() > MAX_ARGS {
+            return Err(args.syntax_error());
         }
-        let last_id = match (id, subcommand.name) {
+        let last_id = match (id, args.name) {
             (b"$", _) => stream.counters().last_id,
             (_, "setid") => ids::parse_bound(id, 0)?,
             _ => ids::parse_exact(id)?,
@@ -77,40 +75,37 @@ impl Options {
     }
 }
 
-pub(in crate::command) fn xgroup(
-    subcommand: SubcommandArgs<'_>,
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
-    let options = Options::parse(&subcommand)?;
-    let mut stream = state.open::<Stream>(subcommand.key)?;
+pub(crate) fn xgroup(args: SubcommandArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let options = Options::parse(&args)?;
+    let mut stream = state.open::<Stream>(args.key)?;
     if !stream.exists() && !options.creates_stream {
         return Ok(NO_KEY);
     }
-    let (reply, event) = match (subcommand.name, subcommand.arguments) {
+    let (reply, event) = match (args.name, args.arguments) {
         ("create", [name, id, ..]) => {
-            let position = options.position(&subcommand, &stream, id)?;
+            let position = options.position(&args, &stream, id)?;
             if !stream.create_group(state, name, position)? {
                 return Ok(Reply::error("BUSYGROUP Consumer Group name already exists"));
             }
             (Reply::OK, ('t', "xgroup-create"))
         }
         ("setid", [name, id, ..]) => {
-            let mut group = subcommand.group(&stream, name, state)?;
-            let position = options.position(&subcommand, &stream, id)?;
+            let mut group = args.group(&stream, name, state)?;
+            let position = options.position(&args, &stream, id)?;
             stream.set_position(state, &mut group, position)?;
             (Reply::OK, ('t', "xgroup-setid"))
         }
-        ("destroy", [name]) => return destroy((subcommand.key, stream), name, state),
+        ("destroy", [name]) => return destroy((args.key, stream), name, state),
         ("createconsumer", [group, name]) => {
-            let group = subcommand.group(&stream, group, state)?;
+            let group = args.group(&stream, group, state)?;
             let reply = create_consumer(&mut stream, group, name, state)?;
             (reply, CONSUMER_CREATED)
         }
         ("delconsumer", [group, name]) => {
-            let group = subcommand.group(&stream, group, state)?;
-            return delete_consumer((subcommand.key, stream), group, name, state);
+            let group = args.group(&stream, group, state)?;
+            return delete_consumer((args.key, stream), group, name, state);
         }
-        _ => return Ok(subcommand.syntax_error()),
+        _ => return Ok(args.syntax_error()),
     };
     state.save_as(stream, &[event])?;
     Ok(reply)
@@ -137,13 +132,8 @@ fn create_consumer(
     if stream.consumer(state, &group, name)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    stream.deliver(
-        state,
-        &mut group,
-        name,
-        Activity::at(state.now_ms(), false),
-        &[],
-    )?;
+    let activity = Activity::at(state.now_ms(), false);
+    stream.deliver(state, &mut group, name, activity, &[])?;
     Ok(Reply::Int(1))
 }
 

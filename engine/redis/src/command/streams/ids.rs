@@ -4,10 +4,9 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::super::Reply;
-use super::super::number::parse_integer;
 use super::c_string;
 use crate::collection::stream::Id;
+use crate::command::{Reply, parse_integer};
 
 const INVALID: Reply = Reply::error("ERR Invalid stream ID specified as stream command argument");
 const MAX_TEXT_BYTES: usize = 127;

@@ -1,14 +1,12 @@
 //! XINFO.
 
-use super::super::number::parse_integer;
-use super::super::state::Stop;
-use super::super::{Reply, State};
 use super::{SubcommandArgs, entry_reply, id_reply, open_existing};
 use crate::archive::rdb::stream::MAX_BLOCK_ENTRIES;
 use crate::collection::stream::{Activity, Consumer, Group, PendingEntry};
 use crate::collection::{Collection, End, Stream};
 use crate::command::parse::args::is_keyword;
 use crate::command::parse::elements;
+use crate::command::{Reply, State, Stop, parse_integer};
 
 /// FULL's default COUNT, which limits the entries and each pending list.
 const DEFAULT_COUNT: u64 = 10;
@@ -16,14 +14,11 @@ const NEVER: Reply = Reply::Int(-1);
 
 type Field = (&'static str, Reply);
 
-pub(in crate::command) fn xinfo(
-    subcommand: SubcommandArgs<'_>,
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
-    let stream = &*open_existing(subcommand.key, state)?;
+pub(crate) fn xinfo(args: SubcommandArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let stream = &*open_existing(args.key, state)?;
     let info = Info { stream, state };
-    match (subcommand.name, subcommand.arguments) {
-        ("consumers", [group]) => info.consumers(&subcommand.group(stream, group, state)?),
+    match (args.name, args.arguments) {
+        ("consumers", [group]) => info.consumers(&args.group(stream, group, state)?),
         ("groups", []) => info.groups(),
         ("stream", []) => info.summary(),
         ("stream", [full]) if is_keyword(full, "full") => info.full(DEFAULT_COUNT),
@@ -35,7 +30,7 @@ pub(in crate::command) fn xinfo(
                 count => u64::try_from(count).unwrap_or(DEFAULT_COUNT),
             })
         }
-        _ => Ok(subcommand.syntax_error()),
+        _ => Ok(args.syntax_error()),
     }
 }
 
@@ -113,15 +108,12 @@ impl Info<'_, '_> {
         let row = |PendingEntry { delivery, consumer }| {
             let mut row = vec![id_reply(delivery.id)];
             row.extend(owner.is_none().then_some(Reply::Bulk(consumer)));
-            row.extend([
-                elements::count(delivery.time_ms),
-                Reply::Int(delivery.count),
-            ]);
+            row.push(elements::count(delivery.time_ms));
+            row.push(Reply::Int(delivery.count));
             Reply::Array(row)
         };
-        let pending = self
-            .stream
-            .pending_range(self.state, group, owner, 0..count)?;
+        let Self { stream, state } = *self;
+        let pending = stream.pending_range(state, group, owner, 0..count)?;
         Ok(Reply::Array(pending.into_iter().map(row).collect()))
     }
 
@@ -151,11 +143,8 @@ impl Info<'_, '_> {
 
     fn each_group(&self, describe: impl Fn(&Group) -> Result<Reply, Stop>) -> Result<Reply, Stop> {
         let groups = self.stream.groups(self.state, 0..u64::MAX)?;
-        groups
-            .iter()
-            .map(describe)
-            .collect::<Result<_, _>>()
-            .map(Reply::Array)
+        let replies: Result<_, _> = groups.iter().map(describe).collect();
+        replies.map(Reply::Array)
     }
 
     fn each_consumer(
@@ -164,17 +153,12 @@ impl Info<'_, '_> {
         describe: impl Fn(&Consumer) -> Result<Reply, Stop>,
     ) -> Result<Reply, Stop> {
         let consumers = self.stream.consumers(self.state, group, 0..u64::MAX)?;
-        consumers
-            .iter()
-            .map(describe)
-            .collect::<Result<_, _>>()
-            .map(Reply::Array)
+        let replies: Result<_, _> = consumers.iter().map(describe).collect();
+        replies.map(Reply::Array)
     }
 }
 
 fn map_reply(fields: impl IntoIterator<Item = Field>) -> Reply {
-    let pairs = fields
-        .into_iter()
-        .map(|(name, value)| (Reply::fixed(name), value));
-    Reply::Map(pairs.collect())
+    let entry = |(name, value)| (Reply::fixed(name), value);
+    Reply::Map(fields.into_iter().map(entry).collect())
 }

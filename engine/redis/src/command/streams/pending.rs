@@ -4,22 +4,20 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::super::number::parse_integer;
-use super::super::state::Stop;
-use super::super::{Reply, State};
 use super::{first_ranks, id_reply, ids, open_group, removals};
 use crate::collection::Stream;
 use crate::collection::stream::{Delivery, Group, Id, PendingEntry};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements;
+use crate::command::{Reply, State, Stop, parse_integer};
 
-pub(in crate::command) fn parse_xack<'a>(
+pub(crate) fn parse_xack<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, &'a Bytes, &'a [Bytes]), Reply> {
     Ok((args.take_ref(), args.take_ref(), args.rest_ref()))
 }
 
-pub(in crate::command) fn xack(
+pub(crate) fn xack(
     (key, group, ids): (&Bytes, &Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -31,7 +29,7 @@ pub(in crate::command) fn xack(
 }
 
 /// The forms of XPENDING.
-pub(in crate::command) enum Query<'a> {
+pub(crate) enum Query<'a> {
     Summary,
     List(Filter<'a>),
     /// `CLAIMABLE min-idle-time`, the internal probe of a blocked XREADGROUP with CLAIM. Replies 1 if the read should be
@@ -40,14 +38,14 @@ pub(in crate::command) enum Query<'a> {
 }
 
 /// Selects the entries that the extended form of XPENDING lists.
-pub(in crate::command) struct Filter<'a> {
+pub(crate) struct Filter<'a> {
     min_idle_ms: i64,
     ids: RangeInclusive<Id>,
     count: u64,
     consumer: Option<&'a Bytes>,
 }
 
-pub(in crate::command) fn parse_xpending<'a>(
+pub(crate) fn parse_xpending<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, &'a Bytes, Query<'a>), Reply> {
     let (key, group) = (args.take_ref(), args.take_ref());
@@ -74,7 +72,7 @@ pub(in crate::command) fn parse_xpending<'a>(
     Ok((key, group, Query::List(filter)))
 }
 
-pub(in crate::command) fn xpending(
+pub(crate) fn xpending(
     (key, group, query): (&Bytes, &Bytes, Query<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -132,9 +130,8 @@ fn list(
         remaining.start = page.end;
         // A cache miss restarts the command, so the page size doubles to keep the total work linear.
         page_len = page_len.saturating_mul(2);
-        for PendingEntry { delivery, consumer } in
-            stream.pending_range(state, group, owner.as_ref(), page)?
-        {
+        let entries = stream.pending_range(state, group, owner.as_ref(), page)?;
+        for PendingEntry { delivery, consumer } in entries {
             let idle_ms = idle_ms(&delivery, state);
             if idle_ms >= filter.min_idle_ms && !is_full(&rows) {
                 rows.push(Reply::Array(vec![

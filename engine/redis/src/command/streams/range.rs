@@ -1,23 +1,22 @@
 //! XLEN, XRANGE and XREVRANGE.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
-use super::super::state::Stop;
-use super::super::{Reply, State};
 use super::{entry_reply, first_ranks, ids};
 use crate::collection::stream::Id;
 use crate::collection::{Chunks, Collection, End, Stream};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements;
 use crate::command::reply::long::{self, Shape};
+use crate::command::{Reply, State, Stop};
 
-pub(in crate::command) fn xlen(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(crate) fn xlen(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(elements::count(state.open::<Stream>(&key)?.len()))
 }
 
-pub(in crate::command) struct Query<'a> {
+pub(crate) struct Query<'a> {
     key: &'a Bytes,
     ids: RangeInclusive<Id>,
     from: End,
@@ -25,7 +24,7 @@ pub(in crate::command) struct Query<'a> {
 }
 
 /// Parses XRANGE or XREVRANGE.
-pub(in crate::command) fn parse_xrange<'a>(args: &mut Args<'a>) -> Result<Query<'a>, Reply> {
+pub(crate) fn parse_xrange<'a>(args: &mut Args<'a>) -> Result<Query<'a>, Reply> {
     let (key, start, stop) = (args.take_ref(), args.take_ref(), args.take_ref());
     let (ids, from) = match args.command() {
         "xrange" => (ids::parse_interval(start, stop)?, End::Front),
@@ -46,7 +45,7 @@ pub(in crate::command) fn parse_xrange<'a>(args: &mut Args<'a>) -> Result<Query<
     })
 }
 
-pub(in crate::command) fn xrange(query: Query<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(crate) fn xrange(query: Query<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let stream = state.open::<Stream>(query.key)?;
     if stream.exists() && query.count == 0 {
         return Ok(Reply::NullArray);
@@ -64,17 +63,13 @@ pub(in crate::command) fn xrange(query: Query<'_>, state: &mut State<'_>) -> Res
 /// Replies with the entries at the given ranks, starting at the end `from`.
 pub(super) fn entries_reply(
     stream: Stream,
-    mut remaining: std::ops::Range<u64>,
+    mut remaining: Range<u64>,
     from: End,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    long::reply(
-        state,
-        Shape::Array,
-        remaining.end - remaining.start,
-        move |chunks: &dyn Chunks| {
-            let page = stream.page(chunks, &mut remaining, from)?;
-            Ok(page.into_iter().map(entry_reply).collect())
-        },
-    )
+    let len = remaining.end - remaining.start;
+    long::reply(state, Shape::Array, len, move |chunks: &dyn Chunks| {
+        let page = stream.page(chunks, &mut remaining, from)?;
+        Ok(page.into_iter().map(entry_reply).collect())
+    })
 }

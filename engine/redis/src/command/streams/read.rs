@@ -3,14 +3,12 @@
 
 use bytes::Bytes;
 
-use super::super::number::parse_integer;
-use super::super::state::Stop;
-use super::super::{Reply, State};
 use super::deliver::GroupReader;
 use super::{check_upgraded, first_ranks, ids, open_group};
 use crate::collection::stream::Id;
 use crate::collection::{Collection, End, Stream};
 use crate::command::parse::args::{Args, is_keyword};
+use crate::command::{Reply, State, Stop, parse_integer};
 
 const UNDELIVERED_WITHOUT_GROUP: Reply = Reply::error(
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
@@ -19,18 +17,18 @@ const UNDELIVERED_WITHOUT_GROUP: Reply = Reply::error(
 /// Represents `>`. Redis also treats this ID as `>` when it is given numerically.
 const UNDELIVERED: Id = Id::MAX;
 
-pub(in crate::command) struct ReadArgs<'a> {
+pub(crate) struct ReadArgs<'a> {
     keys: &'a [Bytes],
     ids: &'a [Bytes],
     /// The maximum number of entries per stream.
     count: u64,
 }
 
-pub(in crate::command) fn parse_xread<'a>(args: &mut Args<'a>) -> Result<ReadArgs<'a>, Reply> {
+pub(crate) fn parse_xread<'a>(args: &mut Args<'a>) -> Result<ReadArgs<'a>, Reply> {
     Ok(parse_options(args)?.0)
 }
 
-pub(in crate::command) fn parse_xreadgroup<'a>(
+pub(crate) fn parse_xreadgroup<'a>(
     args: &mut Args<'a>,
 ) -> Result<(ReadArgs<'a>, GroupReader<'a>), Reply> {
     let (request, reader) = parse_options(args)?;
@@ -126,10 +124,7 @@ fn check_group_option(name: &str, args: &Args<'_>) -> Result<(), Reply> {
     Err(Reply::Error(text.into()))
 }
 
-pub(in crate::command) fn xread(
-    request: ReadArgs<'_>,
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
+pub(crate) fn xread(request: ReadArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut served = Vec::new();
     for (key, id) in request.keys.iter().zip(request.ids) {
         let stream = state.open::<Stream>(key)?.into_inner();
@@ -140,17 +135,15 @@ pub(in crate::command) fn xread(
             id => ranks_after(&stream, ids::parse_exact(id)?, request.count, state)?,
         };
         if !ranks.is_empty() {
-            served.push((
-                Reply::Bulk(key.clone()),
-                super::range::entries_reply(stream, ranks, End::Front, state)?,
-            ));
+            let entries = super::range::entries_reply(stream, ranks, End::Front, state)?;
+            served.push((Reply::Bulk(key.clone()), entries));
         }
     }
     Ok(served_reply(served))
 }
 
 /// An error at a later key undoes the deliveries from earlier ones.
-pub(in crate::command) fn xreadgroup(
+pub(crate) fn xreadgroup(
     (request, mut reader): (ReadArgs<'_>, GroupReader<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -195,9 +188,8 @@ pub(super) fn ranks_after(
 }
 
 fn served_reply(served: Vec<(Reply, Reply)>) -> Reply {
-    if served.is_empty() {
-        Reply::NullArray
-    } else {
-        Reply::Keyed(served)
+    match served.is_empty() {
+        true => Reply::NullArray,
+        false => Reply::Keyed(served),
     }
 }

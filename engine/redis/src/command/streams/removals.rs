@@ -29,31 +29,25 @@ pub(super) fn entries(
         return Ok(removed);
     }
     sort_cold(&mut ids, Ord::cmp);
+    let parameters = ids.clone();
     let (mut max_deleted_id, mut has_entries) = (Id::MIN, false);
-    state.rebuild_stream(
-        key,
-        &[('t', "xdel")],
-        &ids.clone(),
-        &|stream, _| Ok(stream.len()),
-        Box::new(move |piece| {
-            match piece {
-                Piece::Entries(entries) => {
-                    for entry in
-                        entries.extract_if(.., |entry| ids.binary_search(&entry.id).is_ok())
-                    {
-                        max_deleted_id = entry.id;
-                    }
-                    has_entries |= !entries.is_empty();
+    let edit = Box::new(move |piece: &mut Piece| {
+        match piece {
+            Piece::Entries(entries) => {
+                for entry in entries.extract_if(.., |entry| ids.binary_search(&entry.id).is_ok()) {
+                    max_deleted_id = entry.id;
                 }
-                Piece::Counters { counters, is_empty } => {
-                    counters.max_deleted_id = counters.max_deleted_id.max(max_deleted_id);
-                    *is_empty = !has_entries;
-                }
-                _ => {}
+                has_entries |= !entries.is_empty();
             }
-            true
-        }),
-    )
+            Piece::Counters { counters, is_empty } => {
+                counters.max_deleted_id = counters.max_deleted_id.max(max_deleted_id);
+                *is_empty = !has_entries;
+            }
+            _ => {}
+        }
+        true
+    });
+    state.rebuild_stream(key, &[('t', "xdel")], &parameters, &entry_count, edit)
 }
 
 /// Trims ascending runs of ranks, and returns the number of entries removed.
@@ -91,7 +85,7 @@ pub(super) fn trim(
     };
     let parameters = (runs.clone(), acknowledged.clone());
     let (mut rank, mut has_entries) = (0, false);
-    let edit = move |piece: &mut Piece| {
+    let edit = Box::new(move |piece: &mut Piece| {
         match (piece, &acknowledged) {
             (Piece::Entries(entries), _) => {
                 entries.retain(|_| {
@@ -109,14 +103,8 @@ pub(super) fn trim(
             _ => {}
         }
         true
-    };
-    state.rebuild_stream(
-        key,
-        &[('t', "xtrim")],
-        &parameters,
-        &|stream, _| Ok(stream.len()),
-        Box::new(edit),
-    )
+    });
+    state.rebuild_stream(key, &[('t', "xtrim")], &parameters, &entry_count, edit)
 }
 
 /// Removes pending entries of a group, and returns how many existed.
@@ -133,24 +121,21 @@ pub(super) fn pending(
     }
     sort_cold(&mut ids, Ord::cmp);
     let name = group.name.clone();
-    state.rebuild_stream(
-        key,
-        &[],
-        &(&name, ids.clone()),
-        &size_of_group(&name, Group::pending_len),
-        Box::new(move |piece| {
-            if let Piece::Consumer {
-                group: name,
-                pending,
-                ..
-            } = piece
-                && *name == group.name
-            {
-                pending.retain(|delivery| ids.binary_search(&delivery.id).is_err());
-            }
-            true
-        }),
-    )
+    let parameters = (&name, ids.clone());
+    let edit = Box::new(move |piece: &mut Piece| {
+        if let Piece::Consumer {
+            group: name,
+            pending,
+            ..
+        } = piece
+            && *name == group.name
+        {
+            pending.retain(|delivery| ids.binary_search(&delivery.id).is_err());
+        }
+        true
+    });
+    let size = size_of_group(&name, Group::pending_len);
+    state.rebuild_stream(key, &[], &parameters, &size, edit)
 }
 
 /// Removes a consumer with its pending entries.
@@ -160,16 +145,12 @@ pub(super) fn consumer(
     consumer: Consumer,
     state: &mut State<'_>,
 ) -> Result<(), Stop> {
-    let (events, names) = (
-        [('t', "xgroup-delconsumer")],
-        (group.name.clone(), consumer.name.clone()),
-    );
-    if state
-        .attempt_removal(&mut *stream, |stream, chunks| {
-            stream.remove_consumer(chunks, &mut group, consumer)
-        })?
-        .is_some()
-    {
+    let events = [('t', "xgroup-delconsumer")];
+    let names = (group.name.clone(), consumer.name.clone());
+    let removed = state.attempt_removal(&mut *stream, |stream, chunks| {
+        stream.remove_consumer(chunks, &mut group, consumer)
+    })?;
+    if removed.is_some() {
         return state.save_as(stream, &events);
     }
     let parameters = names.clone();
@@ -177,15 +158,9 @@ pub(super) fn consumer(
         Piece::Consumer { group, name, .. } => *group != names.0 || *name != names.1,
         _ => true,
     };
-    state
-        .rebuild_stream(
-            key,
-            &events,
-            &parameters,
-            &size_of_group(&group.name, Group::consumers_len),
-            Box::new(keep),
-        )
-        .map(drop)
+    let size = size_of_group(&group.name, Group::consumers_len);
+    state.rebuild_stream(key, &events, &parameters, &size, Box::new(keep))?;
+    Ok(())
 }
 
 /// Removes a group with its consumers.
@@ -195,12 +170,8 @@ pub(super) fn group(
     state: &mut State<'_>,
 ) -> Result<(), Stop> {
     let (events, removed) = ([('t', "xgroup-destroy")], group.name.clone());
-    if state
-        .attempt_removal(&mut *stream, |stream, chunks| {
-            stream.remove_group(chunks, group)
-        })?
-        .is_some()
-    {
+    let in_place = |stream: &mut Stream, chunks: &dyn Chunks| stream.remove_group(chunks, group);
+    if state.attempt_removal(&mut *stream, in_place)?.is_some() {
         return state.save_as(stream, &events);
     }
     let parameters = removed.clone();
@@ -208,15 +179,13 @@ pub(super) fn group(
         Piece::Group { name, .. } | Piece::Consumer { group: name, .. } => *name != removed,
         _ => true,
     };
-    state
-        .rebuild_stream(
-            key,
-            &events,
-            &parameters,
-            &|stream, _| Ok(stream.groups_len()),
-            Box::new(keep),
-        )
-        .map(drop)
+    let size = |stream: &Stream, _: &dyn Chunks| Ok(stream.groups_len());
+    state.rebuild_stream(key, &events, &parameters, &size, Box::new(keep))?;
+    Ok(())
+}
+
+fn entry_count(stream: &Stream, _: &dyn Chunks) -> Result<u64, Abort> {
+    Ok(stream.len())
 }
 
 fn size_of_group(

@@ -1,16 +1,13 @@
 //! Stream tests for behaviour that a comparison with Redis cannot cover: time, approximate trimming, events and the
 //! journal.
 
-use super::super::Quota;
-use super::super::testing::{Store, split_args};
 use crate::archive::rdb::stream::rewrite_logged;
 use crate::collection::Limits;
+use crate::command::Quota;
+use crate::command::testing::{Store, split_args, tiny_limits};
 use trilith_store::random::Random;
 
-const TINY: Limits = Limits {
-    packed_bytes: 0,
-    chunk_bytes: 64,
-};
+const TINY: Limits = tiny_limits(64);
 
 /// Creates the stream `s` with the entries 1-0 to `len`-0, and the group `g` positioned before them.
 fn stream_of(len: u64) -> Store {
@@ -22,51 +19,38 @@ fn stream_of(len: u64) -> Store {
     store
 }
 
-#[track_caller]
-fn check(store: &mut Store, lines: &[(&str, &str)]) {
-    for (line, reply) in lines {
-        assert_eq!(store.run(line), *reply, "{line}");
-    }
-}
-
 #[test]
 fn automatic_ids_follow_the_clock_and_never_go_back() {
-    let lines = [
-        ("XADD s * f v", "$1000-0"),
-        ("XADD s * f v", "$1000-1"),
-        ("XADD s 1000-* f v", "$1000-2"),
-        ("XADD s 2000-* f v", "$2000-0"),
-        ("XADD s * f v", "$2000-1"),
-        ("XSETID s 2000-18446744073709551615", "+OK"),
-        (
-            "XADD s 2000-* f v",
-            "-ERR The ID specified in XADD is equal or smaller than the target stream top item",
-        ),
-        ("XADD s * f v", "$2001-0"),
-        ("XADD t 0-* f v", "$0-1"),
-        ("XSETID t 18446744073709551615-18446744073709551615", "+OK"),
-        (
-            "XADD t * f v",
-            "-ERR The stream has exhausted the last possible ID, unable to add more items",
-        ),
-    ];
-    check(&mut Store::at(1000), &lines);
+    Store::at(1000).assert_replies(&[
+        "XADD s * f v => $1000-0",
+        "XADD s * f v => $1000-1",
+        "XADD s 1000-* f v => $1000-2",
+        "XADD s 2000-* f v => $2000-0",
+        "XADD s * f v => $2000-1",
+        "XSETID s 2000-18446744073709551615 => +OK",
+        "XADD s 2000-* f v => \
+         -ERR The ID specified in XADD is equal or smaller than the target stream top item",
+        "XADD s * f v => $2001-0",
+        "XADD t 0-* f v => $0-1",
+        "XSETID t 18446744073709551615-18446744073709551615 => +OK",
+        "XADD t * f v => \
+         -ERR The stream has exhausted the last possible ID, unable to add more items",
+    ]);
 }
 
 #[test]
 fn approximate_trimming_removes_whole_blocks_and_an_empty_stream_keeps_its_key() {
-    let lines = [
-        ("XTRIM s MAXLEN ~ 451", ":0"),
-        ("XTRIM s MAXLEN = 520", ":30"),
-        ("XTRIM s MAXLEN ~ 400", ":70"),
-        ("XTRIM s MINID ~ 250", ":100"),
-        ("XTRIM s MAXLEN ~ 0 LIMIT 99", ":0"),
-        ("XTRIM s MAXLEN ~ 0 LIMIT 150", ":100"),
-        ("XRANGE s - + COUNT 1", "[[$301-0 [$f $v]]]"),
-        ("XTRIM s MAXLEN ~ 0 LIMIT 0", ":250"),
-        ("TYPE s", "+stream"),
-    ];
-    check(&mut stream_of(550), &lines);
+    stream_of(550).assert_replies(&[
+        "XTRIM s MAXLEN ~ 451 => :0",
+        "XTRIM s MAXLEN = 520 => :30",
+        "XTRIM s MAXLEN ~ 400 => :70",
+        "XTRIM s MINID ~ 250 => :100",
+        "XTRIM s MAXLEN ~ 0 LIMIT 99 => :0",
+        "XTRIM s MAXLEN ~ 0 LIMIT 150 => :100",
+        "XRANGE s - + COUNT 1 => [[$301-0 [$f $v]]]",
+        "XTRIM s MAXLEN ~ 0 LIMIT 0 => :250",
+        "TYPE s => +stream",
+    ]);
 }
 
 #[test]
@@ -76,35 +60,27 @@ fn only_idle_entries_are_claimed() {
     store.now_ms += 30;
     store.run("XREADGROUP GROUP g a STREAMS s >");
     store.now_ms += 20;
-    let lines = [
-        (
-            "XINFO CONSUMERS s g",
-            "[{$name=$a $pending=:3 $idle=:20 $inactive=:20}]",
-        ),
-        ("XPENDING s g IDLE 50 (1 + 9", "[[$2-0 $a :50 :1]]"),
-        ("XCLAIM s g b 51 1 2 3", "[]"),
-        ("XCLAIM s g b 50 1 1 3 IDLE 7", "[[$1-0 [$f $v]]]"),
-        ("XAUTOCLAIM s g c 20 - COUNT 1 JUSTID", "[$3-0 [$2-0] []]"),
-        ("XPENDING s g IDLE 8 - + 1", "[[$3-0 $a :20 :1]]"),
-        ("XPENDING s g - 2 9", "[[$1-0 $b :7 :2] [$2-0 $c :0 :1]]"),
-    ];
-    check(&mut store, &lines);
+    store.assert_replies(&[
+        "XINFO CONSUMERS s g => [{$name=$a $pending=:3 $idle=:20 $inactive=:20}]",
+        "XPENDING s g IDLE 50 (1 + 9 => [[$2-0 $a :50 :1]]",
+        "XCLAIM s g b 51 1 2 3 => []",
+        "XCLAIM s g b 50 1 1 3 IDLE 7 => [[$1-0 [$f $v]]]",
+        "XAUTOCLAIM s g c 20 - COUNT 1 JUSTID => [$3-0 [$2-0] []]",
+        "XPENDING s g IDLE 8 - + 1 => [[$3-0 $a :20 :1]]",
+        "XPENDING s g - 2 9 => [[$1-0 $b :7 :2] [$2-0 $c :0 :1]]",
+    ]);
 }
 
 #[test]
 fn a_deleted_entry_stays_pending_until_it_is_claimed() {
     let mut store = stream_of(2);
     store.run("XREADGROUP GROUP g a STREAMS s >; XDEL s 1");
-    let lines = [
-        (
-            "XREADGROUP GROUP g a STREAMS s 0",
-            "{$s=[[$1-0 $-1] [$2-0 [$f $v]]]}",
-        ),
-        ("XAUTOCLAIM s g b 99 -", "[$0-0 [] [$1-0]]"),
-        ("XCLAIM s g b 0 1 TIME 5 RETRYCOUNT 1 FORCE JUSTID", "[]"),
-        ("XPENDING s g", "[:1 $2-0 $2-0 [[$a $1]]]"),
-    ];
-    check(&mut store, &lines);
+    store.assert_replies(&[
+        "XREADGROUP GROUP g a STREAMS s 0 => {$s=[[$1-0 $-1] [$2-0 [$f $v]]]}",
+        "XAUTOCLAIM s g b 99 - => [$0-0 [] [$1-0]]",
+        "XCLAIM s g b 0 1 TIME 5 RETRYCOUNT 1 FORCE JUSTID => []",
+        "XPENDING s g => [:1 $2-0 $2-0 [[$a $1]]]",
+    ]);
 }
 
 #[test]
@@ -154,20 +130,14 @@ fn every_attempt_resets_idle_and_only_a_new_pending_entry_resets_inactive() {
 fn a_read_claims_the_longest_idle_entries_before_new_ones() {
     let mut store = stream_of(5);
     store.run("XREADGROUP GROUP g a COUNT 4 STREAMS s >; XCLAIM s g a 0 2 3 IDLE 50; XCLAIM s g a 0 1 IDLE 20; XDEL s 2");
-    let lines = [
-        (
-            "XREADGROUP GROUP g b CLAIM 20 COUNT 1 STREAMS s >",
-            "{$s=[[$3-0 [$f $v] :50 :2]]}",
-        ),
-        ("XPENDING s g CLAIMABLE 21", ":0"),
-        ("XPENDING s g CLAIMABLE 20", ":1"),
-        (
-            "XREADGROUP GROUP g b CLAIM 20 STREAMS s >",
-            "{$s=[[$1-0 [$f $v] :20 :2] [$5-0 [$f $v] :0 :0]]}",
-        ),
-        ("XPENDING s g", "[:5 $1-0 $5-0 [[$a $2] [$b $3]]]"),
-    ];
-    check(&mut store, &lines);
+    store.assert_replies(&[
+        "XREADGROUP GROUP g b CLAIM 20 COUNT 1 STREAMS s > => {$s=[[$3-0 [$f $v] :50 :2]]}",
+        "XPENDING s g CLAIMABLE 21 => :0",
+        "XPENDING s g CLAIMABLE 20 => :1",
+        "XREADGROUP GROUP g b CLAIM 20 STREAMS s > => \
+         {$s=[[$1-0 [$f $v] :20 :2] [$5-0 [$f $v] :0 :0]]}",
+        "XPENDING s g => [:5 $1-0 $5-0 [[$a $2] [$b $3]]]",
+    ]);
 }
 
 #[test]
@@ -178,43 +148,35 @@ fn claims_and_trims_do_not_read_all_of_a_long_pending_list() {
     }
     store.run("XGROUP CREATE s g 0; XREADGROUP GROUP g a STREAMS s >; XCLAIM s g a 0 4990 IDLE 9; XACK s g 1 2500 2501");
     let claim = "XREADGROUP GROUP g b CLAIM 9 STREAMS s >";
-    let indexing = [(claim, "$-1"), ("XPENDING s g CLAIMABLE 9", ":1")];
-    check(&mut store, &indexing.repeat(2));
-    check(&mut store, &[(claim, "{$s=[[$4990-0 [$f $v] :9 :2]]}")]);
+    for _ in 0..2 {
+        assert_eq!(store.run(claim), "$-1");
+        assert_eq!(store.run("XPENDING s g CLAIMABLE 9"), ":1");
+    }
+    assert_eq!(store.run(claim), "{$s=[[$4990-0 [$f $v] :9 :2]]}");
     store.quota = Quota::Memory(300_000);
-    let lines = [
-        (claim, "$-1"),
-        ("XTRIM s MAXLEN 0 ACKED", ":3"),
-        ("XRANGE s 2500 2501", "[]"),
-    ];
-    check(&mut store, &lines);
+    assert_eq!(store.run(claim), "$-1");
+    assert_eq!(store.run("XTRIM s MAXLEN 0 ACKED"), ":3");
+    assert_eq!(store.run("XRANGE s 2500 2501"), "[]");
     assert!(store.run("XPENDING s g IDLE 9 - + 1").starts_with('-'));
 }
 
 #[test]
 fn event_names_match_redis() {
-    let mut store = stream_of(4);
-    for (line, events) in [
-        ("XADD s MAXLEN 9 5 f v", "t xadd s"),
-        ("XADD s MAXLEN 5 6 f v", "t xadd s, t xtrim s"),
-        ("XTRIM s MINID 3", "t xtrim s"),
-        ("XTRIM s MINID 3", ""),
-        ("XDEL s 3", "t xdel s"),
-        ("XSETID s 9", "t xsetid s"),
-        ("XGROUP CREATE s h $", "t xgroup-create s"),
-        ("XGROUP SETID s h 0", "t xgroup-setid s"),
-        (
-            "XREADGROUP GROUP h a STREAMS s >",
-            "t xgroup-createconsumer s",
-        ),
-        ("XCLAIM s h b 0 4", "t xgroup-createconsumer s"),
-        ("XGROUP CREATECONSUMER s h b", ""),
-        ("XGROUP DELCONSUMER s h b", "t xgroup-delconsumer s"),
-        ("XGROUP DESTROY s h", "t xgroup-destroy s"),
-    ] {
-        store.run(line);
-        assert_eq!(store.events(), events, "{line}");
-    }
+    stream_of(4).assert_events(&[
+        "XADD s MAXLEN 9 5 f v => t xadd s",
+        "XADD s MAXLEN 5 6 f v => t xadd s, t xtrim s",
+        "XTRIM s MINID 3 => t xtrim s",
+        "XTRIM s MINID 3 =>",
+        "XDEL s 3 => t xdel s",
+        "XSETID s 9 => t xsetid s",
+        "XGROUP CREATE s h $ => t xgroup-create s",
+        "XGROUP SETID s h 0 => t xgroup-setid s",
+        "XREADGROUP GROUP h a STREAMS s > => t xgroup-createconsumer s",
+        "XCLAIM s h b 0 4 => t xgroup-createconsumer s",
+        "XGROUP CREATECONSUMER s h b =>",
+        "XGROUP DELCONSUMER s h b => t xgroup-delconsumer s",
+        "XGROUP DESTROY s h => t xgroup-destroy s",
+    ]);
 }
 
 fn random_write(random: &mut Random, round: u64) -> String {
@@ -274,10 +236,8 @@ fn the_journal_copies_an_empty_stream_whose_last_id_was_lowered() {
     load(&mut store, "XSETID s 0");
     store.run("COPY s copy");
     replica.run(&store.journal());
-    assert_eq!(
-        replica.run("XINFO STREAM copy"),
-        store.run("XINFO STREAM s")
-    );
+    let copy = replica.run("XINFO STREAM copy");
+    assert_eq!(copy, store.run("XINFO STREAM s"));
 }
 
 #[test]
@@ -309,10 +269,7 @@ fn a_log_of_idempotent_producers_loads_without_their_duplicates() {
                XADD s DELREF MINID = 1-0 LIMIT 5 IDMPAUTO p 2-0 IDMP *; XADD s MAXLEN 0 IDMPAUTO p * IDMP *; \
                XADD s MAXLEN ~ 0 LIMIT 5 IDMP p a * f v";
     load(&mut store, log);
-    assert_eq!(
-        store.run("XRANGE s - +"),
-        "[[$1-0 [$f $v]] [$2-0 [$IDMP $*]]]"
-    );
+    store.assert_replies(&["XRANGE s - + => [[$1-0 [$f $v]] [$2-0 [$IDMP $*]]]"]);
 }
 
 #[test]
@@ -322,9 +279,7 @@ fn an_empty_poll_renews_the_consumer_but_does_not_change_the_key() {
     let before = store.keyspace.keys();
     store.now_ms += 500;
     store.run("XREADGROUP GROUP g c STREAMS s >");
-    assert_eq!(
-        (store.events(), store.keyspace.keys()),
-        (String::new(), before)
-    );
+    assert_eq!(store.events(), "");
+    assert_eq!(store.keyspace.keys(), before);
     assert!(store.run("XINFO CONSUMERS s g").contains("$idle=:0"));
 }

@@ -4,9 +4,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::super::number::parse_integer;
-use super::super::state::Stop;
-use super::super::{Reply, State};
 use super::delete::ReferencePolicy;
 use super::{check_upgraded, ids, removals};
 use crate::archive::rdb::stream::{MAX_BLOCK_ENTRIES, block_len};
@@ -14,6 +11,7 @@ use crate::collection::stream::Id;
 use crate::collection::{Collection, Stream};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements;
+use crate::command::{Reply, State, Stop, parse_integer};
 
 /// The maximum number of entries that `~` removes without a LIMIT.
 const DEFAULT_LIMIT: u64 = 100 * MAX_BLOCK_ENTRIES;
@@ -28,7 +26,7 @@ enum Threshold {
 
 /// The options that trim a stream.
 #[derive(Default)]
-pub(in crate::command) struct Trim {
+pub(crate) struct Trim {
     threshold: Option<Threshold>,
     is_approximate: bool,
     /// The LIMIT option; 0 means unlimited.
@@ -45,11 +43,8 @@ impl Trim {
             self.references = Some(references);
             return Ok(true);
         }
-        if args.len() == 0
-            || !["maxlen", "minid", "limit"]
-                .iter()
-                .any(|name| is_keyword(arg, name))
-        {
+        let names = ["maxlen", "minid", "limit"];
+        if args.len() == 0 || !names.iter().any(|name| is_keyword(arg, name)) {
             return Ok(false);
         }
         let mut value = args.take_ref();
@@ -94,12 +89,8 @@ impl Trim {
         state: &State<'_>,
     ) -> Result<u64, Stop> {
         let runs = self.select(stream, Some(fields), state)?;
-        Ok(removals::trim_in_place(
-            stream,
-            &runs,
-            self.references.unwrap_or_default(),
-            state,
-        )?)
+        let references = self.references.unwrap_or_default();
+        Ok(removals::trim_in_place(stream, &runs, references, state)?)
     }
 
     /// The entries to remove, as ascending runs of ranks.
@@ -135,11 +126,9 @@ impl Trim {
         if count == 0 || self.references != Some(ReferencePolicy::Acknowledged) {
             return Ok(Vec::from_iter((count > 0).then_some(0..count)));
         }
-        let is_bounded = self.is_approximate || appended.is_some();
-        let budget = if is_bounded {
-            MAX_SCATTERED_ENTRIES
-        } else {
-            u64::MAX
+        let budget = match self.is_approximate || appended.is_some() {
+            true => MAX_SCATTERED_ENTRIES,
+            false => u64::MAX,
         };
         Ok(stream.unreferenced(state, end, count, budget)?)
     }
@@ -169,7 +158,7 @@ fn parse_count(arg: &[u8], if_negative: &'static str) -> Result<u64, Reply> {
     u64::try_from(number).map_err(|_| Reply::error(if_negative))
 }
 
-pub(in crate::command) fn parse_xtrim<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Trim), Reply> {
+pub(crate) fn parse_xtrim<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Trim), Reply> {
     let (key, mut trim) = (args.take_ref(), Trim::default());
     while let Some(arg) = args.next_ref() {
         if !trim.parse_option(arg, args)? {
@@ -185,10 +174,7 @@ pub(in crate::command) fn parse_xtrim<'a>(args: &mut Args<'a>) -> Result<(&'a By
     Ok((key, trim))
 }
 
-pub(in crate::command) fn xtrim(
-    (key, trim): (&Bytes, Trim),
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
+pub(crate) fn xtrim((key, trim): (&Bytes, Trim), state: &mut State<'_>) -> Result<Reply, Stop> {
     let stream = state.open::<Stream>(key)?;
     let runs = trim.select(&stream, None, state)?;
     let references = trim.references.unwrap_or_default();
@@ -196,10 +182,8 @@ pub(in crate::command) fn xtrim(
 }
 
 /// Whether an XTRIM has to examine pending entries. Any other XTRIM just detaches a range, whatever its length.
-pub(in crate::command) fn examines_pending(arguments: &[Bytes]) -> bool {
-    let mut options = arguments
-        .iter()
-        .skip(1)
-        .filter_map(|arg| ReferencePolicy::parse(arg));
-    options.any(|references| references != ReferencePolicy::Keep)
+pub(crate) fn examines_pending(arguments: &[Bytes]) -> bool {
+    let options = arguments.iter().skip(1);
+    let mut policies = options.filter_map(|arg| ReferencePolicy::parse(arg));
+    policies.any(|policy| policy != ReferencePolicy::Keep)
 }

@@ -5,19 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::bits::parse_offset;
-use crate::command::number::parse_integer;
 use crate::command::parse::args::Args;
-use crate::command::state::Stop;
-use crate::command::{Reply, State};
-use trilith_store::Result;
+use crate::command::{Reply, State, Stop, parse_integer};
 
 /// One BITFIELD operation, with the integer field that it applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Field {
     action: FieldAction,
-    /// Whether the integer is signed.
     is_signed: bool,
-    /// The width in bits.
     width: u8,
     /// The bit offset of the most significant bit.
     offset: u64,
@@ -75,10 +70,9 @@ pub(crate) struct Operations<'a> {
     key: &'a Bytes,
     fields: Vec<Field>,
     /// The raw arguments that `fields` were parsed from, for the AOF.
-    raw_args: &'a [Bytes],
+    args: &'a [Bytes],
 }
 
-/// Parses the key and the field operations, in order.
 pub(crate) fn parse_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
     let (key, raw_args) = (args.take_ref(), args.rest_ref());
     let args = &mut Args::shared(args.command(), raw_args);
@@ -111,7 +105,7 @@ pub(crate) fn parse_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, 
     Ok(Operations {
         key,
         fields,
-        raw_args,
+        args: raw_args,
     })
 }
 
@@ -126,14 +120,8 @@ pub(crate) fn parse_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<Operations<'a
     Ok(operations)
 }
 
-pub(crate) fn bitfield(
-    Operations {
-        key,
-        fields,
-        raw_args,
-    }: Operations<'_>,
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
+pub(crate) fn bitfield(operations: Operations<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let Operations { key, fields, args } = operations;
     let mut string = state.open_string(key)?;
     // The value grows up to the last bit that may be written, even if that write fails.
     let written = fields.iter().filter(|field| field.writes());
@@ -153,16 +141,15 @@ pub(crate) fn bitfield(
             .map(|(at, old)| touched.entry(at).or_insert((old, old)).1)
             .collect();
         replies.push(field.run(&mut bytes));
-        touched
-            .range_mut(window)
-            .zip(bytes)
-            .for_each(|((_, byte), new)| byte.1 = new);
+        for ((_, byte), new) in touched.range_mut(window).zip(bytes) {
+            byte.1 = new;
+        }
     }
     for (at, (_, new)) in touched.into_iter().filter(|(_, (old, new))| old != new) {
         string.write(state, at, &[new])?;
     }
     let mut command = vec![b"BITFIELD", &key[..]];
-    command.extend(raw_args.iter().map(|arg| &arg[..]));
+    command.extend(args.iter().map(|arg| &arg[..]));
     state.save_string(key, string, &command)?;
     Ok(Reply::Array(replies))
 }
@@ -255,56 +242,37 @@ mod tests {
     #[test]
     fn set_get_and_incrby_work_at_any_offset() {
         let mut store = Store::at(1_000_000);
-        assert_eq!(
-            store.run("BITFIELD k SET u8 #0 255 GET u8 0 SET i8 #1 -100 GET i8 #1"),
-            "[:0 :255 :0 :-100]"
-        );
-        assert_eq!(store.run("BITFIELD k INCRBY i5 100 1 GET u4 0"), "[:1 :15]");
-        assert_eq!(
-            store.run("BITFIELD k SET i64 3 -2 GET i64 3"),
-            "[:-225179981368524800 :-2]"
-        );
-        assert_eq!(store.run("BITFIELD none GET u8 0"), "[:0]");
-        assert_eq!(store.run("EXISTS none"), ":0");
-        assert_eq!(store.run("BITFIELD_RO k GET u1 0"), "[:1]");
+        store.assert_replies(&[
+            "BITFIELD k SET u8 #0 255 GET u8 0 SET i8 #1 -100 GET i8 #1 => [:0 :255 :0 :-100]",
+            "BITFIELD k INCRBY i5 100 1 GET u4 0 => [:1 :15]",
+            "BITFIELD k SET i64 3 -2 GET i64 3 => [:-225179981368524800 :-2]",
+            "BITFIELD none GET u8 0 => [:0]",
+            "EXISTS none => :0",
+            "BITFIELD_RO k GET u1 0 => [:1]",
+        ]);
     }
 
     #[test]
     fn overflow_wraps_saturates_or_fails() {
         let mut store = Store::at(1_000_000);
         store.run("BITFIELD k SET u2 0 3 SET i8 8 127");
-        assert_eq!(store.run("BITFIELD k INCRBY u2 0 1"), "[:0]");
-        assert_eq!(
-            store.run("BITFIELD k OVERFLOW SAT INCRBY i8 8 1 INCRBY u2 0 9 INCRBY u2 0 -9"),
-            "[:127 :3 :0]"
-        );
-        assert_eq!(store.run("BITFIELD k OVERFLOW FAIL INCRBY i8 8 1"), "[$-1]");
-        assert_eq!(store.run("BITFIELD k INCRBY i8 8 1"), "[:-128]");
+        store.assert_replies(&[
+            "BITFIELD k INCRBY u2 0 1 => [:0]",
+            "BITFIELD k OVERFLOW SAT INCRBY i8 8 1 INCRBY u2 0 9 INCRBY u2 0 -9 => [:127 :3 :0]",
+            "BITFIELD k OVERFLOW FAIL INCRBY i8 8 1 => [$-1]",
+            "BITFIELD k INCRBY i8 8 1 => [:-128]",
+        ]);
     }
 
     #[test]
     fn invalid_arguments_are_rejected_with_redis_errors() {
-        let mut store = Store::at(1_000_000);
-        for (command, error) in [
-            (
-                "BITFIELD k GET u64 0",
-                "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
-            ),
-            ("BITFIELD k GET u8", "syntax error"),
-            (
-                "BITFIELD k OVERFLOW MAYBE",
-                "Invalid OVERFLOW type specified",
-            ),
-            (
-                "BITFIELD k GET u8 -1",
-                "bit offset is not an integer or out of range",
-            ),
-            (
-                "BITFIELD_RO k SET u8 0 1",
-                "BITFIELD_RO only supports the GET subcommand",
-            ),
-        ] {
-            assert_eq!(store.run(command), format!("-ERR {error}"));
-        }
+        Store::at(1_000_000).assert_replies(&[
+            "BITFIELD k GET u64 0 => -ERR Invalid bitfield type. Use something like i16 u8. \
+             Note that u64 is not supported but i64 is.",
+            "BITFIELD k GET u8 => -ERR syntax error",
+            "BITFIELD k OVERFLOW MAYBE => -ERR Invalid OVERFLOW type specified",
+            "BITFIELD k GET u8 -1 => -ERR bit offset is not an integer or out of range",
+            "BITFIELD_RO k SET u8 0 1 => -ERR BITFIELD_RO only supports the GET subcommand",
+        ]);
     }
 }

@@ -10,7 +10,7 @@ use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements::HANDLE_BYTES;
 use crate::command::state::{Computed, Stop};
 use crate::command::{Reply, State, Value};
-use trilith_store::Result;
+use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
 
 /// A BITOP operation. Each variant states when a bit of the result is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,22 +34,20 @@ pub(crate) enum BitOperation {
 }
 
 impl BitOperation {
-    /// The operation's keyword in BITOP.
     fn name(self) -> &'static str {
         match self {
-            Self::And => "AND",
-            Self::Or => "OR",
-            Self::Xor => "XOR",
-            Self::Not => "NOT",
-            Self::OnlyFirst => "DIFF",
-            Self::OnlyOthers => "DIFF1",
-            Self::FirstAndOther => "ANDOR",
-            Self::One => "ONE",
+            And => "AND",
+            Or => "OR",
+            Xor => "XOR",
+            Not => "NOT",
+            OnlyFirst => "DIFF",
+            OnlyOthers => "DIFF1",
+            FirstAndOther => "ANDOR",
+            One => "ONE",
         }
     }
 
     fn from_name(arg: &[u8]) -> Option<Self> {
-        use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
         [And, Or, Xor, Not, OnlyFirst, OnlyOthers, FirstAndOther, One]
             .into_iter()
             .find(|operation| is_keyword(arg, operation.name()))
@@ -57,10 +55,7 @@ impl BitOperation {
 
     /// Whether the operation combines the first source with the union of the others.
     fn distinguishes_first(self) -> bool {
-        matches!(
-            self,
-            Self::OnlyFirst | Self::OnlyOthers | Self::FirstAndOther
-        )
+        matches!(self, OnlyFirst | OnlyOthers | FirstAndOther)
     }
 
     /// Removes the duplicates from `keys` that do not affect the result.
@@ -70,8 +65,8 @@ impl BitOperation {
         sort_cold(&mut keys, Ord::cmp);
         let needed = |count: usize| match self {
             // A pair cancels out, but still counts for the length.
-            Self::Xor => 2 - count % 2,
-            Self::One => count.min(2),
+            Xor => 2 - count % 2,
+            One => count.min(2),
             _ => 1,
         };
         let runs = keys.chunk_by(|a, b| a == b);
@@ -84,7 +79,7 @@ impl BitOperation {
 pub(crate) fn parse_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes>), Reply> {
     let operation = BitOperation::from_name(args.take_ref()).ok_or(Reply::SYNTAX)?;
     let keys = args.rest();
-    if operation == BitOperation::Not && keys.len() != 2 {
+    if operation == Not && keys.len() != 2 {
         return Err(Reply::error(
             "ERR BITOP NOT must be called with a single source key.",
         ));
@@ -99,11 +94,8 @@ pub(crate) fn parse_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Byte
 
 /// Whether the operation was added in semantics 4.
 pub(crate) fn has_newer_operation(args: &mut Args<'_>) -> bool {
-    use BitOperation::{And, Not, Or, Xor};
-    !matches!(
-        BitOperation::from_name(args.take_ref()),
-        Some(And | Or | Xor | Not)
-    )
+    let operation = BitOperation::from_name(args.take_ref());
+    !matches!(operation, Some(And | Or | Xor | Not))
 }
 
 pub(crate) fn bitop(
@@ -127,12 +119,8 @@ pub(crate) fn bitop(
     } else if let Some(sources) = state.large_sources(work, from)? {
         let mut offset = 0;
         let pages = move |chunks: &dyn Chunks| {
-            let part = combine(
-                operation,
-                &strings,
-                chunks,
-                offset..len.min(offset + strings[0].extent_bytes()),
-            )?;
+            let end = len.min(offset + strings[0].extent_bytes());
+            let part = combine(operation, &strings, chunks, offset..end)?;
             offset += part.len();
             Ok((!part.is_empty()).then(|| Page::Bytes(part.into())))
         };
@@ -144,10 +132,8 @@ pub(crate) fn bitop(
         };
         state.store_computed(to, 0, sources, computed)?;
     } else {
-        state.put(
-            to,
-            Value::string(combine(operation, &strings, state, 0..len)?, 0),
-        )?;
+        let result = combine(operation, &strings, state, 0..len)?;
+        state.put(to, Value::string(result, 0))?;
     }
     Ok(length_reply(len))
 }
@@ -159,17 +145,13 @@ fn combine(
     chunks: &dyn Chunks,
     range: std::ops::Range<usize>,
 ) -> Result<Vec<u8>, Abort> {
-    use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
     let repeated_len = if operation == One { range.len() } else { 0 };
     chunks.charge((range.len() + repeated_len) as u64)?;
-    let mut result = vec![
-        if matches!(operation, And | Not) {
-            0xff
-        } else {
-            0
-        };
-        range.len()
-    ];
+    let initial = match operation {
+        And | Not => 0xff,
+        _ => 0,
+    };
+    let mut result = vec![initial; range.len()];
     // For ONE, the bits that are set in several values.
     let mut repeated = vec![0; repeated_len];
     // Iterate in reverse, so that the first source is combined with the union of the others.
@@ -221,21 +203,20 @@ mod tests {
     fn values_are_combined_and_shorter_ones_are_padded_with_zeros() {
         let mut store = Store::at(1_000_000);
         store.run("MSET a abc b ab c ABC");
-        assert_eq!(store.run("BITOP AND to a b"), ":3");
-        assert_eq!(store.run("GET to"), "$ab\0");
-        assert_eq!(store.run("BITOP or to c b"), ":3");
-        assert_eq!(store.run("GET to"), "$abC");
-        assert_eq!(store.run("BITOP XOR to a c"), ":3");
-        assert_eq!(store.run("GET to"), "$   ");
-        assert_eq!(store.run("BITOP NOT to a"), ":3");
-        assert_eq!(store.run("BITOP NOT to to"), ":3");
-        assert_eq!(store.run("GET to"), "$abc");
-        assert_eq!(store.run("BITOP OR to none nothing"), ":0");
-        assert_eq!(store.run("EXISTS to"), ":0");
-        assert_eq!(store.run("BITOP NAND to a b"), "-ERR syntax error");
-        assert_eq!(
-            store.run("BITOP NOT to a b"),
-            "-ERR BITOP NOT must be called with a single source key."
-        );
+        store.assert_replies(&[
+            "BITOP AND to a b => :3",
+            "GET to => $ab\0",
+            "BITOP or to c b => :3",
+            "GET to => $abC",
+            "BITOP XOR to a c => :3",
+            "GET to => $   ",
+            "BITOP NOT to a => :3",
+            "BITOP NOT to to => :3",
+            "GET to => $abc",
+            "BITOP OR to none nothing => :0",
+            "EXISTS to => :0",
+            "BITOP NAND to a b => -ERR syntax error",
+            "BITOP NOT to a b => -ERR BITOP NOT must be called with a single source key.",
+        ]);
     }
 }

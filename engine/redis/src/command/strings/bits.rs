@@ -5,17 +5,14 @@ use trilith_store::abort::Abort;
 
 use super::substring::{is_reversed, resolve_range};
 use crate::collection::{ByteString, Chunks, Collection};
-use crate::command::number::parse_integer;
-use crate::command::parse::args::Args;
-use crate::command::state::Stop;
-use crate::command::{Reply, State};
-use trilith_store::Result;
+use crate::command::parse::args::{Args, is_keyword};
+use crate::command::parse::elements;
+use crate::command::{Reply, State, Stop, parse_integer};
 use trilith_store::record::MAX_VALUE_BYTES;
 
 /// An inclusive range of bytes or bits in a string. Negative positions count from the end.
 #[derive(Clone, Copy)]
 pub(crate) struct BitRange {
-    /// The first position.
     start: i64,
     /// The last position; `None` for the value's end.
     end: Option<i64>,
@@ -55,12 +52,10 @@ pub(crate) fn parse_offset(arg: &[u8], width: Option<u8>) -> Result<u64, Reply> 
         .ok_or(BAD_OFFSET)
 }
 
-/// Parses the key and the bit offset.
 pub(crate) fn parse_getbit(args: &mut Args<'_>) -> Result<(Bytes, u64), Reply> {
     Ok((args.take(), parse_offset(&args.take(), None)?))
 }
 
-/// Parses the key, the bit offset and the new bit value.
 pub(crate) fn parse_setbit(args: &mut Args<'_>) -> Result<(Bytes, u64, bool), Reply> {
     let key = args.take();
     let offset = parse_offset(&args.take(), None)?;
@@ -76,15 +71,14 @@ pub(crate) fn parse_setbit(args: &mut Args<'_>) -> Result<(Bytes, u64, bool), Re
 fn parse_unit(args: &mut Args<'_>) -> Result<bool, Reply> {
     let in_bits = match args.next() {
         None => false,
-        Some(arg) if arg.eq_ignore_ascii_case(b"byte") => false,
-        Some(arg) if arg.eq_ignore_ascii_case(b"bit") => true,
+        Some(arg) if is_keyword(&arg, "byte") => false,
+        Some(arg) if is_keyword(&arg, "bit") => true,
         Some(_) => return Err(Reply::SYNTAX),
     };
     args.end()?;
     Ok(in_bits)
 }
 
-/// Parses the key and the optional range.
 pub(crate) fn parse_bitcount(args: &mut Args<'_>) -> Result<(Bytes, Option<BitRange>), Reply> {
     let key = args.take();
     let range = match args.len() {
@@ -113,12 +107,10 @@ pub(crate) fn parse_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<B
         _ => {
             // Redis checks the unit before the end.
             let (start, end, in_bits) = (args.integer()?, args.next_ref(), parse_unit(args)?);
-            let end = end
-                .map(|end| parse_integer(end).ok_or(Reply::NOT_AN_INTEGER))
-                .transpose()?;
+            let end = end.map(|end| parse_integer(end).ok_or(Reply::NOT_AN_INTEGER));
             Some(BitRange {
                 start,
-                end,
+                end: end.transpose()?,
                 in_bits,
             })
         }
@@ -128,7 +120,7 @@ pub(crate) fn parse_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<B
 
 pub(crate) fn getbit((key, offset): (Bytes, u64), state: &mut State<'_>) -> Result<Reply, Stop> {
     let string = state.open_string(&key)?;
-    let is_set = byte_containing(&string, state, offset)?.unwrap_or(0) & mask(offset) != 0;
+    let is_set = byte_of_bit(&string, state, offset)?.unwrap_or(0) & mask(offset) != 0;
     Ok(Reply::Int(is_set.into()))
 }
 
@@ -137,11 +129,8 @@ pub(crate) fn bitcount(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let string = state.open_string(&key)?;
-    Ok(integer_reply(count(
-        &string,
-        state,
-        range.unwrap_or(BitRange::ALL),
-    )?))
+    let ones = count(&string, state, range.unwrap_or(BitRange::ALL))?;
+    Ok(elements::count(ones))
 }
 
 pub(crate) fn bitpos(
@@ -150,29 +139,17 @@ pub(crate) fn bitpos(
 ) -> Result<Reply, Stop> {
     const NOT_FOUND: Reply = Reply::Int(-1);
     let string = state.open_string(&key)?;
-    Ok(match string.exists() {
-        true => find(&string, state, is_set, range.unwrap_or(BitRange::ALL))?
-            .map_or(NOT_FOUND, integer_reply),
+    if !string.exists() {
         // A missing key counts as an infinite string of zeros.
-        false if is_set => NOT_FOUND,
-        false => integer_reply(0),
-    })
+        return Ok(if is_set { NOT_FOUND } else { Reply::Int(0) });
+    }
+    let found = find(&string, state, is_set, range.unwrap_or(BitRange::ALL))?;
+    Ok(found.map_or(NOT_FOUND, elements::count))
 }
 
-fn integer_reply(number: u64) -> Reply {
-    Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
-}
-
-/// The byte that contains the bit at `offset`, or `None` beyond the end of the string.
-fn byte_containing(
-    string: &ByteString,
-    chunks: &dyn Chunks,
-    offset: u64,
-) -> Result<Option<u8>, Abort> {
-    Ok(string
-        .read(chunks, byte_range(offset, offset))?
-        .first()
-        .copied())
+/// The byte that contains the given bit, or `None` beyond the end of the string.
+fn byte_of_bit(string: &ByteString, chunks: &dyn Chunks, bit: u64) -> Result<Option<u8>, Abort> {
+    Ok(string.read(chunks, byte_range(bit, bit))?.first().copied())
 }
 
 /// The byte range that contains the bits from `first` to `last`.
@@ -189,7 +166,7 @@ pub(crate) fn setbit(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut string = state.open_string(&key)?;
-    let old = byte_containing(&string, state, offset)?;
+    let old = byte_of_bit(&string, state, offset)?;
     let was_set = old.unwrap_or(0) & mask(offset) != 0;
     let new = old.unwrap_or(0) ^ if was_set == is_set { 0 } else { mask(offset) };
     if old != Some(new) {
@@ -202,12 +179,8 @@ pub(crate) fn setbit(
 }
 
 fn count(string: &ByteString, chunks: &dyn Chunks, range: BitRange) -> Result<u64, Abort> {
-    let ones = |bytes: &[u8]| {
-        bytes
-            .iter()
-            .map(|byte| u64::from(byte.count_ones()))
-            .sum::<u64>()
-    };
+    let ones =
+        |bytes: &[u8]| -> u64 { bytes.iter().map(|byte| u64::from(byte.count_ones())).sum() };
     let is_empty = is_reversed(range.start, range.end.unwrap_or(-1));
     let Some((first, last)) = range.resolve(string.size()).filter(|_| !is_empty) else {
         return Ok(0);
@@ -218,8 +191,8 @@ fn count(string: &ByteString, chunks: &dyn Chunks, range: BitRange) -> Result<u6
         None::<()>
     })?;
     // Subtract the bits before `first` and after `last`.
-    let before = byte_containing(string, chunks, first)?.unwrap_or(0) & !(0xff_u8 >> (first % 8));
-    let after = byte_containing(string, chunks, last)?.unwrap_or(0) & !(0xff_u8 << (7 - last % 8));
+    let before = byte_of_bit(string, chunks, first)?.unwrap_or(0) & !(0xff_u8 >> (first % 8));
+    let after = byte_of_bit(string, chunks, last)?.unwrap_or(0) & !(0xff_u8 << (7 - last % 8));
     Ok(total - ones(&[before, after]))
 }
 
@@ -260,41 +233,30 @@ mod tests {
         assert_eq!(store.run("GETBIT k 4294967295"), ":0");
         assert_eq!(store.run("SETBIT k 23 0"), ":0");
         assert_eq!(store.run("STRLEN k"), ":3");
+        let bad_offset = "-ERR bit offset is not an integer or out of range";
         for command in ["SETBIT k 4294967296 1", "GETBIT k -1", "GETBIT k #1"] {
-            assert_eq!(
-                store.run(command),
-                "-ERR bit offset is not an integer or out of range"
-            );
+            assert_eq!(store.run(command), bad_offset);
         }
-        assert_eq!(
-            store.run("SETBIT k 1 2"),
-            "-ERR bit is not an integer or out of range"
-        );
+        store.assert_replies(&["SETBIT k 1 2 => -ERR bit is not an integer or out of range"]);
     }
 
     #[test]
     fn bitcount_supports_byte_and_bit_ranges() {
         let mut store = Store::at(1_000_000);
         store.run("SET k foobar");
-        for (range, count) in [
-            ("", 26),
-            ("0 0", 4),
-            ("1 1", 6),
-            ("1 1 BYTE", 6),
-            ("5 30 BIT", 17),
-            ("-2 -1", 7),
-            ("-1 -2", 0),
-            ("9 12", 0),
-        ] {
-            assert_eq!(
-                store.run(&format!("BITCOUNT k {range}")),
-                format!(":{count}"),
-                "{range}"
-            );
-        }
-        assert_eq!(store.run("BITCOUNT none"), ":0");
-        assert_eq!(store.run("BITCOUNT k 1"), "-ERR syntax error");
-        assert_eq!(store.run("BITCOUNT k 1 2 WORD"), "-ERR syntax error");
+        store.assert_replies(&[
+            "BITCOUNT k => :26",
+            "BITCOUNT k 0 0 => :4",
+            "BITCOUNT k 1 1 => :6",
+            "BITCOUNT k 1 1 BYTE => :6",
+            "BITCOUNT k 5 30 BIT => :17",
+            "BITCOUNT k -2 -1 => :7",
+            "BITCOUNT k -1 -2 => :0",
+            "BITCOUNT k 9 12 => :0",
+            "BITCOUNT none => :0",
+            "BITCOUNT k 1 => -ERR syntax error",
+            "BITCOUNT k 1 2 WORD => -ERR syntax error",
+        ]);
     }
 
     #[test]
@@ -302,33 +264,26 @@ mod tests {
         let mut store = Store::at(1_000_000);
         store.run("SETBIT k 12 1");
         store.run("SETBIT k 17 1");
-        for (args, at) in [
-            ("1", 12),
-            ("0", 0),
-            ("1 2", 17),
-            ("1 0 0", -1),
-            ("1 13 -1 BIT", 17),
-            ("0 12 12 BIT", -1),
-            ("0 12 13 BIT", 13),
-            ("1 7", -1),
-        ] {
-            assert_eq!(
-                store.run(&format!("BITPOS k {args}")),
-                format!(":{at}"),
-                "{args}"
-            );
-        }
-        assert_eq!(store.run("BITPOS none 0"), ":0");
-        assert_eq!(store.run("BITPOS none 1"), ":-1");
-        assert_eq!(store.run("SETRANGE f 0 a"), ":1");
+        store.assert_replies(&[
+            "BITPOS k 1 => :12",
+            "BITPOS k 0 => :0",
+            "BITPOS k 1 2 => :17",
+            "BITPOS k 1 0 0 => :-1",
+            "BITPOS k 1 13 -1 BIT => :17",
+            "BITPOS k 0 12 12 BIT => :-1",
+            "BITPOS k 0 12 13 BIT => :13",
+            "BITPOS k 1 7 => :-1",
+            "BITPOS none 0 => :0",
+            "BITPOS none 1 => :-1",
+            "SETRANGE f 0 a => :1",
+        ]);
         for offset in 0..8 {
             store.run(&format!("SETBIT f {offset} 1"));
         }
-        assert_eq!(store.run("BITPOS f 0"), ":8");
-        assert_eq!(store.run("BITPOS f 0 0 -1"), ":-1");
-        assert_eq!(
-            store.run("BITPOS f 2"),
-            "-ERR The bit argument must be 1 or 0."
-        );
+        store.assert_replies(&[
+            "BITPOS f 0 => :8",
+            "BITPOS f 0 0 -1 => :-1",
+            "BITPOS f 2 => -ERR The bit argument must be 1 or 0.",
+        ]);
     }
 }

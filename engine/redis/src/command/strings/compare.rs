@@ -27,14 +27,10 @@ pub(crate) enum Comparison {
 
 impl Comparison {
     pub(crate) fn from_name(arg: &[u8]) -> Option<Self> {
-        [
-            Self::Equal,
-            Self::NotEqual,
-            Self::DigestEqual,
-            Self::DigestNotEqual,
-        ]
-        .into_iter()
-        .find(|comparison| is_keyword(arg, comparison.name()))
+        use Comparison::{DigestEqual, DigestNotEqual, Equal, NotEqual};
+        [Equal, NotEqual, DigestEqual, DigestNotEqual]
+            .into_iter()
+            .find(|comparison| is_keyword(arg, comparison.name()))
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -67,14 +63,10 @@ fn has_value(string: &ByteString, chunks: &dyn Chunks, value: &[u8]) -> Result<b
 }
 
 pub(crate) fn set_if(command: &SetIf, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let SetIf {
-        set,
-        comparison,
-        operand,
-    } = command;
+    let (set, comparison) = (&command.set, command.comparison);
     // Redis checks NX before the key's type.
     let fails_nx = set.condition == Condition::Absent && state.meta(&set.key)?.is_some();
-    if !fails_nx && comparison.holds(&set.key, operand, state)? {
+    if !fails_nx && comparison.holds(&set.key, &command.operand, state)? {
         strings::set(set, state)
     } else if set.get {
         strings::get(&set.key, state)

@@ -20,12 +20,8 @@ pub(crate) fn digest(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     if string.len() <= long::max_unpaged_bytes(state) {
         return Ok(Reply::text(digest_of(&string, state)?));
     }
-    long::paged(
-        state,
-        Shape::Bulk,
-        DIGEST_BYTES as u64,
-        pages(string.into_inner()),
-    )
+    let pages = pages(string.into_inner());
+    long::paged(state, Shape::Bulk, DIGEST_BYTES as u64, pages)
 }
 
 pub(crate) fn digest_of(string: &ByteString, chunks: &dyn Chunks) -> Result<String, Abort> {

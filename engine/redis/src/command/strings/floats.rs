@@ -6,7 +6,6 @@ use crate::command::number::long_double::LongDouble;
 use crate::command::parse::args::Args;
 use crate::command::state::{Stop, string};
 use crate::command::{Reply, State, Value};
-use trilith_store::Result;
 
 pub(crate) const NOT_A_FLOAT: Reply = Reply::error("ERR value is not a valid float");
 
@@ -45,18 +44,16 @@ mod tests {
         store.run("PEXPIRE n 700");
         assert_eq!(store.run("INCRBYFLOAT n 0.1"), "$10.6");
         // As in Redis, the result is the nearest long double.
-        assert_eq!(
-            store.run("INCRBYFLOAT n -5.0e3"),
-            "$-4989.39999999999999991"
-        );
-        assert_eq!(store.run("PTTL n"), ":700");
+        store.assert_replies(&[
+            "INCRBYFLOAT n -5.0e3 => $-4989.39999999999999991",
+            "PTTL n => :700",
+        ]);
         store.run("SET s word");
         for command in ["INCRBYFLOAT n x", "INCRBYFLOAT s 1"] {
             assert_eq!(store.run(command), "-ERR value is not a valid float");
         }
-        assert_eq!(
-            store.run("INCRBYFLOAT n +inf"),
-            "-ERR increment would produce NaN or Infinity"
-        );
+        store.assert_replies(&[
+            "INCRBYFLOAT n +inf => -ERR increment would produce NaN or Infinity",
+        ]);
     }
 }

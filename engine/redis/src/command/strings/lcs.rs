@@ -4,9 +4,7 @@ use bytes::Bytes;
 
 use crate::collection::Type;
 use crate::command::parse::args::Args;
-use crate::command::state::Stop;
-use crate::command::{Reply, State};
-use trilith_store::Result;
+use crate::command::{Reply, State, Stop};
 use trilith_store::record::MAX_VALUE_BYTES;
 
 /// The output format of LCS.
@@ -21,19 +19,18 @@ pub(crate) enum LcsOutput {
         /// MINMATCHLEN: the minimum length of a listed match.
         min_len: u64,
         /// WITHMATCHLEN: also list each match's length.
-        with_length: bool,
+        with_len: bool,
     },
 }
 
-/// Parses the two keys and the output format.
 pub(crate) fn parse_lcs(args: &mut Args<'_>) -> Result<([Bytes; 2], LcsOutput), Reply> {
     let keys = [args.take(), args.take()];
-    let (mut has_len, mut has_idx, mut with_length, mut min_len) = (false, false, false, 0);
+    let (mut has_len, mut has_idx, mut with_len, mut min_len) = (false, false, false, 0);
     while let Some(arg) = args.next() {
         match arg.to_ascii_lowercase().as_slice() {
             b"len" => has_len = true,
             b"idx" => has_idx = true,
-            b"withmatchlen" => with_length = true,
+            b"withmatchlen" => with_len = true,
             b"minmatchlen" => min_len = u64::try_from(args.option_integer()?).unwrap_or(0),
             _ => return Err(Reply::SYNTAX),
         }
@@ -44,10 +41,7 @@ pub(crate) fn parse_lcs(args: &mut Args<'_>) -> Result<([Bytes; 2], LcsOutput), 
                 "ERR If you want both the length and indexes, please just use IDX.",
             ));
         }
-        (true, false) => LcsOutput::Indexes {
-            min_len,
-            with_length,
-        },
+        (true, false) => LcsOutput::Indexes { min_len, with_len },
         (false, true) => LcsOutput::Length,
         (false, false) => LcsOutput::Sequence,
     };
@@ -84,7 +78,7 @@ pub(crate) fn lcs(
         ));
     };
     let len = Reply::Int(table.at(a.len(), b.len()).into());
-    let (min_len, with_length) = match output {
+    let (min_len, with_len) = match output {
         LcsOutput::Length => return Ok(len),
         LcsOutput::Sequence => {
             let matches = table.backtrack(&a, &b);
@@ -94,14 +88,11 @@ pub(crate) fn lcs(
             });
             return Ok(Reply::Bulk(bytes.copied().collect::<Vec<_>>().into()));
         }
-        LcsOutput::Indexes {
-            min_len,
-            with_length,
-        } => (min_len, with_length),
+        LcsOutput::Indexes { min_len, with_len } => (min_len, with_len),
     };
     let matches = table.backtrack(&a, &b);
     let matches = matches.iter().filter(|part| part.len as u64 >= min_len);
-    let matches = matches.map(|part| part.reply(with_length)).collect();
+    let matches = matches.map(|part| part.reply(with_len)).collect();
     Ok(Reply::Map(vec![
         (Reply::fixed("matches"), Reply::Array(matches)),
         (Reply::fixed("len"), len),
@@ -109,14 +100,14 @@ pub(crate) fn lcs(
 }
 
 impl Match {
-    fn reply(&self, with_length: bool) -> Reply {
+    fn reply(&self, with_len: bool) -> Reply {
         let number = |number: usize| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
         let index_range = |start: usize| {
             let last = start + self.len - 1;
             Reply::Array(vec![number(start), number(last)])
         };
         let mut items: Vec<_> = self.starts.map(index_range).into();
-        items.extend(with_length.then(|| number(self.len)));
+        items.extend(with_len.then(|| number(self.len)));
         Reply::Array(items)
     }
 }
@@ -164,9 +155,7 @@ impl Table {
             if a[i - 1] == b[j - 1] {
                 (i, j) = (i - 1, j - 1);
                 match matches.last_mut().filter(|_| in_match) {
-                    Some(part) => {
-                        (part.starts, part.len) = ([i, j], part.len + 1);
-                    }
+                    Some(part) => (part.starts, part.len) = ([i, j], part.len + 1),
                     None => matches.push(Match {
                         starts: [i, j],
                         len: 1,
@@ -195,20 +184,15 @@ mod tests {
     fn lcs_supports_every_output_format() {
         let mut store = Store::at(1_000_000);
         store.run("MSET one ohmytext other mynewtext");
-        assert_eq!(store.run("LCS one other"), "$mytext");
-        assert_eq!(store.run("LCS one other LEN"), ":6");
-        assert_eq!(
-            store.run("LCS one other IDX"),
-            "{$matches=[[[:4 :7] [:5 :8]] [[:2 :3] [:0 :1]]] $len=:6}"
-        );
-        assert_eq!(
-            store.run("LCS one other IDX MINMATCHLEN 4 WITHMATCHLEN"),
-            "{$matches=[[[:4 :7] [:5 :8] :4]] $len=:6}"
-        );
-        assert_eq!(store.run("LCS one none"), "$");
-        assert_eq!(
-            store.run("LCS one other IDX LEN"),
-            "-ERR If you want both the length and indexes, please just use IDX."
-        );
+        store.assert_replies(&[
+            "LCS one other => $mytext",
+            "LCS one other LEN => :6",
+            "LCS one other IDX => {$matches=[[[:4 :7] [:5 :8]] [[:2 :3] [:0 :1]]] $len=:6}",
+            "LCS one other IDX MINMATCHLEN 4 WITHMATCHLEN => \
+             {$matches=[[[:4 :7] [:5 :8] :4]] $len=:6}",
+            "LCS one none => $",
+            "LCS one other IDX LEN => \
+             -ERR If you want both the length and indexes, please just use IDX.",
+        ]);
     }
 }

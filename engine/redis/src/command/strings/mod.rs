@@ -20,7 +20,6 @@ use super::reply::long;
 use super::state::{Stop, string};
 use super::{Command, Condition, Expiry, Reply, Set, State, Type, Value};
 use compare::{Comparison, SetIf};
-use trilith_store::Result;
 use trilith_store::record::MAX_VALUE_BYTES;
 
 pub(super) const TOO_LONG: Reply =
@@ -100,7 +99,7 @@ pub(super) fn parse_getex(args: &mut Args<'_>) -> Result<Command, Reply> {
     let key = args.take();
     let mut expiry = ExpiryOption::default();
     while let Some(arg) = args.next() {
-        let clears = arg.eq_ignore_ascii_case(b"persist");
+        let clears = is_keyword(&arg, "persist");
         if !(clears && expiry.take_flag(Expiry::Clear) || expiry.take(&arg, args)) {
             return Err(Reply::SYNTAX);
         }
@@ -131,24 +130,18 @@ fn check_pairs(args: &Args<'_>) -> Result<(), Reply> {
 }
 
 pub(super) fn parse_incr(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::IncrBy {
-        key: args.take(),
-        by: 1,
-    })
+    let key = args.take();
+    Ok(Command::IncrBy { key, by: 1 })
 }
 
 pub(super) fn parse_decr(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::IncrBy {
-        key: args.take(),
-        by: -1,
-    })
+    let key = args.take();
+    Ok(Command::IncrBy { key, by: -1 })
 }
 
 pub(super) fn parse_incrby(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::IncrBy {
-        key: args.take(),
-        by: args.integer()?,
-    })
+    let (key, by) = (args.take(), args.integer()?);
+    Ok(Command::IncrBy { key, by })
 }
 
 pub(super) fn parse_decrby(args: &mut Args<'_>) -> Result<Command, Reply> {
@@ -397,14 +390,10 @@ mod tests {
         ] {
             assert_eq!(store.run(command), "-ERR syntax error", "{command}");
         }
-        assert_eq!(
-            store.run("SET k v EX ten"),
-            "-ERR value is not an integer or out of range"
-        );
-        assert_eq!(
-            store.run("SET k"),
-            "-ERR wrong number of arguments for 'set' command"
-        );
+        store.assert_replies(&[
+            "SET k v EX ten => -ERR value is not an integer or out of range",
+            "SET k => -ERR wrong number of arguments for 'set' command",
+        ]);
     }
 
     #[test]
@@ -424,24 +413,16 @@ mod tests {
     fn sums_that_overflow_change_nothing() {
         let mut store = Store::at(1_000_000);
         store.run("SET n 9223372036854775807");
-        assert_eq!(
-            store.run("INCR n"),
-            "-ERR increment or decrement would overflow"
-        );
-        assert_eq!(store.run("GET n"), "$9223372036854775807");
-        assert_eq!(
-            store.run("DECRBY n -9223372036854775808"),
-            "-ERR decrement would overflow"
-        );
+        store.assert_replies(&[
+            "INCR n => -ERR increment or decrement would overflow",
+            "GET n => $9223372036854775807",
+            "DECRBY n -9223372036854775808 => -ERR decrement would overflow",
+        ]);
         store.run("SET s word");
-        assert_eq!(
-            store.run("INCR s"),
-            "-ERR value is not an integer or out of range"
-        );
-        assert_eq!(
-            store.run("INCRBY n 1.5"),
-            "-ERR value is not an integer or out of range"
-        );
+        store.assert_replies(&[
+            "INCR s => -ERR value is not an integer or out of range",
+            "INCRBY n 1.5 => -ERR value is not an integer or out of range",
+        ]);
     }
 
     #[test]
@@ -477,23 +458,21 @@ mod tests {
     #[test]
     fn mset_takes_pairs_and_the_last_value_of_a_key_wins() {
         let mut store = Store::at(1_000_000);
-        assert_eq!(store.run("MSET a 1 b 2 a 3"), "+OK");
-        assert_eq!(store.run("MGET a b"), "[$3 $2]");
-        assert_eq!(
-            store.run("MSET a 1 b"),
-            "-ERR wrong number of arguments for 'mset' command"
-        );
+        store.assert_replies(&[
+            "MSET a 1 b 2 a 3 => +OK",
+            "MGET a b => [$3 $2]",
+            "MSET a 1 b => -ERR wrong number of arguments for 'mset' command",
+        ]);
     }
 
     #[test]
     fn msetnx_sets_all_keys_or_none() {
         let mut store = Store::at(1_000_000);
-        assert_eq!(store.run("MSETNX a 1 b 2"), ":1");
-        assert_eq!(store.run("MSETNX c 1 b 3"), ":0");
-        assert_eq!(store.run("MGET a b c"), "[$1 $2 $-1]");
-        assert_eq!(
-            store.run("MSETNX a 1 b"),
-            "-ERR wrong number of arguments for 'msetnx' command"
-        );
+        store.assert_replies(&[
+            "MSETNX a 1 b 2 => :1",
+            "MSETNX c 1 b 3 => :0",
+            "MGET a b c => [$1 $2 $-1]",
+            "MSETNX a 1 b => -ERR wrong number of arguments for 'msetnx' command",
+        ]);
     }
 }

@@ -6,9 +6,7 @@ use super::{TOO_LONG, length_reply};
 use crate::collection::Collection;
 use crate::command::parse::args::Args;
 use crate::command::reply::long;
-use crate::command::state::Stop;
-use crate::command::{Reply, State};
-use trilith_store::Result;
+use crate::command::{Reply, State, Stop};
 use trilith_store::record::MAX_VALUE_BYTES;
 
 /// Parses the key, and the start and end offsets.
@@ -65,13 +63,9 @@ pub(crate) fn setrange(
     }
     string.write(state, offset, &part)?;
     let len = string.size();
-    let mut digits = itoa::Buffer::new();
-    let args = [
-        b"SETRANGE",
-        &key[..],
-        digits.format(offset).as_bytes(),
-        &part,
-    ];
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(offset).as_bytes();
+    let args = [b"SETRANGE", &key[..], digits, &part];
     state.save_string(&key, string, &args)?;
     Ok(length_reply(len))
 }
@@ -96,22 +90,15 @@ mod tests {
             ("-100 -50", "0"),
             ("-50 -100", ""),
         ] {
-            assert_eq!(
-                store.run(&format!("GETRANGE k {range}")),
-                format!("${part}"),
-                "{range}"
-            );
-            assert_eq!(
-                store.run(&format!("SUBSTR k {range}")),
-                format!("${part}"),
-                "{range}"
-            );
+            for name in ["GETRANGE", "SUBSTR"] {
+                let line = format!("{name} k {range}");
+                assert_eq!(store.run(&line), format!("${part}"), "{line}");
+            }
         }
-        assert_eq!(store.run("GETRANGE none 0 -1"), "$");
-        assert_eq!(
-            store.run("GETRANGE k 0 x"),
-            "-ERR value is not an integer or out of range"
-        );
+        store.assert_replies(&[
+            "GETRANGE none 0 -1 => $",
+            "GETRANGE k 0 x => -ERR value is not an integer or out of range",
+        ]);
     }
 
     #[test]
@@ -120,13 +107,13 @@ mod tests {
         assert_eq!(store.run("SETRANGE k 2 ab"), ":4");
         assert_eq!(store.run("GET k"), "$\0\0ab");
         store.run("PEXPIRE k 700");
-        assert_eq!(store.run("SETRANGE k 0 xyz"), ":4");
-        assert_eq!(store.run("GET k"), "$xyzb");
-        assert_eq!(store.run("PTTL k"), ":700");
-        assert_eq!(store.run("SETRANGE k -1 x"), "-ERR offset is out of range");
-        assert_eq!(
-            store.run("SETRANGE k 536870912 x"),
-            "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"
-        );
+        store.assert_replies(&[
+            "SETRANGE k 0 xyz => :4",
+            "GET k => $xyzb",
+            "PTTL k => :700",
+            "SETRANGE k -1 x => -ERR offset is out of range",
+            "SETRANGE k 536870912 x => \
+             -ERR string exceeds maximum allowed size (proto-max-bulk-len)",
+        ]);
     }
 }

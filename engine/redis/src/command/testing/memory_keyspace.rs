@@ -26,8 +26,8 @@ pub struct MemoryKeyspace {
 impl MemoryKeyspace {
     /// Runs a command at `now_ms`, in milliseconds since the Unix epoch.
     pub fn run(&mut self, command: &Command, now_ms: u64) -> Reply {
-        self.run_with_quota(command, now_ms, Quota::Memory(u64::MAX))
-            .0
+        let (reply, _) = self.run_with_quota(command, now_ms, Quota::Memory(u64::MAX));
+        reply
     }
 
     /// Like [`Self::run`], with a quota. Also returns the command's changes.
@@ -54,8 +54,8 @@ impl MemoryKeyspace {
     }
 
     pub(crate) fn commit(&mut self, changes: &Changes) {
-        for (key, action) in changes.writes() {
-            match action {
+        for (key, op) in changes.writes() {
+            match op {
                 WriteOp::Put(value, meta) => {
                     self.records
                         .insert(Bytes::copy_from_slice(key), (value.clone(), *meta));
@@ -70,21 +70,17 @@ impl MemoryKeyspace {
 
     /// All keys by database and name, including expired ones, each with its record or its whole string.
     pub fn keys(&self) -> BTreeMap<(u8, Bytes), Value> {
-        let keys = self
-            .records
-            .iter()
-            .filter_map(|(record_key, (bytes, meta))| {
-                let (database, key) = split_key(record_key)?;
-                let mut value = Value::from_stored(bytes.clone(), *meta).ok()?;
-                if value.kind == Type::String {
-                    let mut changes = Changes::default();
-                    let state = State::new(self, &mut changes, Scope::at(Mode::Cluster, 0, 0));
-                    value = state
-                        .assemble(Mode::Cluster.namespace_of(database, key), value)
-                        .ok()?;
-                }
-                Some(((database, record_key.slice_ref(key)), value))
-            });
+        let keys = self.records.iter().filter_map(|(stored, (bytes, meta))| {
+            let (database, key) = split_key(stored)?;
+            let mut value = Value::from_stored(bytes.clone(), *meta).ok()?;
+            if value.kind == Type::String {
+                let mut changes = Changes::default();
+                let state = State::new(self, &mut changes, Scope::at(Mode::Cluster, 0, 0));
+                let namespace = Mode::Cluster.namespace_of(database, key);
+                value = state.assemble(namespace, value).ok()?;
+            }
+            Some(((database, stored.slice_ref(key)), value))
+        });
         keys.collect()
     }
 }
@@ -96,17 +92,10 @@ impl Records for MemoryKeyspace {
 
     fn counts(&self, range: u32) -> Result<Counts, Abort> {
         let start = span_of(range).start;
-        let record_keys = self
-            .records
-            .range(start.clone()..)
-            .map(|(record_key, _)| record_key);
-        let record_keys = record_keys.take_while(|record_key| record_key.starts_with(&start));
-        let count = |kind| {
-            record_keys
-                .clone()
-                .filter(|record_key| internal_key_kind(record_key) == Some(kind))
-                .count() as i64
-        };
+        let keys = self.records.range(start.clone()..).map(|(key, _)| key);
+        let keys = keys.take_while(|key| key.starts_with(&start));
+        let kinds = keys.filter_map(|key| internal_key_kind(key));
+        let count = |wanted| kinds.clone().filter(|&kind| kind == wanted).count() as i64;
         Ok(Counts {
             keys: count(InternalKeyKind::Key),
             with_deadline: count(InternalKeyKind::Deadline),

@@ -1,5 +1,7 @@
 //! An in-memory store for testing commands, in this crate and in those that depend on it.
 
+#[cfg(test)]
+mod assertions;
 pub(crate) mod memory_keyspace;
 
 use bytes::Bytes;
@@ -8,6 +10,8 @@ use super::keyspace::events;
 use super::{Command, MemoryKeyspace, Parsed, Quota, Reply, Transaction, table};
 use crate::archive::aof::encode;
 use crate::collection::Limits;
+#[cfg(test)]
+pub(super) use assertions::{assert_replies_and_events, tiny_limits};
 use trilith_store::ranges::Changes;
 
 /// Sample command lines for string, bitmap and keyspace commands and their options.
@@ -167,12 +171,8 @@ impl Store {
     pub fn events(&self) -> String {
         let events = events::changes(&self.last_changes.events);
         let events = events.map(|event| {
-            format!(
-                "{} {} {}",
-                event.class,
-                event.name,
-                event.key.escape_ascii()
-            )
+            let key = event.key.escape_ascii();
+            format!("{} {} {key}", event.class, event.name)
         });
         events.collect::<Vec<_>>().join(", ")
     }
@@ -199,21 +199,21 @@ impl Store {
         let mut lines = text.lines();
         let commands = std::iter::from_fn(|| {
             let count: usize = lines.next()?[1..].parse().expect("the journal is RESP");
-            Some(
-                (0..count)
-                    .filter_map(|_| lines.nth(1))
-                    .collect::<Vec<_>>()
-                    .join(" "),
-            )
+            let args: Vec<_> = (0..count).filter_map(|_| lines.nth(1)).collect();
+            Some(args.join(" "))
         });
         commands.collect::<Vec<_>>().join("; ")
     }
 }
 
-pub(super) fn assert_round_trips(command: &Command) {
-    let mut encoded = Vec::new();
-    command.encode(&mut encoded);
-    let decoded = Command::decode(&encoded).expect("it was just encoded");
+pub(super) fn encoded(command: &Command) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    command.encode(&mut bytes);
+    bytes
+}
+
+fn assert_round_trips(command: &Command) {
+    let decoded = Command::decode(&encoded(command)).expect("it was just encoded");
     assert_eq!(decoded, *command, "the encoding does not round-trip");
 }
 
@@ -226,19 +226,15 @@ pub fn format_reply(reply: &Reply) -> String {
         Reply::Null | Reply::NullArray => "$-1".to_owned(),
         Reply::Verbatim(text) => format!("${text}"),
         Reply::Array(items) | Reply::Set(items) => {
-            format!(
-                "[{}]",
-                items.iter().map(format_reply).collect::<Vec<_>>().join(" ")
-            )
+            let items: Vec<_> = items.iter().map(format_reply).collect();
+            format!("[{}]", items.join(" "))
         }
         Reply::Paged(_)
         | Reply::Long(_)
         | Reply::Encoded(..)
         | Reply::Bool(_)
         | Reply::BigNumber(_)
-        | Reply::Formatted(_) => {
-            format!("{reply:?}")
-        }
+        | Reply::Formatted(_) => format!("{reply:?}"),
         Reply::Pairs(pairs) => format_reply(&Reply::Array(
             pairs.iter().cloned().flat_map(<[_; 2]>::from).collect(),
         )),

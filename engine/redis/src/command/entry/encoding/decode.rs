@@ -17,7 +17,6 @@ use trilith_store::codec::Decoder;
 const MAX_DEPTH: u8 = 3;
 
 /// A zero-copy decoder: arguments are returned as slices of `buffer`.
-#[derive(Clone, Copy)]
 pub(super) struct ArgDecoder<'a> {
     pub decoder: Decoder<'a>,
     pub buffer: &'a Bytes,
@@ -42,23 +41,19 @@ pub(super) fn decode_body(input: &mut ArgDecoder<'_>, depth: u8) -> Option<Comma
         opcode::GET => Command::Get(arg(input)?),
         opcode::SET => {
             let (key, value) = (arg(input)?, arg(input)?);
-            let flags = input.u8()?;
+            let flags = input.u8().filter(|&flags| flags <= 7)?;
             let condition = match flags & 3 {
                 0 => Condition::Always,
                 1 => Condition::Absent,
                 2 => Condition::Present,
                 _ => return None,
             };
-            if flags > 7 {
-                return None;
-            }
-            let get = flags & 4 != 0;
             Command::Set(Set {
                 key,
                 value,
                 expiry: expiry(input)?,
                 condition,
-                get,
+                get: flags & 4 != 0,
             })
         }
         opcode::SET_NX => call("setnx", [arg(input)?, arg(input)?])?,
@@ -75,21 +70,13 @@ pub(super) fn decode_body(input: &mut ArgDecoder<'_>, depth: u8) -> Option<Comma
             by: input.signed()?,
         },
         opcode::M_GET => Command::MGet(list(input)?),
-        opcode::M_SET => {
-            let pairs = list(input)?;
-            if !pairs.len().is_multiple_of(2) {
-                return None;
-            }
-            Command::MSet(pairs)
-        }
+        opcode::M_SET => Command::MSet(list(input).filter(|pairs| pairs.len().is_multiple_of(2))?),
         opcode::DEL => Command::Del(list(input)?),
         opcode::EXISTS => Command::Exists(list(input)?),
         opcode::TYPE => call("type", [arg(input)?])?,
         opcode::EXPIRE => {
-            let (key, flags) = (arg(input)?, input.u8()?);
-            if flags > 15 {
-                return None;
-            }
+            let key = arg(input)?;
+            let flags = input.u8().filter(|&flags| flags <= 15)?;
             let condition = ExpireCondition {
                 absent: flags & 1 != 0,
                 present: flags & 2 != 0,
@@ -98,7 +85,7 @@ pub(super) fn decode_body(input: &mut ArgDecoder<'_>, depth: u8) -> Option<Comma
             };
             Command::Expire(Expire {
                 key,
-                deadline: deadline(input)?,
+                deadline: deadline(input.u8()?, input)?,
                 condition,
             })
         }
@@ -147,10 +134,10 @@ pub(super) fn decode_body(input: &mut ArgDecoder<'_>, depth: u8) -> Option<Comma
                 return Call::from_log(spec, args).map(Command::Call);
             }
             match parse(&mut args) {
-                Ok(Parsed::Store(command)) if !matches!(command, Command::Explain { .. }) => {
-                    command
+                Ok(Parsed::Store(Command::Explain { .. }) | Parsed::Session(_)) | Err(_) => {
+                    return None;
                 }
-                _ => return None,
+                Ok(Parsed::Store(command)) => command,
             }
         }
         opcode::WATCH => Command::Watch(list(input)?),
@@ -158,10 +145,9 @@ pub(super) fn decode_body(input: &mut ArgDecoder<'_>, depth: u8) -> Option<Comma
             let watched = repeated(input, |input| {
                 let key = arg(input)?;
                 let flags = input.u8().filter(|flags| flags >> 1 < DATABASES)?;
-                let fingerprint = if flags & 1 == 0 {
-                    None
-                } else {
-                    Some(arg(input)?)
+                let fingerprint = match flags & 1 {
+                    0 => None,
+                    _ => Some(arg(input)?),
                 };
                 Some(WatchedKey {
                     database: flags >> 1,
@@ -210,22 +196,15 @@ fn optional(input: &mut ArgDecoder<'_>) -> Option<Option<Bytes>> {
 }
 
 fn expiry(input: &mut ArgDecoder<'_>) -> Option<Expiry> {
-    let mut lookahead = *input;
-    match lookahead.u8()? {
-        0 => {
-            *input = lookahead;
-            Some(Expiry::Clear)
-        }
-        1 => {
-            *input = lookahead;
-            Some(Expiry::Keep)
-        }
-        _ => deadline(input).map(Expiry::Set),
+    match input.u8()? {
+        0 => Some(Expiry::Clear),
+        1 => Some(Expiry::Keep),
+        kind => deadline(kind, input).map(Expiry::Set),
     }
 }
 
-fn deadline(input: &mut ArgDecoder<'_>) -> Option<Deadline> {
-    match input.u8()? {
+fn deadline(kind: u8, input: &mut ArgDecoder<'_>) -> Option<Deadline> {
+    match kind {
         2 => input.signed().map(Deadline::In),
         3 => input.signed().map(Deadline::At),
         _ => None,

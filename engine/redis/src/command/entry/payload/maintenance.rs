@@ -20,10 +20,8 @@ pub fn expire_payload(database: u8, expired: &[(u64, Bytes)]) -> Bytes {
 
 /// Encodes a payload that removes expired fields from hashes.
 pub fn expire_fields_payload(limits: Limits, database: u8, due: &[(u64, Bytes)]) -> Bytes {
-    with_keys(
-        header_with_size(EXPIRE_FIELDS, limits.chunk_bytes as u64, database),
-        due,
-    )
+    let header = header_with_size(EXPIRE_FIELDS, limits.chunk_bytes as u64, database);
+    with_keys(header, due)
 }
 
 /// Encodes a payload that evicts keys. A key listed with a non-zero deadline is evicted only if its deadline matches.
@@ -56,11 +54,8 @@ pub fn prune_payload(limits: Limits, database: u8, key: &[u8]) -> Bytes {
 /// Encodes one increment of a build.
 pub fn build_increment_payload(increment: &BuildIncrement) -> Bytes {
     let mut payload = vec![BUILD_INCREMENT, increment.database];
-    for number in [
-        increment.id,
-        increment.stamp.owner,
-        increment.stamp.increments,
-    ] {
+    let stamp = increment.stamp;
+    for number in [increment.id, stamp.owner, stamp.increments] {
         put_varint(&mut payload, number);
     }
     for (number, bytes) in &increment.chunks {

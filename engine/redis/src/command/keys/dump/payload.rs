@@ -28,9 +28,7 @@ pub(super) enum PayloadSize {
 /// Validates a payload, and returns the type and size of its value.
 pub(super) fn check(payload: &Bytes) -> Result<(Type, PayloadSize), DumpError> {
     let pieces = match read_dump(payload)? {
-        DumpedValue::String(string) => {
-            return Ok((Type::String, PayloadSize::String(string.len())));
-        }
+        DumpedValue::String(bytes) => return Ok((Type::String, PayloadSize::String(bytes.len()))),
         DumpedValue::LongString(mut string) => {
             let len = string.remaining();
             while string.next_part()?.is_some() {}
@@ -46,14 +44,13 @@ pub(super) fn check(payload: &Bytes) -> Result<(Type, PayloadSize), DumpError> {
         ValueKind::Stream => Type::Stream,
         other => return Err(DumpError::UnsupportedType(other)),
     };
-    match measure(pieces.with_max_element_bytes(payload.len() + MAX_ELEMENT_GROWTH_BYTES)) {
-        Ok(bytes) => Ok((
-            kind,
-            PayloadSize::Collection(bytes.max(payload.len() as u64 * EXPANSION_FACTOR)),
-        )),
-        Err(DumpError::ElementTooLarge) => Ok((kind, PayloadSize::Unchecked)),
-        Err(error) => Err(error),
-    }
+    let pieces = pieces.with_max_element_bytes(payload.len() + MAX_ELEMENT_GROWTH_BYTES);
+    let size = match measure(pieces) {
+        Ok(bytes) => PayloadSize::Collection(bytes.max(payload.len() as u64 * EXPANSION_FACTOR)),
+        Err(DumpError::ElementTooLarge) => PayloadSize::Unchecked,
+        Err(error) => return Err(error),
+    };
+    Ok((kind, size))
 }
 
 /// Decodes all pieces, and returns the sum of their costs.

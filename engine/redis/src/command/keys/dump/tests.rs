@@ -13,6 +13,13 @@ fn run(store: &mut Store, args: &[&[u8]]) -> Reply {
     }
 }
 
+fn dump_of(store: &mut Store, key: &[u8]) -> Bytes {
+    let Reply::Bulk(payload) = run(store, &[b"DUMP", key]) else {
+        panic!("no dump");
+    };
+    payload
+}
+
 // Dumped by redis-server 7.0.
 const INTEGER_PAYLOAD: &[u8] = b"\x00\xc0\n\n\x00n\x9f\xf2\x87C\x8a\xfaC";
 
@@ -20,14 +27,10 @@ const INTEGER_PAYLOAD: &[u8] = b"\x00\xc0\n\n\x00n\x9f\xf2\x87C\x8a\xfaC";
 fn dump_and_restore_round_trip() {
     let mut store = Store::at(1_000_000);
     store.run("SET n 10");
-    let Reply::Bulk(payload) = run(&mut store, &[b"DUMP", b"n"]) else {
-        panic!("no dump");
-    };
+    let payload = dump_of(&mut store, b"n");
     assert_eq!(payload[..3], INTEGER_PAYLOAD[..3]);
-    assert_eq!(
-        run(&mut store, &[b"RESTORE", b"m", b"700", &payload]),
-        Reply::OK
-    );
+    let reply = run(&mut store, &[b"RESTORE", b"m", b"700", &payload]);
+    assert_eq!(reply, Reply::OK);
     assert_eq!(store.run("GET m"), "$10");
     assert_eq!(store.run("PTTL m"), ":700");
     assert_eq!(
@@ -53,9 +56,7 @@ fn busykey_takes_precedence_over_an_invalid_ttl_or_payload() {
 fn a_flipped_bit_is_detected() {
     let mut store = Store::at(1_000_000);
     store.run("SET n word");
-    let Reply::Bulk(payload) = run(&mut store, &[b"DUMP", b"n"]) else {
-        panic!("no dump");
-    };
+    let payload = dump_of(&mut store, b"n");
     for bit in 0..8 * payload.len() {
         let mut corrupt = payload.to_vec();
         corrupt[bit / 8] ^= 1 << (bit % 8);
@@ -76,10 +77,8 @@ fn payloads_from_newer_servers_are_restored() {
     }
     let payload = with_footer(b"\x00\x04Bern".to_vec(), 40);
     let reply = run(&mut store, &[b"RESTORE", b"other", b"0", &payload]);
-    assert_eq!(
-        reply,
-        Reply::error("ERR DUMP payload version or checksum are wrong")
-    );
+    let expected = Reply::error("ERR DUMP payload version or checksum are wrong");
+    assert_eq!(reply, expected);
 }
 
 #[test]
@@ -102,10 +101,8 @@ fn unsupported_or_malformed_payloads_are_rejected_without_changes() {
     ] {
         let payload = with_footer(value.to_vec(), version);
         let reply = run(&mut store, &[b"RESTORE", b"k", b"0", &payload, b"REPLACE"]);
-        assert_eq!(
-            reply,
-            Reply::Error(format!("ERR Bad data format{detail}").into())
-        );
+        let expected = format!("ERR Bad data format{detail}");
+        assert_eq!(reply, Reply::Error(expected.into()));
     }
     assert_eq!(store.run("GET k"), "$before");
 }
@@ -114,17 +111,11 @@ fn unsupported_or_malformed_payloads_are_rejected_without_changes() {
 fn a_restored_collection_replaces_the_key_in_the_aof_too() {
     let mut store = Store::at(1_000_000);
     store.run("RPUSH from a 7; RPUSH to b");
-    let Reply::Bulk(payload) = run(&mut store, &[b"DUMP", b"from"]) else {
-        panic!("no dump");
-    };
-    run(
-        &mut store,
-        &[b"RESTORE", b"to", b"700", &payload, b"REPLACE"],
-    );
-    assert_eq!(
-        store.journal(),
-        "DEL to; RPUSH to a 7; PEXPIREAT to 1000700"
-    );
+    let payload = dump_of(&mut store, b"from");
+    let args: &[&[u8]] = &[b"RESTORE", b"to", b"700", &payload, b"REPLACE"];
+    run(&mut store, args);
+    let journal = store.journal();
+    assert_eq!(journal, "DEL to; RPUSH to a 7; PEXPIREAT to 1000700");
     assert_eq!(store.events(), "g restore to");
     assert_eq!(store.run("LRANGE to 0 -1; PTTL to"), "[[$a $7] :700]");
 }
@@ -171,9 +162,8 @@ fn a_payload_is_checked_beyond_a_large_element() {
 #[test]
 fn older_entries_count_a_string_as_decompressed() {
     let restore = restore_command(&compressed(b"\0", &[b'x'; 5000])).in_database(1);
-    let transaction =
-        Command::Exec(Transaction::new(Vec::new(), vec![restore.clone(), restore]).into());
-    assert_eq!(transaction.decompressed_argument_bytes(), 2 * 5001);
+    let exec = Command::Exec(Transaction::new(Vec::new(), vec![restore; 2]).into());
+    assert_eq!(exec.decompressed_argument_bytes(), 2 * 5001);
 }
 
 #[test]
@@ -187,18 +177,14 @@ fn the_aof_has_placeholders_for_deleted_pending_messages() {
     let mut store = Store::at(1);
     store.run("XADD s 1 f 1; XADD s 2 f 2; XADD s 3 f 3; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >");
     store.run("XTRIM s MAXLEN 2; XDEL s 3");
-    let Reply::Bulk(payload) = run(&mut store, &[b"DUMP", b"s"]) else {
-        panic!("no dump");
-    };
+    let payload = dump_of(&mut store, b"s");
     let expected = store.run("XINFO STREAM s FULL");
     for command in [parse("COPY s k").unwrap(), restore_command(&payload)] {
         store.apply(&command);
         let (journal, mut loaded) = (store.journal(), Store::at(1));
         loaded.load_journal_of(&store);
-        assert!(
-            journal.contains("XADD k 1-0 deleted 1; XADD k 2-0 f 2; XADD k 3-0 deleted 1;"),
-            "{journal}"
-        );
+        let entries = "XADD k 1-0 deleted 1; XADD k 2-0 f 2; XADD k 3-0 deleted 1;";
+        assert!(journal.contains(entries), "{journal}");
         for store in [&mut store, &mut loaded] {
             assert_eq!(store.run("XINFO STREAM k FULL"), expected);
         }

@@ -80,11 +80,8 @@ pub(crate) fn sort(
     let elements = if options.keeps_order {
         unsorted(key, kind, &options, state)?
     } else {
-        sorted(
-            read_elements(key, kind, |len| 0..len, state)?,
-            &options,
-            state,
-        )?
+        let elements = read_elements(key, kind, |len| 0..len, state)?;
+        sorted(elements, &options, state)?
     };
     let values = patterns::look_up(&options.get, &elements, state)?;
     let Some(destination) = options.destination else {
@@ -139,9 +136,8 @@ fn incremental_order(
         is_descending: options.is_descending,
         ranks,
     };
-    Ok(state
-        .should_build(bytes + read_count * ELEMENT_OVERHEAD_BYTES)
-        .then_some(order))
+    let is_large = state.should_build(bytes + read_count * ELEMENT_OVERHEAD_BYTES);
+    Ok(is_large.then_some(order))
 }
 
 /// The elements at the positions that `choose` returns for the collection's length.
@@ -241,9 +237,7 @@ impl Options<'_> {
         let (start, end) = (window.start as usize, window.end as usize);
         let mut order: Vec<usize> = (0..elements.len()).collect();
         sort_first(&mut order, end, compare);
-        order[start..end]
-            .iter()
-            .map(|&at| elements[at].clone())
-            .collect()
+        let selected = order[start..end].iter();
+        selected.map(|&at| elements[at].clone()).collect()
     }
 }

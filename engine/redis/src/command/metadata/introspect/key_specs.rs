@@ -8,18 +8,18 @@ use crate::command::{KeyAccess, Reply};
 pub(super) fn all(
     keys: KeyPositions,
     movable: Option<MovableKeys>,
-    uses: &[KeyAccess],
+    accesses: &[KeyAccess],
 ) -> Vec<Reply> {
-    let (Some(first), Some(others)) = (uses.first(), uses.last()) else {
+    let (Some(first), Some(others)) = (accesses.first(), accesses.last()) else {
         return Vec::new();
     };
-    let spec_from = |position: usize, key_use| {
+    let spec_from = |position: usize, access| {
         // `lastkey` is relative to the first key, unless it is negative and counts from the end.
         let last = match keys.last {
             last if last < 0 => last,
             last => last - position.cast_signed(),
         };
-        key_spec(key_use, index(position), range(last, keys.step, 0))
+        key_spec(access, index(position), range(last, keys.step, 0))
     };
     let mut specs = match keys.first {
         0 => Vec::new(),
@@ -43,18 +43,16 @@ pub(super) fn all(
         }
         Some(MovableKeys::Sort) => {
             let unknown = || method("unknown", []);
-            specs.extend(
-                uses.iter()
-                    .map(|key_use| key_spec(key_use, unknown(), unknown())),
-            );
+            let unknown_spec = |access| key_spec(access, unknown(), unknown());
+            specs.extend(accesses.iter().map(unknown_spec));
         }
     }
     specs
 }
 
-fn key_spec(key_use: &KeyAccess, begin_search: Reply, find_keys: Reply) -> Reply {
+fn key_spec(access: &KeyAccess, begin_search: Reply, find_keys: Reply) -> Reply {
     map([
-        ("flags", set_reply(key_use.flags.iter().copied())),
+        ("flags", set_reply(access.flags.iter().copied())),
         ("begin_search", begin_search),
         ("find_keys", find_keys),
     ])
@@ -69,30 +67,24 @@ fn index(position: usize) -> Reply {
 }
 
 fn keyword(name: &'static str, start: usize) -> Reply {
-    method(
-        "keyword",
-        [("keyword", Reply::fixed(name)), ("startfrom", count(start))],
-    )
+    let parameters = [("keyword", Reply::fixed(name)), ("startfrom", count(start))];
+    method("keyword", parameters)
 }
 
 fn range(last: isize, step: usize, limit: usize) -> Reply {
-    method(
-        "range",
-        [
-            ("lastkey", Reply::Int(last as i64)),
-            ("keystep", count(step)),
-            ("limit", count(limit)),
-        ],
-    )
+    let parameters = [
+        ("lastkey", Reply::Int(last as i64)),
+        ("keystep", count(step)),
+        ("limit", count(limit)),
+    ];
+    method("range", parameters)
 }
 
 fn counted(step: usize) -> Reply {
-    method(
-        "keynum",
-        [
-            ("keynumidx", count(0)),
-            ("firstkey", count(1)),
-            ("keystep", count(step)),
-        ],
-    )
+    let parameters = [
+        ("keynumidx", count(0)),
+        ("firstkey", count(1)),
+        ("keystep", count(step)),
+    ];
+    method("keynum", parameters)
 }

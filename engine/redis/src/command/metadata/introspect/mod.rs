@@ -27,27 +27,20 @@ pub fn command_reply(args: &[Bytes]) -> Reply {
         Err(reply) => return reply,
     };
     let rest = &args[2..];
+    let rows = rest.iter().map(|name| Row::find(name));
     match row.name {
         "count" => count(TABLE.len()),
         "info" if rest.is_empty() => Reply::Array(TABLE.iter().map(info).collect()),
-        "info" => Reply::Array(
-            rest.iter()
-                .map(|name| Row::find(name).map_or(Reply::NullArray, Row::info))
-                .collect(),
-        ),
+        "info" => {
+            let infos = rows.map(|row| row.map_or(Reply::NullArray, Row::info));
+            Reply::Array(infos.collect())
+        }
         "docs" if rest.is_empty() => Reply::Map(TABLE.iter().map(docs).collect()),
-        "docs" => Reply::Map(
-            rest.iter()
-                .filter_map(|name| Row::find(name))
-                .map(|Row(spec, sub)| {
-                    sub.map_or_else(|| docs(spec), |sub| subcommand_docs(spec, sub))
-                })
-                .collect(),
-        ),
+        "docs" => Reply::Map(rows.flatten().map(Row::docs).collect()),
         "list" => list(rest),
         "getkeys" => get_keys(rest, |key, _| key),
-        "getkeysandflags" => get_keys(rest, |key, key_use| {
-            Reply::Array(vec![key, set_reply(key_use.flags.iter().copied())])
+        "getkeysandflags" => get_keys(rest, |key, access| {
+            Reply::Array(vec![key, set_reply(access.flags.iter().copied())])
         }),
         "help" => row.help(),
         _ => Reply::SYNTAX,
@@ -56,33 +49,23 @@ pub fn command_reply(args: &[Bytes]) -> Reply {
 
 /// COMMAND LIST: the names of all commands, or of those that match a filter.
 fn list(filter: &[Bytes]) -> Reply {
-    let in_category = |category: &Bytes| {
-        let category = String::from_utf8_lossy(category).to_ascii_lowercase();
-        move |row: &Row| row.is_in(&category)
-    };
     let rows = TABLE.iter().flat_map(Row::with_subcommands);
-    let rows: Vec<Row> = match filter {
-        [] => rows.collect(),
-        [keyword, kind, value] if is_keyword(keyword, "filterby") && is_keyword(kind, "aclcat") => {
-            rows.filter(in_category(value)).collect()
+    let mut rows: Vec<Row> = rows.collect();
+    match filter {
+        [] => {}
+        [keyword, ..] if !is_keyword(keyword, "filterby") => return Reply::SYNTAX,
+        [_, kind, category] if is_keyword(kind, "aclcat") => {
+            let category = String::from_utf8_lossy(category).to_ascii_lowercase();
+            rows.retain(|row| row.is_in(&category));
         }
-        [keyword, kind, value]
-            if is_keyword(keyword, "filterby") && is_keyword(kind, "pattern") =>
-        {
-            rows.filter(|row| pattern::matches(value, row.name().as_bytes()))
-                .collect()
+        [_, kind, glob] if is_keyword(kind, "pattern") => {
+            rows.retain(|row| pattern::matches(glob, row.name().as_bytes()));
         }
         // There are no modules.
-        [keyword, kind, _] if is_keyword(keyword, "filterby") && is_keyword(kind, "module") => {
-            Vec::new()
-        }
+        [_, kind, _] if is_keyword(kind, "module") => rows.clear(),
         _ => return Reply::SYNTAX,
-    };
-    Reply::Array(
-        rows.into_iter()
-            .map(|row| Reply::text(row.name()))
-            .collect(),
-    )
+    }
+    Reply::Array(rows.iter().map(|row| Reply::text(row.name())).collect())
 }
 
 fn get_keys(args: &[Bytes], format_key: impl Fn(Reply, &KeyAccess) -> Reply) -> Reply {
@@ -174,6 +157,11 @@ impl Row {
         subcommand.map_or_else(|| spec.is_in(category), |row| row.is_in(spec, category))
     }
 
+    fn docs(self) -> (Reply, Reply) {
+        let Self(spec, subcommand) = self;
+        subcommand.map_or_else(|| docs(spec), |row| subcommand_docs(spec, row))
+    }
+
     /// Returns the positions of the row's key arguments.
     fn keys(self) -> KeyPositions {
         let Self(spec, subcommand) = self;
@@ -201,6 +189,7 @@ impl Row {
         let keys = self.keys();
         let tips = subcommand.map_or(spec.tips, |_| tips(&name));
         let tips = tips.iter().map(|tip| Reply::fixed(tip));
+        let accesses = spec.key_accesses_of(subcommand);
         Reply::Array(vec![
             Reply::text(name),
             Reply::Int(arity.into()),
@@ -210,30 +199,22 @@ impl Row {
             count(keys.step),
             Reply::Set(categories.collect()),
             Reply::Set(tips.collect()),
-            Reply::Set(key_specs::all(
-                keys,
-                spec.movable,
-                spec.key_accesses_of(subcommand),
-            )),
+            Reply::Set(key_specs::all(keys, spec.movable, accesses)),
             Reply::Array(subcommands),
         ])
     }
 }
 
 fn docs(spec: &Spec) -> (Reply, Reply) {
-    let subcommands: Vec<_> = spec
-        .subcommands()
-        .map(|row| subcommand_docs(spec, row))
-        .collect();
+    let subcommands = spec.subcommands().map(|row| subcommand_docs(spec, row));
+    let subcommands: Vec<_> = subcommands.collect();
     let extra_field = if subcommands.is_empty() {
         ("arguments", Reply::Array(arguments(spec.arguments)))
     } else {
         ("subcommands", Reply::Map(subcommands))
     };
-    (
-        Reply::fixed(spec.name),
-        docs_map(spec, spec.summary, extra_field),
-    )
+    let docs = docs_map(spec, spec.summary, extra_field);
+    (Reply::fixed(spec.name), docs)
 }
 
 fn subcommand_docs(spec: &Spec, row: &Subcommand) -> (Reply, Reply) {
@@ -306,11 +287,8 @@ fn entry(spec: &Spec) -> String {
         format!("Complexity: {}.", spec.complexity),
         format!("Since {}.", spec.since),
     ];
-    let categories: Vec<_> = spec
-        .categories()
-        .iter()
-        .map(|name| format!("`@{name}`"))
-        .collect();
+    let categories = spec.categories();
+    let categories: Vec<_> = categories.iter().map(|name| format!("`@{name}`")).collect();
     notes.push(format!("ACL categories: {}.", categories.join(" ")));
     let subcommands: String = spec
         .subcommands()
@@ -351,33 +329,29 @@ mod tests {
         command_reply(&split_args(line))
     }
 
+    fn items(reply: Reply) -> Vec<Reply> {
+        let Reply::Array(items) = reply else {
+            panic!("not an array: {reply:?}");
+        };
+        items
+    }
+
     #[test]
     fn command_info_has_the_layout_that_clients_expect() {
-        let Reply::Array(rows) = run("COMMAND INFO GET nope") else {
-            panic!("not a list");
-        };
-        let Reply::Array(get) = &rows[0] else {
-            panic!("not a row");
-        };
+        let rows = items(run("COMMAND INFO GET nope"));
+        let get = items(rows[0].clone());
         assert_eq!(get.len(), 10);
         assert_eq!(get[..2], [Reply::fixed("get"), Reply::Int(2)]);
         assert_eq!(get[3..6], [Reply::Int(1), Reply::Int(1), Reply::Int(1)]);
         assert_eq!(rows[1], Reply::NullArray);
-        let Reply::Array(all) = run("COMMAND") else {
-            panic!("not a list");
-        };
+        let all = items(run("COMMAND"));
         assert_eq!(run("COMMAND COUNT"), Reply::Int(all.len() as i64));
     }
 
     /// Returns the key specifications of the command `name` as text.
     fn specifications(name: &str) -> String {
-        let Reply::Array(rows) = run(&format!("COMMAND INFO {name}")) else {
-            panic!("not a list");
-        };
-        let Reply::Array(row) = &rows[0] else {
-            panic!("not a row");
-        };
-        format_reply(&row[8])
+        let row = items(run(&format!("COMMAND INFO {name}"))).remove(0);
+        format_reply(&items(row)[8])
     }
 
     #[test]
@@ -387,76 +361,48 @@ mod tests {
                 "{{$flags=[{flags}] $begin_search={{$type=$index $spec={{$index=:{first}}}}} $find_keys={{$type=$range $spec={{$lastkey=:{last} $keystep=:{step} $limit=:0}}}}}}"
             )
         };
-        assert_eq!(
-            specifications("mset"),
-            format!("[{}]", spec("+OW +update", 1, -1, 2))
-        );
-        assert_eq!(
-            specifications("get"),
-            format!("[{}]", spec("+RO +access", 1, 0, 1))
-        );
-        assert_eq!(
-            specifications("bitop"),
-            format!(
-                "[{} {}]",
-                spec("+OW +update", 2, 0, 1),
-                spec("+RO +access", 3, -1, 1)
-            )
-        );
-        assert_eq!(
-            specifications("object|freq"),
-            format!("[{}]", spec("+RO", 2, 0, 1))
-        );
-        assert_eq!(specifications("object|help"), "[]");
-        assert_eq!(specifications("ping"), "[]");
+        let bitop = [spec("+OW +update", 2, 0, 1), spec("+RO +access", 3, -1, 1)];
+        for (name, expected) in [
+            ("mset", spec("+OW +update", 1, -1, 2)),
+            ("get", spec("+RO +access", 1, 0, 1)),
+            ("bitop", bitop.join(" ")),
+            ("object|freq", spec("+RO", 2, 0, 1)),
+            ("object|help", String::new()),
+            ("ping", String::new()),
+        ] {
+            assert_eq!(specifications(name), format!("[{expected}]"), "{name}");
+        }
     }
 
     #[test]
     fn names_are_listed_by_pattern_and_category() {
-        assert_eq!(
-            format_reply(&run("COMMAND LIST FILTERBY PATTERN getr*")),
-            "[$getrange]"
-        );
-        assert_eq!(
-            format_reply(&run("COMMAND LIST FILTERBY ACLCAT transaction")),
-            "[$discard $exec $multi $unwatch $watch]"
-        );
-        assert_eq!(format_reply(&run("COMMAND LIST FILTERBY MODULE any")), "[]");
+        let list = |filter| format_reply(&run(&format!("COMMAND LIST FILTERBY {filter}")));
+        assert_eq!(list("PATTERN getr*"), "[$getrange]");
+        let transaction = "[$discard $exec $multi $unwatch $watch]";
+        assert_eq!(list("ACLCAT transaction"), transaction);
+        assert_eq!(list("MODULE any"), "[]");
         assert_eq!(run("COMMAND LIST FILTERBY"), Reply::SYNTAX);
     }
 
     #[test]
     fn subcommands_are_listed_with_their_parent() {
-        let Reply::Array(rows) = run("COMMAND INFO cluster") else {
-            panic!("not a list");
-        };
-        let text = format!("{rows:?}");
+        let text = format!("{:?}", items(run("COMMAND INFO cluster")));
         assert!(text.contains("cluster|slots"), "{text}");
         assert!(format!("{:?}", run("COMMAND DOCS ring")).contains("ring|drain"));
     }
 
     #[test]
     fn command_getkeys_finds_the_keys() {
-        assert_eq!(
-            run("COMMAND GETKEYS MSET a 1 b 2"),
-            Reply::Array(vec![Reply::fixed("a"), Reply::fixed("b")])
-        );
-        assert_eq!(
-            run("COMMAND GETKEYS EXPLAIN GET k"),
-            Reply::Array(vec![Reply::fixed("k")])
-        );
-        assert_eq!(
-            run("COMMAND GETKEYS EXPLAIN FIELDS GET k"),
-            Reply::Array(vec![Reply::fixed("k")])
-        );
-        assert_eq!(
-            run("COMMAND GETKEYS WATCH a"),
-            Reply::Array(vec![Reply::fixed("a")])
-        );
-        assert_eq!(
-            run("COMMAND GETKEYS MEMORY USAGE k"),
-            Reply::Array(vec![Reply::fixed("k")])
-        );
+        for (line, keys) in [
+            ("MSET a 1 b 2", &["a", "b"][..]),
+            ("EXPLAIN GET k", &["k"]),
+            ("EXPLAIN FIELDS GET k", &["k"]),
+            ("WATCH a", &["a"]),
+            ("MEMORY USAGE k", &["k"]),
+        ] {
+            let keys = Reply::Array(keys.iter().copied().map(Reply::fixed).collect());
+            assert_eq!(run(&format!("COMMAND GETKEYS {line}")), keys, "{line}");
+        }
         assert_eq!(
             format_reply(&run("COMMAND GETKEYSANDFLAGS COPY a b")),
             "[[$a [+RO +access]] [$b [+OW +update]]]"
