@@ -35,7 +35,7 @@ pub fn position_of(slot: u16) -> u32 {
 /// The part between the first `{` and the next `}`, if it is not empty; else the whole key.
 fn hash_tag(key: &[u8]) -> &[u8] {
     // Most keys have no brace, and this test is faster than searching for its position.
-    let (first, mut others) = strides(key);
+    let (first, mut others) = split_words(key);
     if !contains_brace(first) && !others.any(contains_brace) {
         return key;
     }
@@ -87,7 +87,7 @@ const fn tables() -> Tables {
 
 /// Splits `bytes` into big-endian 64-bit words. Returns the first, padded with leading zeros, and the rest.
 #[inline]
-fn strides(bytes: &[u8]) -> (u64, impl Iterator<Item = u64>) {
+fn split_words(bytes: &[u8]) -> (u64, impl Iterator<Item = u64>) {
     let (head, others) = bytes.as_rchunks::<STRIDE>();
     let first = match bytes.first_chunk() {
         Some(&first) => u64::from_be_bytes(first).unbounded_shr(64 - 8 * head.len() as u32),
@@ -103,7 +103,7 @@ fn crc16(bytes: &[u8]) -> u16 {
         lookups.fold(0, |crc, (&byte, table)| crc ^ table[usize::from(byte)])
     };
     // Leading zeroes do not change this checksum.
-    let (first, others) = strides(bytes);
+    let (first, others) = split_words(bytes);
     others.fold(add(0, first), add)
 }
 

@@ -10,7 +10,6 @@
 //! A back-reference may overlap its own output: a distance of 1 repeats a single byte.
 
 const MAX_LITERAL_RUN: usize = 32;
-/// Maximum distance of a back-reference.
 const MAX_DISTANCE: usize = 1 << 13;
 const MAX_MATCH_LEN: usize = 264;
 /// Shorter matches save nothing, because a back-reference takes two bytes.
@@ -82,9 +81,9 @@ impl Compressor {
             let distance = (position - *slot) as usize;
             *slot = position;
             // Positions before the start of this input belong to an earlier input.
+            let is_match = |candidate: u32| (candidate ^ word) << 8 == 0;
             if distance <= at.min(MAX_DISTANCE)
-                && word_at(input, at - distance)
-                    .is_some_and(|candidate| (candidate ^ word) << 8 == 0)
+                && word_at(input, at - distance).is_some_and(is_match)
             {
                 let len = match_len(input, at - distance, at);
                 if !packer.emit_match(at, distance, len) {
@@ -145,7 +144,6 @@ fn match_len(input: &[u8], from: usize, at: usize) -> usize {
 struct Packer<'a> {
     input: &'a [u8],
     out: &'a mut Vec<u8>,
-    /// Maximum length of `out`.
     max_out_len: usize,
     /// Offset of the first input byte that has not been encoded yet.
     literals_start: usize,
@@ -160,10 +158,7 @@ impl Packer<'_> {
         if self.out.len() + bytes > self.max_out_len {
             return false;
         }
-        for run in literals.chunks(MAX_LITERAL_RUN) {
-            self.out.push(run.len() as u8 - 1);
-            self.out.extend_from_slice(run);
-        }
+        put_uncompressed(literals, self.out);
         true
     }
 
@@ -173,16 +168,11 @@ impl Packer<'_> {
             return false;
         }
         self.literals_start = at + len;
-        let [distance_low, distance_high] = (distance as u16 - 1).to_le_bytes();
+        let [low, high] = (distance as u16 - 1).to_le_bytes();
+        let out = &mut *self.out;
         match len - 2 {
-            short @ ..7 => self
-                .out
-                .extend_from_slice(&[(short as u8) << 5 | distance_high, distance_low]),
-            long => self.out.extend_from_slice(&[
-                7 << 5 | distance_high,
-                (long - 7) as u8,
-                distance_low,
-            ]),
+            short @ ..7 => out.extend_from_slice(&[(short as u8) << 5 | high, low]),
+            long => out.extend_from_slice(&[7 << 5 | high, (long - 7) as u8, low]),
         }
         true
     }

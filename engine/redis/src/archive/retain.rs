@@ -63,10 +63,8 @@ mod tests {
             incremental(3, 200),
         ];
         assert_eq!(retained(&history, 100, 1000).len(), 5);
-        assert_eq!(
-            retained(&history, 101, 1000),
-            [names::base(2), names::incremental(3)]
-        );
+        let newer = [names::base(2), names::incremental(3)];
+        assert_eq!(retained(&history, 101, 1000), newer);
         assert!(retained(&history, 201, 1000).is_empty());
     }
 
@@ -80,10 +78,8 @@ mod tests {
             incremental(2, 100),
         ];
         assert_eq!(retained(&history, 0, 50).len(), 5);
-        assert_eq!(
-            retained(&history, 0, 49),
-            [names::incremental(3), names::base(2)]
-        );
+        let newer = [names::incremental(3), names::base(2)];
+        assert_eq!(retained(&history, 0, 49), newer);
         assert!(retained(&history, 0, 19).is_empty());
     }
 }

@@ -76,12 +76,8 @@ impl StringCommands {
 }
 
 fn set_range(key: &Bytes, offset: usize, data: Bytes) -> Vec<Bytes> {
-    vec![
-        "SETRANGE".into(),
-        key.clone(),
-        offset.to_string().into(),
-        data,
-    ]
+    let offset = offset.to_string().into();
+    vec!["SETRANGE".into(), key.clone(), offset, data]
 }
 
 #[cfg(test)]
@@ -100,15 +96,9 @@ mod tests {
             commands.extend(string.add(&key, &part.into()));
         }
         commands.extend(string.finish(&key));
-        let written = commands.iter().map(|args| (&args[2][..], args[3].len()));
-        assert_eq!(
-            Vec::from_iter(written),
-            [
-                (&b"5"[..], 2045),
-                (b"12288", 1),
-                (b"16384", 16384),
-                (b"32867", 1)
-            ]
-        );
+        let offsets = Vec::from_iter(commands.iter().map(|args| args[2].clone()));
+        assert_eq!(offsets, ["5", "12288", "16384", "32867"]);
+        let lengths = Vec::from_iter(commands.iter().map(|args| args[3].len()));
+        assert_eq!(lengths, [2045, 1, 16384, 1]);
     }
 }

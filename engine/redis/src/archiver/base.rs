@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use super::Archiver;
 use super::job::JobKind;
-use super::{KeyWalk, RdbItems, RdbPart};
+use super::{Archiver, KeyWalk, RdbItems, RdbPart};
 use crate::Mode;
-use crate::archive::Appender;
 use crate::archive::aof::names;
 use crate::archive::rdb::{EncodeOptions, KeyCounts, WriteSummary, Writer, library_items};
-use crate::archive::{FeedBatch, LIBRARIES_FIELD, MODE_FIELD, POSITIONS_FIELD, draft_of};
+use crate::archive::{Appender, FeedBatch, LIBRARIES_FIELD, MODE_FIELD, POSITIONS_FIELD, draft_of};
 use trilith_store::db::{MIN_FREE_BYTES, Pin, Range, closing};
 use trilith_store::ranges::Counts;
 use trilith_store::sorted::SortedMap;
@@ -125,19 +123,15 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         name: &str,
         state: &PinnedState<S, R>,
     ) -> Result<WriteSummary> {
-        let key_counts = state.key_counts();
-        let positions = state
-            .positions
-            .iter()
-            .map(|(range, index)| format!("{range}={index}"));
+        let counts = state.key_counts();
+        let positions = state.positions.iter();
+        let positions = positions.map(|(range, index)| format!("{range}={index}"));
         let positions = positions.collect::<Vec<_>>().join(",");
         let time_s = state.time_s().to_string();
+        let is_base = kind == JobKind::Rewrite;
         let mut aux: Vec<(&str, &[u8])> = vec![
             ("ctime", time_s.as_bytes()),
-            (
-                "aof-base",
-                if kind == JobKind::Rewrite { b"1" } else { b"0" },
-            ),
+            ("aof-base", if is_base { b"1" } else { b"0" }),
             ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
             (POSITIONS_FIELD, positions.as_bytes()),
         ];
@@ -146,12 +140,11 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         let libraries = self.libraries.lock().sources.clone();
         // If the libraries are not loaded yet, they follow a base as commands.
-        if libraries.is_some() || kind == JobKind::Rewrite {
+        if libraries.is_some() || is_base {
             aux.push((LIBRARIES_FIELD, b"1"));
         }
-        let storage = self.files.rdb.clone();
-        let mut writer =
-            Writer::create(storage, name, EncodeOptions::default(), &aux, key_counts).await?;
+        let (storage, options) = (self.files.rdb.clone(), EncodeOptions::default());
+        let mut writer = Writer::create(storage, name, options, &aux, counts).await?;
         if let Some(codes) = libraries.filter(|codes| !codes.is_empty()) {
             writer.items(&library_items(codes), 0).await?;
         }
@@ -163,9 +156,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         while items.next(&mut part, PART_BYTES).await? {
             writer.items(&part.bytes, part.keys).await?;
             keys += part.keys;
-            self.jobs
-                .lock()
-                .record_progress(kind, keys, key_counts.keys);
+            self.jobs.lock().record_progress(kind, keys, counts.keys);
             self.context.check_running()?;
             self.throttle(&mut slice).await;
         }
@@ -181,21 +172,16 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 
     /// Pauses at the end of a time slice, if any entries were applied during it.
     async fn throttle(&self, slice: &mut TimeSlice) {
-        self.context.runtime().breathe().await;
-        let elapsed = self
-            .context
-            .runtime()
-            .monotonic()
-            .saturating_sub(slice.started_at);
+        let runtime = self.context.runtime();
+        runtime.breathe().await;
+        let elapsed = runtime.monotonic().saturating_sub(slice.started_at);
         if elapsed < TIME_SLICE {
             return;
         }
         if self.applied_position() != slice.applied {
             // A slice that took much longer was descheduled, which already counts as a pause.
-            self.context
-                .runtime()
-                .sleep(elapsed.min(2 * TIME_SLICE) * PAUSE_FACTOR)
-                .await;
+            let pause = elapsed.min(2 * TIME_SLICE) * PAUSE_FACTOR;
+            runtime.sleep(pause).await;
         }
         *slice = self.begin_slice();
     }
@@ -211,10 +197,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let feed = &self.feed;
         let state = self.pin_state()?;
         if !is_on {
-            let positions = state
-                .positions
-                .iter()
-                .map(|(&range, &index)| (range, index));
+            let positions = state.positions.iter();
+            let positions = positions.map(|(&range, &index)| (range, index));
             feed.start(positions, state.time_ms);
         } else if feed.is_ahead_of(&state.positions) || feed.has_held_ranges() {
             return Ok(None);
@@ -232,10 +216,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     ) -> Result<T> {
         loop {
             self.await_clears().await;
-            let (db, this) = (
-                self.db.upgrade()?,
-                self.weak_self.upgrade().ok_or_else(closing)?,
-            );
+            let db = self.db.upgrade()?;
+            let this = self.weak_self.upgrade().ok_or_else(closing)?;
             let attempt = db.with_apply_lock(move |_| {
                 match this.feed.is_in_batch() || this.db.upgrade()?.is_replacing_any() {
                     true => Ok(None),
@@ -258,14 +240,12 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let failures = self.status.lock().aof_failures;
         let is_on = self.feed.is_enabled();
         // The feed starts before it has a file. Block the writer task until then, or it would drop the feed at shutdown.
-        let guard = if is_on {
-            None
-        } else {
-            Some(self.appender.lock().await)
+        let guard = match is_on {
+            true => None,
+            false => Some(self.appender.lock().await),
         };
-        let state = self
-            .between_batches(move |this| this.begin_rewrite(is_on))
-            .await?;
+        let begin = move |this: &Self| this.begin_rewrite(is_on);
+        let state = self.between_batches(begin).await?;
         let switched = {
             let mut appender = match guard {
                 Some(guard) => guard,
@@ -273,7 +253,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             };
             self.switch_files(appender.as_mut(), &state, is_on).await
         };
-        let (first_incr, name, seq) = match switched {
+        let (first, name, seq) = match switched {
             Ok(switched) => switched,
             Err(error) => {
                 self.suspend_aof(error.clone()).await;
@@ -287,10 +267,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             result = result.and(Err(rewrite_interrupted()));
         }
         let installed = match result {
-            Ok(written) => {
-                self.install_base(seq, written.bytes, &state, first_incr)
-                    .await
-            }
+            Ok(written) => self.install_base(seq, written.bytes, &state, first).await,
             Err(error) => Err(error),
         };
         if let Err(error) = installed {
@@ -314,33 +291,29 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if is_on {
             self.drain_feed(appender, &mut FeedBatch::default()).await?;
         } else {
-            appender
-                .start_unlisted_file(state.positions.clone(), state.time_s())
-                .await?;
+            let (positions, time_s) = (state.positions.clone(), state.time_s());
+            appender.start_unlisted_file(positions, time_s).await?;
         }
-        let first_incr = appender
+        let first = appender
             .take_rewrite_seq()
             .ok_or_else(rewrite_interrupted)?;
         let (name, seq) = appender.next_base();
-        Ok((first_incr, name, seq))
+        Ok((first, name, seq))
     }
 
+    /// Installs base `seq` before the incremental file numbered `first`.
     async fn install_base(
         &self,
         seq: u64,
         bytes: u64,
         state: &PinnedState<S, R>,
-        first_incr: u64,
+        first: u64,
     ) -> Result<()> {
         let mut appender = self.appender.lock().await;
-        let appender = appender.as_mut().ok_or_else(rewrite_interrupted)?;
-        if !appender.is_open() {
-            return Err(rewrite_interrupted());
-        }
+        let appender = appender.as_mut().filter(|appender| appender.is_open());
+        let appender = appender.ok_or_else(rewrite_interrupted)?;
         let time_s = state.time_s();
-        appender
-            .install_base(seq, bytes, time_s, first_incr)
-            .await?;
+        appender.install_base(seq, bytes, time_s, first).await?;
         self.update_file_status(appender);
         let mut status = self.status.lock();
         status.rewritten_bytes = status.bytes;

@@ -9,9 +9,8 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use super::Archiver;
-use super::KeyWalk;
 use super::task::WRITE_THRESHOLD_BYTES;
+use super::{Archiver, KeyWalk};
 use crate::archive::aof::encode;
 use crate::archive::{Appender, FeedBatch};
 use crate::command::split_key;
@@ -37,14 +36,9 @@ pub(super) struct PendingClear<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> PendingClear<S, R> {
     /// `pin` holds the state before the entry at `index` made its `changes`.
     pub(super) fn new(pin: Pin<S, R>, index: u64, changes: &Changes) -> Self {
-        let spans = changes
-            .deleted_ranges()
-            .map(|(start, end)| Range::between(start, end));
-        Self {
-            pin,
-            index,
-            spans: spans.collect(),
-        }
+        let span = |(start, end)| Range::between(start, end);
+        let spans = changes.deleted_ranges().map(span).collect();
+        Self { pin, index, spans }
     }
 }
 
@@ -87,10 +81,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         while let Some((range, clear)) = self.take_clear() {
             for span in &clear.spans {
                 let mut walk = KeyWalk::new(clear.pin.clone(), span.clone());
-                while self
-                    .archive_next_deletes(range, clear.index, &mut walk)
-                    .await?
-                {
+                while self.add_deletes(range, clear.index, &mut walk).await? {
                     if self.feed.pending_bytes() >= WRITE_THRESHOLD_BYTES {
                         self.drain_feed(appender, batch).await?;
                     }
@@ -110,12 +101,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     /// Archives DELs for the next keys that the entry at `index` removed. Returns false if there were none.
-    async fn archive_next_deletes(
-        &self,
-        range: u32,
-        index: u64,
-        walk: &mut KeyWalk<S, R>,
-    ) -> Result<bool> {
+    async fn add_deletes(&self, range: u32, index: u64, walk: &mut KeyWalk<S, R>) -> Result<bool> {
         let mut commands = Vec::new();
         let keys = put_deletes(walk, &mut commands).await?;
         Ok(keys > 0 && self.feed.add_deletes(range, index, &commands, keys))

@@ -41,15 +41,15 @@ pub struct RdbItems<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> RdbItems<S, R> {
     /// Creates an encoder for the keys of `walk` that have not expired at `now_ms`. With 0, all keys are included.
     pub fn new(db: RangeDb<S, R, CommandMachine>, walk: KeyWalk<S, R>, now_ms: u64) -> Self {
-        let strings = StringEncoder::new(EncodeOptions::default().compress);
+        let options = EncodeOptions::default();
         Self {
             db,
             walk,
             now_ms,
             expired: 0,
             has_field_deadlines: false,
-            strings,
-            version: EncodeOptions::default().version,
+            strings: StringEncoder::new(options.compress),
+            version: options.version,
             database: 0,
             collection: None,
         }
@@ -83,18 +83,13 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
     /// The internal key at which encoding resumes; `None` within a collection and at the end.
     pub fn resume_key(&mut self) -> Option<Bytes> {
         self.walk.pause();
-        self.walk
-            .resume_key()
-            .filter(|_| self.collection.is_none())
-            .cloned()
+        let key = self.walk.resume_key();
+        key.filter(|_| self.collection.is_none()).cloned()
     }
 
     /// Reads a whole chunked string, given the record that the walk returned for it.
     pub async fn read_chunked(&mut self, namespace: Namespace, record: Bytes) -> Result<Bytes> {
-        let context = Context {
-            namespace,
-            ..Context::default()
-        };
+        let context = Context::in_namespace(namespace);
         let stored = StoredValue {
             bytes: record,
             is_large: true,
@@ -103,11 +98,8 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
         let (mut value, mut remaining) = (Vec::with_capacity(string.size()), 0..string.size());
         while !remaining.is_empty() {
             let mut chunks = self.db.lookups(self.walk.pin.seq());
-            value.extend_from_slice(
-                &chunks
-                    .run(|chunks| string.page(chunks, &mut remaining))
-                    .await?,
-            );
+            let page = chunks.run(|chunks| string.page(chunks, &mut remaining));
+            value.extend_from_slice(&page.await?);
         }
         Ok(value.into())
     }
@@ -127,22 +119,19 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             self.database = record.home.database;
             put_select(out, self.database);
         }
-        let (data_type, is_large) = Type::decode(record.value_type)?;
-        if data_type == Type::String && !is_large {
+        let (kind, is_large) = Type::decode(record.value_type)?;
+        if kind == Type::String && !is_large {
             strings.put_key(out, value_type::STRING, record.key, record.deadline_ms);
             strings.put(out, record.value);
             return Ok(true);
         }
         self.has_field_deadlines |= Type::has_field_deadlines(record.value_type);
-        let context = Context {
-            namespace: record.home,
-            ..Context::default()
-        };
+        let context = Context::in_namespace(record.home);
         let stored = StoredValue {
             bytes: Bytes::copy_from_slice(record.value),
             is_large,
         };
-        let dump = Dump::open(data_type, context, stored).map_err(|abort| match abort {
+        let dump = Dump::open(kind, context, stored).map_err(|abort| match abort {
             Abort::Failed(error) => error,
             _ => Error::corrupt("writing a snapshot", "cannot decode a collection record"),
         })?;

@@ -50,8 +50,7 @@ impl Jobs {
             JobKind::Rewrite => self.rewrite.clone(),
         };
         let running = self.running.filter(|&(running, _)| running == kind);
-        stats.running_ms =
-            running.map(|(_, started_at)| now.saturating_sub(started_at).as_millis() as u64);
+        stats.running_ms = running.map(|(_, start)| now.saturating_sub(start).as_millis() as u64);
         stats
     }
 
@@ -90,12 +89,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         // Nothing can be recovered until the first base exists. A new store's base is tiny, so it does not wait for an idle
         // CPU.
         let is_first = kind == JobKind::Rewrite && self.status.lock().base_bytes == 0;
-        let work = match is_first
-            && self
-                .db
-                .upgrade()
-                .is_ok_and(|db| db.total_counts().keys == 0)
-        {
+        let work = match is_first && self.is_store_empty() {
             true => Work::Archive,
             false => Work::Dump,
         };
@@ -114,12 +108,9 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let now = self.context.runtime().monotonic();
         let next = {
             let mut jobs = self.jobs.lock();
-            let started_at = jobs
-                .running
-                .take()
-                .map_or(now, |(_, started_at)| started_at);
+            let start = jobs.running.take().map_or(now, |(_, start)| start);
             let stats = jobs.stats_mut(kind);
-            stats.last_ms = Some(now.saturating_sub(started_at).as_millis() as u64);
+            stats.last_ms = Some(now.saturating_sub(start).as_millis() as u64);
             (stats.keys, stats.keys_total) = (0, 0);
             match &result {
                 Ok(()) => {
@@ -133,9 +124,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             }
             let backoff = match stats.failures {
                 0 => Duration::ZERO,
-                failures => MIN_RETRY_DELAY
-                    .saturating_mul(1 << failures.min(10))
-                    .min(MAX_RETRY_DELAY),
+                failures => MAX_RETRY_DELAY.min(MIN_RETRY_DELAY * (1 << failures.min(10))),
             };
             self.schedule_next(kind, now, backoff);
             let other = match kind {

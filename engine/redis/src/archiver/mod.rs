@@ -122,10 +122,9 @@ impl Status {
     fn defers_save(&self, now: Duration, stored_bytes: u64, logged_bytes: u64) -> bool {
         const MIN_STORED_BYTES: u64 = 256 << 20;
         const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
-        self.may_defer
-            && stored_bytes
-                > MIN_STORED_BYTES.max(logged_bytes.saturating_sub(self.saved_logged_bytes))
-            && self.saved_age(now) < MAX_AGE
+        let logged_since = logged_bytes.saturating_sub(self.saved_logged_bytes);
+        let is_costly = stored_bytes > MIN_STORED_BYTES.max(logged_since);
+        self.may_defer && is_costly && self.saved_age(now) < MAX_AGE
     }
 
     fn saved_age(&self, now: Duration) -> Duration {
@@ -158,16 +157,10 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         db: WeakRangeDb<S, R, CommandMachine>,
         context: Arc<Context<S, R>>,
     ) -> Self {
-        let (options, memory_bytes) = (
-            context.options().archive.clone(),
-            context.options().memory_bytes,
-        );
+        let options = context.options().archive.clone();
+        let memory_bytes = context.options().memory_bytes;
         let status = Status {
-            save_points: options
-                .save_every
-                .map(SavePoint::every)
-                .into_iter()
-                .collect(),
+            save_points: Vec::from_iter(options.save_every.map(SavePoint::every)),
             ..Status::default()
         };
         Self {
@@ -247,11 +240,9 @@ mod tests {
                 saved_logged_bytes: 50 * GIB,
                 ..Status::default()
             };
-            assert_eq!(
-                status.defers_save(Duration::from_hours(hours), stored, 50 * GIB + written),
-                defers,
-                "{may_defer} {hours} {stored} {written}"
-            );
+            let result =
+                status.defers_save(Duration::from_hours(hours), stored, 50 * GIB + written);
+            assert_eq!(result, defers, "{may_defer} {hours} {stored} {written}");
         }
     }
 }

@@ -23,10 +23,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         let progress = self.progress().unwrap_or_default();
         self.open_snapshot(contents, &progress).await;
-        let mut must_rewrite = false;
-        if options.aof {
-            must_rewrite = self.open_aof(contents, &progress).await;
-        }
+        let must_rewrite = options.aof && self.open_aof(contents, &progress).await;
         self.spawn(Work::Archive, Self::run_writer);
         if must_rewrite {
             let _started = self.begin_job(JobKind::Rewrite, true);
@@ -57,8 +54,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         };
         self.update_file_status(&appender);
         self.status.lock().rewritten_bytes = appender.sizes().0;
-        self.feed
-            .advance_time(found.manifest_time_s.saturating_mul(1000));
+        let time_ms = found.manifest_time_s.saturating_mul(1000);
+        self.feed.advance_time(time_ms);
         Some((appender, found))
     }
 
@@ -85,8 +82,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if lost_entries > 0 {
             // A restore to the AOF's last second must use the old files, which have the lost writes, rather than the new
             // base.
-            self.feed
-                .advance_time(found.time_s.saturating_add(1).saturating_mul(1000));
+            let next_s = found.time_s.saturating_add(1);
+            self.feed.advance_time(next_s.saturating_mul(1000));
         }
         self.libraries.lock().may_be_stale = true;
         if is_incomplete {
@@ -119,32 +116,23 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                 Err(error) => tracing::warn!(%error, "cannot read RDB snapshot"),
             }
         }
-        let logged_positions = progress
-            .iter()
-            .map(|(range, range_progress)| format!("{range}={}", range_progress.logged));
-        let logged_positions = logged_positions.collect::<Vec<_>>().join(",");
-        let age_s = saved
-            .as_ref()
-            .map_or(0, |saved| now_s.saturating_sub(saved.time_s));
+        let pair = |(range, progress): (&u32, &Progress)| format!("{range}={}", progress.logged);
+        let logged = Vec::from_iter(progress.iter().map(pair)).join(",");
         let mut status = self.status.lock();
         status.saved_s = saved.as_ref().map_or(now_s, |saved| saved.time_s);
         status.was_dirty_at_open = match &saved {
-            Some(saved) => saved.positions != logged_positions.as_bytes(),
-            None => progress
-                .values()
-                .any(|range_progress| range_progress.logged > 0),
+            Some(saved) => saved.positions != logged.as_bytes(),
+            None => progress.values().any(|progress| progress.logged > 0),
         };
-        status.saved_age_at = (
-            Duration::from_secs(age_s),
-            self.context.runtime().monotonic(),
-        );
+        let age = Duration::from_secs(now_s.saturating_sub(status.saved_s));
+        status.saved_age_at = (age, self.context.runtime().monotonic());
     }
 }
 
 /// Counts the entries that the AOF has beyond the end of the WAL. The WAL alone cannot reveal that it lost its tail.
 fn missing_from_log(archived: &SortedMap<u32, u64>, progress: &SortedMap<u32, Progress>) -> u64 {
-    let missing = |(range, range_progress): (&u32, &Progress)| {
-        (archived.get(range)).map_or(0, |index| index.saturating_sub(range_progress.logged))
+    let missing = |(range, progress): (&u32, &Progress)| {
+        (archived.get(range)).map_or(0, |index| index.saturating_sub(progress.logged))
     };
     progress.iter().map(missing).fold(0, u64::saturating_add)
 }
@@ -154,22 +142,15 @@ fn resume_positions(
     archived: &SortedMap<u32, u64>,
     progress: &SortedMap<u32, Progress>,
 ) -> (SortedMap<u32, u64>, bool) {
-    let is_range_removed =
-        |(range, index): (&u32, &u64)| *index > 0 && !progress.contains_key(range);
-    let mut is_incomplete = archived.iter().any(is_range_removed);
+    let is_removed = |(range, index): (&u32, &u64)| *index > 0 && !progress.contains_key(range);
+    let mut is_incomplete = archived.iter().any(is_removed);
     let mut positions = SortedMap::new();
-    for (&range, range_progress) in progress {
-        let index = archived.get(&range).copied().unwrap_or(0);
-        let is_consistent = (range_progress.flushed..=range_progress.logged).contains(&index);
-        is_incomplete |= !is_consistent;
-        positions.insert(
-            range,
-            if is_consistent {
-                index
-            } else {
-                range_progress.flushed
-            },
-        );
+    for (&range, progress) in progress {
+        let mut index = archived.get(&range).copied().unwrap_or(0);
+        if !(progress.flushed..=progress.logged).contains(&index) {
+            (index, is_incomplete) = (progress.flushed, true);
+        }
+        positions.insert(range, index);
     }
     (positions, is_incomplete)
 }
@@ -180,14 +161,12 @@ mod tests {
 
     fn resume(archived: &[(u32, u64)], progress: &[(u32, u64, u64)]) -> (Vec<(u32, u64)>, bool) {
         let progress = progress.iter().map(|&(range, flushed, logged)| {
-            (
-                range,
-                Progress {
-                    flushed,
-                    applied: Default::default(),
-                    logged,
-                },
-            )
+            let progress = Progress {
+                flushed,
+                applied: Default::default(),
+                logged,
+            };
+            (range, progress)
         });
         let archived = archived.iter().copied().collect();
         let (positions, is_incomplete) = resume_positions(&archived, &progress.collect());
@@ -196,10 +175,8 @@ mod tests {
 
     #[test]
     fn wal_entries_missing_from_the_aof_are_appended() {
-        assert_eq!(
-            resume(&[(1, 5), (2, 9)], &[(1, 5, 8), (2, 3, 9)]),
-            (vec![(1, 5), (2, 9)], false)
-        );
+        let resumed = resume(&[(1, 5), (2, 9)], &[(1, 5, 8), (2, 3, 9)]);
+        assert_eq!(resumed, (vec![(1, 5), (2, 9)], false));
         assert_eq!(resume(&[], &[(1, 0, 4)]), (vec![(1, 0)], false));
     }
 
@@ -211,14 +188,9 @@ mod tests {
 
     #[test]
     fn an_aof_ahead_of_the_store_is_not_resumed() {
-        assert_eq!(resume(&[(1, 9)], &[(1, 5, 8)]), (vec![(1, 5)], true));
-        assert_eq!(
-            resume(&[(1, 5), (2, 1)], &[(1, 5, 8)]),
-            (vec![(1, 5)], true)
-        );
-        assert_eq!(
-            resume(&[(1, 5), (2, 0)], &[(1, 5, 8)]),
-            (vec![(1, 5)], false)
-        );
+        let store = [(1, 5, 8)];
+        assert_eq!(resume(&[(1, 9)], &store), (vec![(1, 5)], true));
+        assert_eq!(resume(&[(1, 5), (2, 1)], &store), (vec![(1, 5)], true));
+        assert_eq!(resume(&[(1, 5), (2, 0)], &store), (vec![(1, 5)], false));
     }
 }

@@ -43,23 +43,21 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if self.pinned.lock().is_empty() {
             return Ok(());
         }
-        let (mut part, mut copied) = (
-            FeedBatch {
-                is_partial: true,
-                ..FeedBatch::default()
-            },
-            0,
-        );
-        for (position, placeholder) in Vec::from_iter(Placeholder::find_all(&batch.bytes)) {
-            part.bytes
-                .extend_from_slice(&batch.bytes[copied..position.start]);
+        let mut part = FeedBatch {
+            is_partial: true,
+            ..FeedBatch::default()
+        };
+        let mut copied = 0;
+        for (span, placeholder) in Vec::from_iter(Placeholder::find_all(&batch.bytes)) {
+            let before = &batch.bytes[copied..span.start];
+            part.bytes.extend_from_slice(before);
             self.write_value(appender, placeholder, &mut part).await?;
-            copied = position.end;
+            copied = span.end;
         }
         batch.bytes.splice(..copied, part.bytes);
-        self.pinned
-            .lock()
-            .retain(|pinned| pinned.entries_before >= batch.entries);
+        let is_unwritten =
+            |pinned: &PinnedPlaceholder<S, R>| pinned.entries_before >= batch.entries;
+        self.pinned.lock().retain(is_unwritten);
         Ok(())
     }
 

@@ -34,7 +34,6 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         Ok(())
     }
 
-    /// Reads the metadata of the current snapshot.
     pub(super) async fn read_snapshot_metadata(&self) -> Result<SnapshotMetadata> {
         let object = Object::Archive(RDB_FILE.into());
         let reader = self.files.rdb.open(object.clone()).await?;

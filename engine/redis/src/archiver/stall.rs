@@ -23,13 +23,8 @@ pub(super) struct Files<S> {
 impl<S: Storage> Files<S> {
     pub fn new<R: Runtime>(context: &Context<S, R>) -> Self {
         let timeout = context.options().archive.stall_timeout;
-        let timed = || {
-            TimedStorage::new(
-                context.storage().clone(),
-                context.runtime().clone(),
-                timeout,
-            )
-        };
+        let (storage, runtime) = (context.storage(), context.runtime());
+        let timed = || TimedStorage::new(storage.clone(), runtime.clone(), timeout);
         Self {
             aof: timed(),
             rdb: timed(),

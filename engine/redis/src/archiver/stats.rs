@@ -11,10 +11,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let now = self.context.runtime().monotonic();
         let (rewrites, saves) = {
             let jobs = self.jobs.lock();
-            (
-                jobs.stats(JobKind::Rewrite, now),
-                jobs.stats(JobKind::Save, now),
-            )
+            let stats = |kind| jobs.stats(kind, now);
+            (stats(JobKind::Rewrite), stats(JobKind::Save))
         };
         let changes = self.changes_since_saved();
         // With the archive disabled, no task would detect the end of a stalled SAVE.
@@ -63,7 +61,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         is_accepted
     }
 
-    /// Starts a background AOF rewrite as soon as no other job is running. Does nothing without an AOF.
+    /// Starts a background AOF rewrite as soon as no other job is running. The AOF must be enabled.
     ///
     /// # Errors
     /// `JobConflict` if a rewrite is already running.

@@ -18,10 +18,8 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
     }
 
     fn is_ready_for(&self, range: u32, entry: &Entry) -> bool {
-        let is_archived_command =
-            || matches!(entry.content, Content::Command(_)) && is_archived(range);
-        let is_blocked =
-            self.feed.has_held_ranges() && is_archived_command() && self.feed.blocks(range);
+        let is_command = || matches!(entry.content, Content::Command(_)) && is_archived(range);
+        let is_blocked = self.feed.has_held_ranges() && is_command() && self.feed.blocks(range);
         self.feed.pending_bytes() < self.max_backlog_bytes && !is_blocked
     }
 
@@ -51,17 +49,14 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
             if self.stream.is_active() {
                 self.stream.before_clear(&db, changes);
             }
-            if !self
-                .feed
-                .hold(range, entry.index, entry.time_ms, &changes.journal)
-            {
+            let feed = &self.feed;
+            if !feed.hold(range, entry.index, entry.time_ms, &changes.journal) {
                 return;
             }
             if db.has_single_range() {
-                self.feed
-                    .add_deletes(range, entry.index, &flush_commands(changes), 1);
-                self.feed.release(range, entry.index);
-                self.wake_writer_for(self.feed.pending_bytes());
+                feed.add_deletes(range, entry.index, &flush_commands(changes), 1);
+                feed.release(range, entry.index);
+                self.wake_writer_for(feed.pending_bytes());
             } else {
                 let clear = PendingClear::new(db.pin(), entry.index, changes);
                 self.clears.lock().insert(range, clear);
@@ -88,11 +83,9 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
             self.stream.add(entries, journal, self.feed.is_in_batch());
         }
         self.wake_writer_for(self.feed.add(entries, journal));
-        let is_clear = |last: &AppliedEntry| last.has_range_deletes && last.commands.is_some();
-        if entries.last().is_some_and(is_clear)
-            && self.is_store_empty()
-            && self.feed.has_held_ranges()
-        {
+        let ends_in_clear =
+            matches!(entries, [.., last] if last.has_range_deletes && last.commands.is_some());
+        if ends_in_clear && self.is_store_empty() && self.feed.has_held_ranges() {
             self.feed.add_flush_all();
             self.clears.lock().clear();
         }
@@ -119,17 +112,12 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         let is_gap = |&&(range, changes_keys): &&(u32, bool)| {
             is_archived(range) && (changes_keys || self.feed.is_held(range))
         };
-        let ranges: SortedSet<u32> = ranges
-            .iter()
-            .filter(is_gap)
-            .map(|&(range, _)| range)
-            .collect();
-        match !ranges.is_empty() && self.feed.is_enabled() {
-            true => self
-                .feed
-                .add_gap(self.context.runtime().wall_ms(), Some(ranges)),
-            false => 0,
+        let ranges = SortedSet::from_iter(ranges.iter().filter(is_gap).map(|&(range, _)| range));
+        if ranges.is_empty() || !self.feed.is_enabled() {
+            return 0;
         }
+        let now_ms = self.context.runtime().wall_ms();
+        self.feed.add_gap(now_ms, Some(ranges))
     }
 
     fn on_replaced(&self, range: u32, index: u64) {
@@ -142,10 +130,9 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
     }
 
     fn position(&self) -> u64 {
-        if self.feed.is_enabled() {
-            self.feed.entries()
-        } else {
-            0
+        match self.feed.is_enabled() {
+            true => self.feed.entries(),
+            false => 0,
         }
     }
 
@@ -164,18 +151,20 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    fn is_store_empty(&self) -> bool {
-        self.db
-            .upgrade()
-            .is_ok_and(|db| db.total_counts().keys == 0)
+    pub(super) fn is_store_empty(&self) -> bool {
+        let db = self.db.upgrade();
+        db.is_ok_and(|db| db.total_counts().keys == 0)
     }
 
-    /// Wakes the writer task if `backlog_bytes` should be written before its next tick.
+    /// Whether a backlog of `bytes` should be written before the writer task's next tick.
+    #[inline]
+    pub(super) fn is_urgent(&self, bytes: usize) -> bool {
+        bytes >= WRITE_THRESHOLD_BYTES || (self.options.fsync == Fsync::Always && bytes > 0)
+    }
+
     #[inline]
     pub(super) fn wake_writer_for(&self, backlog_bytes: usize) {
-        if backlog_bytes >= WRITE_THRESHOLD_BYTES
-            || (self.options.fsync == Fsync::Always && backlog_bytes > 0)
-        {
+        if self.is_urgent(backlog_bytes) {
             self.wake();
         }
     }

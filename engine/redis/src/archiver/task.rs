@@ -20,13 +20,12 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let mut batch = FeedBatch::default();
         let mut next_tick = self.context.runtime().monotonic() + TICK;
         loop {
-            let is_due = self.await_archive_work(next_tick).await;
+            let is_due = self.await_work(next_tick).await;
             if is_due {
                 next_tick = self.context.runtime().monotonic() + TICK;
             }
             let is_stopping = self.context.is_stopping();
-            let result = self.write_archive(&mut batch, is_due, is_stopping).await;
-            if let Err(error) = result {
+            if let Err(error) = self.write_aof(&mut batch, is_due, is_stopping).await {
                 self.suspend_aof(error).await;
             }
             self.resume_after_stall().await;
@@ -44,24 +43,21 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     /// Waits for work or the next tick. Returns whether the tick is due.
-    async fn await_archive_work(&self, next_tick: Duration) -> bool {
+    async fn await_work(&self, next_tick: Duration) -> bool {
         let timeout = next_tick.saturating_sub(self.context.runtime().monotonic());
-        let has_work = || self.has_archive_work().then_some(());
+        let has_work = || self.has_work().then_some(());
         let timer = self.context.runtime().sleep(timeout);
         self.wakeup.wait_timeout(timer, has_work).await;
         self.context.runtime().monotonic() >= next_tick
     }
 
-    fn has_archive_work(&self) -> bool {
-        let backlog_bytes = self.feed.pending_bytes();
+    fn has_work(&self) -> bool {
+        let is_urgent = self.is_urgent(self.feed.pending_bytes());
         let is_requested = self.must_resolve.load(SeqCst) || self.is_sync_requested();
-        self.context.is_stopping()
-            || backlog_bytes >= WRITE_THRESHOLD_BYTES
-            || (backlog_bytes > 0 && self.options.fsync == Fsync::Always)
-            || (is_requested && self.feed.is_enabled())
+        self.context.is_stopping() || is_urgent || (is_requested && self.feed.is_enabled())
     }
 
-    async fn write_archive(
+    async fn write_aof(
         &self,
         batch: &mut FeedBatch,
         is_due: bool,
@@ -79,15 +75,13 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let is_sync_requested = self.is_sync_requested();
         self.drain_feed(appender, batch).await?;
         let must_resolve = self.must_resolve.swap(false, SeqCst);
-        if self.feed.has_held_ranges()
-            && (is_due || is_sync_requested || is_stopping || must_resolve)
-        {
+        let must_sync = is_sync_requested || is_stopping;
+        if self.feed.has_held_ranges() && (is_due || must_sync || must_resolve) {
             self.resolve_clears(appender, batch).await?;
             self.drain_feed(appender, batch).await?;
         }
         let fsync = self.options.fsync;
-        let is_due = is_due && fsync == Fsync::EverySecond;
-        if is_due || is_sync_requested || is_stopping || fsync == Fsync::Always {
+        if must_sync || fsync == Fsync::Always || (is_due && fsync == Fsync::EverySecond) {
             appender.sync().await?;
             self.mark_synced(batch.entries);
         }
@@ -115,7 +109,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     pub(super) fn update_file_status(&self, appender: &Appender<S>) {
         let mut status = self.status.lock();
         (status.base_bytes, status.bytes) = appender.sizes();
-        status.history_bytes = appender.history_usage().0;
+        status.history_bytes = appender.history_bytes();
         status.gap_s = appender.gap_start_s();
     }
 
@@ -155,28 +149,24 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     fn is_rewrite_due(&self) -> bool {
-        let options = &self.options;
+        let (options, runtime) = (&self.options, self.context.runtime());
         let status = self.status.lock();
-        if self.context.runtime().monotonic() < status.rewrite_not_before {
+        if runtime.monotonic() < status.rewrite_not_before {
             return false;
         }
         if !self.feed.is_enabled() {
             return true;
         }
-        if status.gap_s.is_some()
-            && self.context.runtime().monotonic() >= status.gap_rewrite_not_before
-        {
+        if status.gap_s.is_some() && runtime.monotonic() >= status.gap_rewrite_not_before {
             return true;
         }
         // Jitter raises the thresholds by up to a quarter and never lowers them, so that small files are not rewritten.
         let factor = 2.0 - self.context.jitter(status.rewritten_bytes);
-        let grown_percent = |from: u64| {
-            let grown = status.bytes.saturating_sub(from);
-            grown as f64 / from.max(1) as f64 * 100.0
-        };
+        let growth = status.bytes.saturating_sub(status.rewritten_bytes);
+        let growth_percent = growth as f64 / status.rewritten_bytes.max(1) as f64 * 100.0;
         options.rewrite_percent > 0
             && status.bytes as f64 >= options.rewrite_least_bytes as f64 * factor
-            && grown_percent(status.rewritten_bytes) >= f64::from(options.rewrite_percent) * factor
+            && growth_percent >= f64::from(options.rewrite_percent) * factor
     }
 
     fn is_save_due(&self) -> bool {
@@ -199,8 +189,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         let mut appender = self.appender.lock().await;
         let appender = appender.as_mut()?;
-        let oldest_s =
-            (self.context.runtime().wall_ms() / 1000).saturating_sub(options.retain.as_secs());
+        let now_s = self.context.runtime().wall_ms() / 1000;
+        let oldest_s = now_s.saturating_sub(options.retain.as_secs());
         let retained = appender.retain(oldest_s, options.retain_bytes).await;
         self.update_file_status(appender);
         Some(retained)

@@ -29,28 +29,20 @@ pub(super) struct ValueCommands<S: Storage, R: Runtime> {
 
 impl<S: Storage, R: Runtime> ValueCommands<S, R> {
     pub fn new(placeholder: &Placeholder, pin: Pin<S, R>) -> Result<Self> {
-        let Placeholder {
-            key,
-            namespace,
-            kind: data_type,
-            record,
-        } = placeholder;
-        let context = Context {
-            namespace: *namespace,
-            ..Context::default()
-        };
+        let (kind, record) = (placeholder.kind, &placeholder.record);
+        let context = Context::in_namespace(placeholder.namespace);
         let mut deleted = None;
-        if *data_type == Type::Stream {
+        if kind == Type::Stream {
             let stream =
                 Stream::open(context.clone(), record.clone()).map_err(Abort::into_error)?;
             deleted = Some((Box::new(stream.deleted_pending()) as ReadIds, Vec::new()));
         }
         Ok(Self {
-            key: key.clone(),
+            key: placeholder.key.clone(),
             pin,
             deleted,
             stand_ins: StandIns::default(),
-            next_page: Some(pages(*data_type, context, record.clone()).map_err(Abort::into_error)?),
+            next_page: Some(pages(kind, context, record.clone()).map_err(Abort::into_error)?),
             string: StringCommands::default(),
         })
     }

@@ -137,9 +137,8 @@ impl Buffer {
 
     /// Charges the handle's growth since the last call to the quota. Journalling calls this for every change.
     pub(super) fn charge(&mut self, chunks: &dyn Chunks) -> Result<(), Abort> {
-        let used_bytes = self.changed_bytes
-            + CHUNK_OVERHEAD_BYTES * self.changed.len() as u64
-            + self.journal_bytes as u64;
+        let overhead = CHUNK_OVERHEAD_BYTES * self.changed.len() as u64;
+        let used_bytes = self.changed_bytes + overhead + self.journal_bytes as u64;
         let growth = used_bytes.saturating_sub(self.charged_bytes);
         self.charged_bytes += growth;
         chunks.charge(growth)
@@ -165,8 +164,7 @@ impl Buffer {
         if self.context.has_journal {
             self.journal.push(args);
         }
-        let bytes = journal_bytes(args);
-        self.record_change(chunks, bytes)
+        self.record_change(chunks, journal_bytes(args))
     }
 
     /// Records a change as the command `args`, which starts with the command name.
@@ -369,19 +367,15 @@ pub(crate) fn parse_detached(header: &[u8]) -> Option<(&[u8], bool)> {
 }
 
 fn journal_bytes(args: &[impl AsRef<[u8]>]) -> usize {
-    let lengths = args
-        .iter()
-        .map(|arg| arg.as_ref().len() + ARG_OVERHEAD_BYTES);
-    lengths.sum()
+    let lengths = args.iter().map(|arg| arg.as_ref().len());
+    lengths.map(|len| len + ARG_OVERHEAD_BYTES).sum()
 }
 
 /// Reads a varint, rejecting values so large that a sum of a few could overflow.
 #[inline]
 pub(super) fn read_count(decoder: &mut Decoder<'_>) -> Result<u64, Corrupt> {
-    decoder
-        .varint()
-        .filter(|&count| count < 1 << 56)
-        .ok_or(Corrupt)
+    let count = decoder.varint();
+    count.filter(|&count| count < 1 << 56).ok_or(Corrupt)
 }
 
 /// Whether there are too few items for a prefetch to save a cache miss.

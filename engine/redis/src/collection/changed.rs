@@ -55,8 +55,8 @@ impl ChangedChunks {
     #[inline(never)]
     fn extend_index(&mut self) {
         let new = self.chunks.iter().enumerate().skip(self.index.len());
-        self.index
-            .extend(new.map(|(at, &(number, _))| (number, at)));
+        let new = new.map(|(at, &(number, _))| (number, at));
+        self.index.extend(new);
     }
 
     pub(super) fn remove(&mut self, number: u64) -> Option<Change> {

@@ -205,9 +205,8 @@ impl Deque {
         bytes: usize,
     ) -> Result<(), Abort> {
         let run = self.end(end);
-        if run.is_empty()
-            || (run.len() < MAX_END_LEN && run.size() + bytes <= max_end_bytes(buffer))
-        {
+        let has_capacity = run.len() < MAX_END_LEN && run.size() + bytes <= max_end_bytes(buffer);
+        if run.is_empty() || has_capacity {
             return Ok(());
         }
         let leaf = std::mem::take(run);
@@ -232,12 +231,8 @@ impl Deque {
             }
             Some(rank) => (End::Back, rank - self.middle.len()),
         };
-        splice(
-            buffer,
-            self.end(end),
-            index..index + u64::from(replaces),
-            &[pair],
-        )?;
+        let replaced = index..index + u64::from(replaces);
+        splice(buffer, self.end(end), replaced, &[pair])?;
         self.ensure_capacity(chunks, buffer, end, 0)
     }
 

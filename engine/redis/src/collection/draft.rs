@@ -25,9 +25,6 @@ pub struct Draft {
 
 impl Draft {
     /// Appends pages, and returns the chunks that must be stored before the next call. An abort leaves the draft unchanged.
-    ///
-    /// # Errors
-    /// Any error from `chunks`.
     pub fn append(&mut self, chunks: &dyn Chunks, pages: &[Page]) -> Result<ChunkWrites, Abort> {
         match self.kind {
             Type::String => self.append_to::<ByteString>(chunks, pages),

@@ -182,18 +182,16 @@ impl Dump {
                 for field in hash.page_with_deadlines(chunks, pager)? {
                     strings.put(out, &field.name);
                     strings.put(out, &field.value);
-                    let stored = if field.deadline_ms == 0 {
-                        u64::MAX
-                    } else {
-                        field.deadline_ms
+                    let stored = match field.deadline_ms {
+                        0 => u64::MAX,
+                        deadline_ms => deadline_ms,
                     };
                     out.extend_from_slice(&stored.to_le_bytes());
                 }
             }
             Self::Stream(stream, dump) => {
-                return dump
-                    .next(stream, chunks, out)
-                    .inspect_err(|_| out.truncate(begin));
+                let has_more = dump.next(stream, chunks, out);
+                return has_more.inspect_err(|_| out.truncate(begin));
             }
         }
         Ok(out.len() > begin)
@@ -221,10 +219,8 @@ fn put_hash_header(out: &mut Vec<u8>, len: u64, first_ms: Option<u64>) {
 fn put_field(out: &mut Vec<u8>, strings: &mut StringEncoder, field: &Field, first_ms: Option<u64>) {
     if let Some(first_ms) = first_ms {
         // Deadlines are relative: 0 means none, and 1 means `first_ms`.
-        put_length(
-            out,
-            field.deadline_ms.saturating_sub(first_ms.saturating_sub(1)),
-        );
+        let relative = field.deadline_ms.saturating_sub(first_ms.saturating_sub(1));
+        put_length(out, relative);
     }
     strings.put(out, &field.name);
     strings.put(out, &field.value);

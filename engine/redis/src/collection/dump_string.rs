@@ -18,7 +18,8 @@ pub(crate) struct StringDump {
 
 #[derive(Clone, Copy)]
 enum Pass {
-    Measure { compressed_bytes: usize },
+    /// Holds the compressed size so far, in bytes.
+    Measure(usize),
     Compressed,
     Plain,
 }
@@ -28,9 +29,7 @@ impl StringDump {
         Self {
             remaining: 0..string.size(),
             string,
-            pass: Pass::Measure {
-                compressed_bytes: 0,
-            },
+            pass: Pass::Measure(0),
         }
     }
 
@@ -45,7 +44,7 @@ impl StringDump {
         match self.pass {
             Pass::Plain => out.extend_from_slice(&extent),
             Pass::Compressed => strings.put_lzf_block(out, &extent),
-            Pass::Measure { compressed_bytes } => {
+            Pass::Measure(compressed_bytes) => {
                 let mut block = Vec::new();
                 strings.put_lzf_block(&mut block, &extent);
                 self.pass = self.next_pass(compressed_bytes + block.len(), out);
@@ -59,7 +58,7 @@ impl StringDump {
         // Give up on compression if the prefix is incompressible, unless the string is mostly holes.
         let is_sparse = self.string.bytes() < self.string.len() / 2;
         if (is_smaller || is_sparse) && !self.remaining.is_empty() {
-            return Pass::Measure { compressed_bytes };
+            return Pass::Measure(compressed_bytes);
         }
         self.remaining = 0..len;
         if is_smaller {

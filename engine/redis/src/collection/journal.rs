@@ -9,7 +9,7 @@ use crate::archive::aof::encode;
 use crate::frame::{bulk, header};
 
 /// A variadic command is closed at this many arguments or bytes, which bounds what a reader has to buffer.
-const MAX_ARGUMENTS: usize = 1024;
+const MAX_ARGS: usize = 1024;
 const MAX_BYTES: usize = 1 << 20;
 /// The approximate RESP framing overhead of each argument.
 const ARG_OVERHEAD_BYTES: usize = 16;
@@ -25,11 +25,11 @@ pub(super) struct Journal {
 #[derive(Clone, Debug)]
 struct Variadic {
     name: &'static str,
-    /// The position of the RESP array header; `encoded_arguments` is the argument count written there, without name and
-    /// key.
+    /// The position of the RESP array header.
     header: Range<usize>,
-    encoded_arguments: usize,
-    arguments: usize,
+    /// The argument count written in the header, without name and key.
+    encoded_args: usize,
+    args: usize,
     bytes: usize,
 }
 
@@ -46,33 +46,30 @@ impl Journal {
     }
 
     /// Appends arguments to the last command if its name is `name` and it is not full; otherwise starts a new command.
-    pub(super) fn extend(&mut self, name: &'static str, key: &[u8], arguments: &[&[u8]]) {
-        let can_extend = |open: &Variadic| {
-            open.name == name && open.arguments < MAX_ARGUMENTS && open.bytes < MAX_BYTES
-        };
+    pub(super) fn extend(&mut self, name: &'static str, key: &[u8], args: &[&[u8]]) {
+        let can_extend =
+            |open: &Variadic| open.name == name && open.args < MAX_ARGS && open.bytes < MAX_BYTES;
         if !self.open.as_ref().is_some_and(can_extend) {
             self.close();
         }
-        let (out, bytes) = (&mut self.encoded, total_len(arguments));
+        let (out, bytes) = (&mut self.encoded, total_len(args));
         let open = self.open.get_or_insert_with(|| {
-            out.reserve(
-                name.len() + key.len() + bytes + ARG_OVERHEAD_BYTES * (arguments.len() + 3),
-            );
+            out.reserve(name.len() + key.len() + bytes + ARG_OVERHEAD_BYTES * (args.len() + 3));
             let start = out.len();
-            header(out, b'*', 2 + arguments.len());
+            header(out, b'*', 2 + args.len());
             let header = start..out.len();
             bulk(out, name.as_bytes());
             bulk(out, key);
             Variadic {
                 name,
                 header,
-                encoded_arguments: arguments.len(),
-                arguments: 0,
+                encoded_args: args.len(),
+                args: 0,
                 bytes: 0,
             }
         });
-        arguments.iter().for_each(|argument| bulk(out, argument));
-        open.arguments += arguments.len();
+        args.iter().for_each(|arg| bulk(out, arg));
+        open.args += args.len();
         open.bytes += bytes;
     }
 
@@ -80,10 +77,10 @@ impl Journal {
     #[inline]
     fn close(&mut self) {
         if let Some(open) = self.open.take()
-            && open.arguments != open.encoded_arguments
+            && open.args != open.encoded_args
         {
             let mut corrected = Vec::with_capacity(8);
-            header(&mut corrected, b'*', 2 + open.arguments);
+            header(&mut corrected, b'*', 2 + open.args);
             self.encoded.splice(open.header, corrected);
         }
     }

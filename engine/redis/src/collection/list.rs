@@ -82,9 +82,7 @@ impl Collection for List {
         match self.layout {
             Layout::Packed(run) => Ok(self.buffer.save_packed(run)),
             Layout::Large(deque) if deque.len() == 0 => Ok(self.buffer.save_packed(Run::default())),
-            Layout::Large(deque) => self
-                .buffer
-                .save_large(new_id, |header| deque.encode(header)),
+            Layout::Large(deque) => self.buffer.save_large(new_id, |out| deque.encode(out)),
         }
     }
 }
@@ -102,10 +100,9 @@ impl List {
 
     /// Estimates the size of the elements at `indexes`.
     pub fn bytes_at(&self, chunks: &dyn Chunks, indexes: &Range<u64>) -> Result<u64, Abort> {
-        self.buffer
-            .estimate_bytes(self, indexes.end - indexes.start, || {
-                self.contents(chunks, indexes.clone())
-            })
+        let len = indexes.end - indexes.start;
+        let contents = || self.contents(chunks, indexes.clone());
+        self.buffer.estimate_bytes(self, len, contents)
     }
 
     fn contents(&self, chunks: &dyn Chunks, indexes: Range<u64>) -> Result<Contents, Abort> {
@@ -148,10 +145,8 @@ impl List {
         *remaining = relative_range(remaining, 0, self.len());
         let len = page_len(self.bytes(), self.len());
         take_page(remaining, from, len, |indexes| {
-            self.elements(
-                chunks,
-                self.contents(chunks, indexes)?.page(&self.buffer, from),
-            )
+            let page = self.contents(chunks, indexes)?.page(&self.buffer, from);
+            self.elements(chunks, page)
         })
     }
 
@@ -226,11 +221,9 @@ impl List {
             return Ok(false);
         }
         self.put(chunks, index, true, element)?;
-        self.buffer.journal(
-            chunks,
-            "LSET",
-            &[itoa::Buffer::new().format(index).as_bytes(), element],
-        )?;
+        let mut digits = itoa::Buffer::new();
+        let args = [digits.format(index).as_bytes(), element];
+        self.buffer.journal(chunks, "LSET", &args)?;
         Ok(true)
     }
 
@@ -242,10 +235,8 @@ impl List {
         side: End,
         element: &[u8],
     ) -> Result<bool, Abort> {
-        let Some(index) = self
-            .positions(chunks, pivot, End::Front, 1, u64::MAX)?
-            .pop()
-        else {
+        let found = self.positions(chunks, pivot, End::Front, 1, u64::MAX)?;
+        let Some(&index) = found.first() else {
             return Ok(false);
         };
         let (index, side) = match side {
@@ -279,11 +270,9 @@ impl List {
         for adjacent in indexes.chunk_by(|index, next| index + 1 == *next).rev() {
             self.remove_range(chunks, adjacent[0]..adjacent[0] + adjacent.len() as u64)?;
         }
-        self.buffer.journal(
-            chunks,
-            "LREM",
-            &[itoa::Buffer::new().format(count).as_bytes(), element],
-        )?;
+        let mut digits = itoa::Buffer::new();
+        let args = [digits.format(count).as_bytes(), element];
+        self.buffer.journal(chunks, "LREM", &args)?;
         Ok(count.unsigned_abs())
     }
 
@@ -298,14 +287,8 @@ impl List {
             false => (keep.start, keep.end - 1),
         };
         let (mut first_digits, mut last_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
-        self.buffer.journal(
-            chunks,
-            "LTRIM",
-            &[
-                first_digits.format(first).as_bytes(),
-                last_digits.format(last).as_bytes(),
-            ],
-        )?;
+        let args = [first_digits.format(first), last_digits.format(last)].map(str::as_bytes);
+        self.buffer.journal(chunks, "LTRIM", &args)?;
         self.retain(chunks, keep)
     }
 
@@ -373,10 +356,8 @@ impl List {
     ) -> Result<(), Abort> {
         match &mut self.layout {
             Layout::Packed(run) => {
-                *run = run.splice(
-                    run.span(index, replaces.into())?,
-                    &[(Part::EMPTY, Part::inline(element))],
-                );
+                let span = run.span(index, replaces.into())?;
+                *run = run.splice(span, &[(Part::EMPTY, Part::inline(element))]);
                 self.unpack_if_full()
             }
             Layout::Large(deque) => deque.put(chunks, &mut self.buffer, index, replaces, element),
@@ -421,13 +402,8 @@ impl List {
         {
             let mut deque = Deque::default();
             for entry in run.entries() {
-                deque.push(
-                    &NoChunks,
-                    &mut self.buffer,
-                    End::Back,
-                    &[],
-                    entry?.value.bytes,
-                )?;
+                let element = entry?.value.bytes;
+                deque.push(&NoChunks, &mut self.buffer, End::Back, &[], element)?;
             }
             self.layout = Layout::Large(deque);
         }

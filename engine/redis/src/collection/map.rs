@@ -7,7 +7,7 @@ use super::overflow::Contents;
 use super::run::{Entry, Run, keys_equal};
 use super::table::Table;
 use super::{
-    Chunks, Context, Corrupt, NoChunks, Pager, Sampling, SavedChanges, StoredValue, page_len,
+    Chunks, Context, Corrupt, NoChunks, Pager, Pairs, Sampling, SavedChanges, StoredValue, page_len,
 };
 use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
@@ -171,7 +171,7 @@ impl Map {
         }
     }
 
-    pub(super) fn all(&self, chunks: &dyn Chunks) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    pub(super) fn all(&self, chunks: &dyn Chunks) -> Result<Pairs, Abort> {
         match &self.layout {
             Layout::Packed(run) => {
                 let mut contents = Contents::for_len(chunks, 0)?;
@@ -196,20 +196,14 @@ impl Map {
         Ok(true)
     }
 
-    pub(super) fn page(
-        &self,
-        chunks: &dyn Chunks,
-        pager: &mut Pager,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    pub(super) fn page(&self, chunks: &dyn Chunks, pager: &mut Pager) -> Result<Pairs, Abort> {
         match &self.layout {
             Layout::Packed(_) if pager.bucket > 0 => Ok(Vec::new()),
             Layout::Packed(_) => self.all(chunks).inspect(|_| pager.bucket = 1),
-            Layout::Large(table) => table.page(
-                chunks,
-                &self.buffer,
-                pager,
-                page_len(self.bytes(), self.len()),
-            ),
+            Layout::Large(table) => {
+                let len = page_len(self.bytes(), self.len());
+                table.page(chunks, &self.buffer, pager, len)
+            }
         }
     }
 
@@ -218,7 +212,7 @@ impl Map {
         chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Abort> {
+    ) -> Result<(u64, Pairs), Abort> {
         match &self.layout {
             Layout::Packed(_) => Ok((0, self.all(chunks)?)),
             Layout::Large(table) => table.scan(chunks, &self.buffer, cursor, count),
@@ -231,7 +225,7 @@ impl Map {
         random: &mut Random,
         count: usize,
         sampling: Sampling,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    ) -> Result<Pairs, Abort> {
         let run = match &self.layout {
             Layout::Packed(run) => run,
             Layout::Large(table) => {

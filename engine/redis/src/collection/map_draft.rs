@@ -69,22 +69,16 @@ impl MapDraft {
     /// Calls `add` for each entry of a page, with the two parts of its sort key, and its value.
     pub fn entries(&self, page: &Page, mut add: impl FnMut(&[&[u8]], &[u8])) {
         let mut add = |name: &[u8], value: &[u8]| {
-            add(
-                &[&TableBuilder::position(self.buffer.seed(), name), name],
-                value,
-            )
+            let position = TableBuilder::position(self.buffer.seed(), name);
+            add(&[&position, name], value)
         };
         match page {
-            Page::Elements(Piece::Set(elements)) => {
-                elements.iter().for_each(|member| add(member, &[]))
-            }
-            Page::Elements(Piece::Hash(elements)) => elements.iter().for_each(|field| {
-                add(
-                    &field.name,
-                    &[&field.deadline_ms.to_be_bytes(), &field.value[..]].concat(),
-                )
+            Page::Elements(Piece::Set(set)) => set.iter().for_each(|member| add(member, &[])),
+            Page::Elements(Piece::Hash(fields)) => fields.iter().for_each(|field| {
+                let value = [&field.deadline_ms.to_be_bytes(), &field.value[..]].concat();
+                add(&field.name, &value)
             }),
-            Page::Elements(Piece::SortedSet(elements)) => elements
+            Page::Elements(Piece::SortedSet(members)) => members
                 .iter()
                 .for_each(|(member, score)| add(member, Score::new(*score).short())),
             _ => debug_assert!(false, "not a page of a map"),
@@ -103,21 +97,20 @@ impl MapDraft {
 
     /// Counts entries (the first pass), and calls `add` with the tree key of each entry that has one.
     pub fn count(&mut self, entries: &[(Bytes, Bytes)], mut add: impl FnMut(&[&[u8]])) {
+        let limits = self.buffer.limits();
         for (key, value) in entries {
             let name = &key[POSITION_BYTES..];
             let (deadline_ms, value) = split_value(self.draft.kind, value);
             if deadline_ms != 0 {
-                let (deadlines, encoded_deadline) =
-                    (&mut self.deadlines, deadline_ms.to_be_bytes());
+                let (deadlines, encoded) = (&mut self.deadlines, deadline_ms.to_be_bytes());
                 deadlines.len += 1;
-                deadlines.bucket_bytes +=
-                    TableBuilder::entry_bytes(self.buffer.limits(), name, &encoded_deadline);
+                deadlines.bucket_bytes += TableBuilder::entry_bytes(limits, name, &encoded);
                 deadlines.first_ms = Some(deadline_ms.min(deadlines.first_ms.unwrap_or(u64::MAX)));
-                add(&[&encoded_deadline, name]);
+                add(&[&encoded, name]);
             }
             self.draft.len += 1;
             self.bytes += (name.len() + value.len()) as u64;
-            self.bucket_bytes += TableBuilder::entry_bytes(self.buffer.limits(), name, value);
+            self.bucket_bytes += TableBuilder::entry_bytes(limits, name, value);
             if self.draft.kind == Type::SortedSet {
                 add(&[value, &[0; size_of::<Score>()][value.len()..], name]);
             }
@@ -158,8 +151,8 @@ impl MapDraft {
             TableBuilder::new(&self.buffer, self.draft.len, self.bucket_bytes)
         });
         for (key, value) in entries {
-            let (name, (deadline_ms, value)) =
-                (&key[POSITION_BYTES..], split_value(self.draft.kind, value));
+            let name = &key[POSITION_BYTES..];
+            let (deadline_ms, value) = split_value(self.draft.kind, value);
             table.add(&mut self.buffer, name, value);
             if deadline_ms != 0 {
                 let (len, bytes) = (self.deadlines.len, self.deadlines.bucket_bytes);
@@ -173,19 +166,13 @@ impl MapDraft {
     }
 
     /// Appends the next keys to the tree, and returns the chunks to store, like [`Draft::append`].
-    ///
-    /// # Errors
-    /// Any error from `chunks`.
     pub fn fill_tree(
         &mut self,
         chunks: &dyn Chunks,
         entries: &[(Bytes, Bytes)],
     ) -> Result<ChunkWrites, Abort> {
         let (mut buffer, mut tree) = (self.buffer.clone(), self.tree);
-        let keys: Vec<_> = entries
-            .iter()
-            .map(|(key, _)| new_key(&mut buffer, key))
-            .collect();
+        let keys = Vec::from_iter(entries.iter().map(|(key, _)| new_key(&mut buffer, key)));
         let (mut leaf, mut bytes) = (Vec::new(), 0);
         for (index, key) in keys.iter().enumerate() {
             leaf.push((key.part(), Part::EMPTY));
@@ -206,12 +193,7 @@ impl MapDraft {
     /// # Errors
     /// `Failed` if the table was not filled.
     pub fn finish(self) -> Result<(Draft, ChunkWrites), Abort> {
-        let Self {
-            mut draft,
-            mut buffer,
-            tree,
-            ..
-        } = self;
+        let (mut draft, mut buffer, tree) = (self.draft, self.buffer, self.tree);
         let table = self.table.ok_or(Corrupt)?.finish(&mut buffer);
         let deadlines = self.deadlines.table.zip(self.deadlines.first_ms);
         let deadlines = deadlines.map(|(table, first_ms)| Deadlines {

@@ -74,6 +74,9 @@ use trilith_store::Error;
 use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
 
+/// Keys with their values.
+type Pairs = Vec<(Bytes, Bytes)>;
+
 /// Target sizes for writes. They may differ from write to write; reads do not depend on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -158,56 +161,38 @@ impl ChunkKey {
     }
 }
 
-/// Read access to the stored chunks of all collections.
+/// Read access to the stored chunks of all collections. A read aborts with `CacheMiss` if its chunk is not in memory.
 pub trait Chunks {
     /// Reads a chunk, or returns `None` if it does not exist.
-    ///
-    /// # Errors
-    /// `CacheMiss` if the chunk is not in memory.
     fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort>;
 
-    /// Reads a chunk that must exist.
-    ///
-    /// # Errors
-    /// `CacheMiss` if the chunk is not in memory, `Failed` if it does not exist.
+    /// Reads a chunk that must exist. Aborts with `Failed` if it does not.
     fn chunk(&self, key: ChunkKey) -> Result<Bytes, Abort> {
         self.find(key)?.ok_or_else(|| records::missing_chunk(key))
     }
 
-    /// Declares that these chunks are about to be read, so that a single cache miss loads them all.
-    ///
-    /// # Errors
-    /// `CacheMiss`, listing all the chunks that are not in memory.
+    /// Declares that these chunks are about to be read, so that a single `CacheMiss` lists all that are not in memory.
     fn prefetch(&self, keys: &[ChunkKey]) -> Result<(), Abort>;
 
     /// Like [`Self::find`], for a chunk that the caller only inspects. The chunk is neither charged to the quota nor
     /// retained.
-    ///
-    /// # Errors
-    /// As [`Self::find`].
     fn find_transient(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         self.find(key)
     }
 
     /// Like [`Self::prefetch`], for [transient](Self::find_transient) reads.
-    ///
-    /// # Errors
-    /// As [`Self::prefetch`].
     fn prefetch_transient(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
         self.prefetch(keys)
     }
 
     /// Hints that two chunks are about to be read, so that their CPU cache misses overlap. Nothing is loaded from disk.
-    fn hint(&self, keys: [ChunkKey; 2]) {
-        let _ = keys;
-    }
+    fn hint(&self, _keys: [ChunkKey; 2]) {}
 
     /// Charges a handle's memory (decoded elements, modified chunks or journal) to the quota. Paged readers have no quota.
     ///
     /// # Errors
     /// `OverQuota`.
-    fn charge(&self, bytes: u64) -> Result<(), Abort> {
-        let _ = bytes;
+    fn charge(&self, _bytes: u64) -> Result<(), Abort> {
         Ok(())
     }
 }
@@ -239,11 +224,20 @@ pub struct Context {
     pub seed: u64,
     /// Whether changes are also written as commands for the AOF.
     pub has_journal: bool,
-    /// Whether a stream is copied with [placeholder entries](crate::archive::rdb::stream::StandIns), as from semantics 5
-    /// on.
+    /// Whether a stream is copied with [stand-in entries](crate::archive::rdb::stream::StandIns), as from semantics 5 on.
     pub has_stand_ins: bool,
     /// Whether writes use the layouts from before semantics 4.
     pub is_legacy: bool,
+}
+
+impl Context {
+    /// Returns the context for reading a collection in `namespace`.
+    pub(crate) fn in_namespace(namespace: Namespace) -> Self {
+        Self {
+            namespace,
+            ..Self::default()
+        }
+    }
 }
 
 /// The record of a collection's key.
@@ -277,10 +271,8 @@ impl StoredValue {
 
     /// The size of the record and its chunks.
     pub fn total_bytes(&self) -> u64 {
-        let header = self
-            .is_large
-            .then(|| buffer::Buffer::open(Context::default(), &self.bytes).ok())
-            .flatten();
+        let open = || buffer::Buffer::open(Context::default(), &self.bytes).ok();
+        let header = self.is_large.then(open).flatten();
         self.bytes.len() as u64 + header.map_or(0, |(buffer, _)| buffer.chunk_bytes())
     }
 
@@ -360,9 +352,6 @@ pub trait Collection: Sized {
     fn is_changed(&self) -> bool;
 
     /// Returns the records to write. Calls `new_id` if the collection is large and has no id yet.
-    ///
-    /// # Errors
-    /// Any error from `new_id`.
     fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<SavedChanges, Abort>;
 }
 

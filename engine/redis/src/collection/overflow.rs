@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::buffer::Buffer;
 use super::paging::{MAX_PAGE_BYTES, relative_range};
 use super::run::{Entry, Part, Run, Span};
-use super::{Chunks, Collection, Corrupt, End};
+use super::{Chunks, Collection, Corrupt, End, Pairs};
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
 
@@ -112,9 +112,8 @@ impl Buffer {
         contents: impl FnOnce() -> Result<Contents, Abort>,
     ) -> Result<u64, Abort> {
         let estimate = collection.bytes() / collection.len().max(1) * count;
-        if self.is_legacy()
-            || !(estimate..collection.bytes()).contains(&self.limits().increment_bytes())
-        {
+        let increment = self.limits().increment_bytes();
+        if self.is_legacy() || !(estimate..collection.bytes()).contains(&increment) {
             return Ok(estimate);
         }
         Ok(estimate.max(contents()?.overflow_bytes()))
@@ -141,7 +140,7 @@ impl Buffer {
 
 /// Collects the keys and values of entries. Overflow chunks are read at the end, so that one cache miss loads them all.
 pub(super) struct Contents {
-    pairs: Vec<(Bytes, Bytes)>,
+    pairs: Pairs,
     pending: Vec<PendingRead>,
 }
 
@@ -181,18 +180,14 @@ impl Contents {
 
     /// The total size of the overflow chunks that are still to be read.
     pub(super) fn overflow_bytes(&self) -> u64 {
-        self.pending
-            .iter()
-            .map(|part| part.len as u64)
-            .fold(0, u64::saturating_add)
+        let lengths = self.pending.iter().map(|part| part.len as u64);
+        lengths.fold(0, u64::saturating_add)
     }
 
     pub(super) fn push(&mut self, run: &Run, entry: Entry<'_>) -> Result<(), Corrupt> {
-        let pair = (
-            self.inline_or_defer(run, entry.key, true)?,
-            self.inline_or_defer(run, entry.value, false)?,
-        );
-        self.pairs.push(pair);
+        let key = self.inline_or_defer(run, entry.key, true)?;
+        let value = self.inline_or_defer(run, entry.value, false)?;
+        self.pairs.push((key, value));
         Ok(())
     }
 
@@ -230,18 +225,11 @@ impl Contents {
             bytes = bytes.saturating_add(part.len);
             bytes >= MAX_PAGE_BYTES
         };
+        let (mut pending, len) = (self.pending.iter(), self.len());
         let kept = match from {
             _ if buffer.is_legacy() => None,
-            End::Front => self
-                .pending
-                .iter()
-                .find(fills_page)
-                .map(|last| 0..last.pair_index + 1),
-            End::Back => self
-                .pending
-                .iter()
-                .rfind(fills_page)
-                .map(|first| first.pair_index..self.len()),
+            End::Front => pending.find(fills_page).map(|last| 0..last.pair_index + 1),
+            End::Back => pending.rfind(fills_page).map(|first| first.pair_index..len),
         };
         match kept {
             Some(kept) => self.retain_range(kept),
@@ -252,9 +240,9 @@ impl Contents {
     /// Keeps only the entries at these indexes.
     pub(super) fn retain_range(mut self, kept: Range<usize>) -> Self {
         self.pending.retain(|part| kept.contains(&part.pair_index));
-        self.pending
-            .iter_mut()
-            .for_each(|part| part.pair_index -= kept.start);
+        for part in &mut self.pending {
+            part.pair_index -= kept.start;
+        }
         self.pairs = self.pairs.drain(kept).collect();
         self
     }
@@ -274,21 +262,11 @@ impl Contents {
         self
     }
 
-    pub(super) fn finish(
-        mut self,
-        chunks: &dyn Chunks,
-        buffer: &Buffer,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    pub(super) fn finish(mut self, chunks: &dyn Chunks, buffer: &Buffer) -> Result<Pairs, Abort> {
         buffer.prefetch(chunks, self.pending.iter().map(|part| part.chunk))?;
-        for PendingRead {
-            pair_index,
-            is_key,
-            chunk,
-            ..
-        } in self.pending
-        {
-            let (key, value) = &mut self.pairs[pair_index];
-            *(if is_key { key } else { value }) = buffer.read(chunks, chunk)?;
+        for part in self.pending {
+            let (key, value) = &mut self.pairs[part.pair_index];
+            *(if part.is_key { key } else { value }) = buffer.read(chunks, part.chunk)?;
         }
         Ok(self.pairs)
     }

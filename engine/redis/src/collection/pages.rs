@@ -59,7 +59,7 @@ impl Page {
                 .map(|field| size(&field.name) + size(&field.value))
                 .sum(),
             Self::Elements(Piece::Stream(piece)) => match piece {
-                stream::Piece::Entries(elements) => elements
+                stream::Piece::Entries(entries) => entries
                     .iter()
                     .flat_map(|entry| &entry.fields)
                     .map(size)
@@ -103,47 +103,37 @@ pub fn pages(
         Type::List => {
             let list = List::open(context, stored)?;
             Box::new(move |chunks: &dyn Chunks| {
-                Ok(Page::from_elements(
-                    Piece::List,
-                    list.page(chunks, &mut remaining, End::Front)?,
-                ))
+                let elements = list.page(chunks, &mut remaining, End::Front)?;
+                Ok(Page::from_elements(Piece::List, elements))
             })
         }
         Type::Set => {
             let set = Set::open(context, stored)?;
             Box::new(move |chunks: &dyn Chunks| {
-                Ok(Page::from_elements(
-                    Piece::Set,
-                    set.page(chunks, &mut pager)?,
-                ))
+                let members = set.page(chunks, &mut pager)?;
+                Ok(Page::from_elements(Piece::Set, members))
             })
         }
         Type::SortedSet => {
             let set = SortedSet::open(context, stored)?;
             Box::new(move |chunks: &dyn Chunks| {
-                Ok(Page::from_elements(
-                    Piece::SortedSet,
-                    set.page(chunks, &mut remaining, End::Front)?,
-                ))
+                let members = set.page(chunks, &mut remaining, End::Front)?;
+                Ok(Page::from_elements(Piece::SortedSet, members))
             })
         }
         Type::Hash => {
             let hash = Hash::open(context, stored)?;
             Box::new(move |chunks: &dyn Chunks| {
-                Ok(Page::from_elements(
-                    Piece::Hash,
-                    hash.page_with_deadlines(chunks, &mut pager)?,
-                ))
+                let fields = hash.page_with_deadlines(chunks, &mut pager)?;
+                Ok(Page::from_elements(Piece::Hash, fields))
             })
         }
         Type::Stream => {
             let (stream, mut next) = (Stream::open(context, stored)?, Default::default());
             let len = page_len(stream.bytes(), stream.len());
             Box::new(move |chunks: &dyn Chunks| {
-                Ok(stream
-                    .read_piece(chunks, &mut next, len)?
-                    .map(Piece::Stream)
-                    .map(Page::Elements))
+                let piece = stream.read_piece(chunks, &mut next, len)?;
+                Ok(piece.map(Piece::Stream).map(Page::Elements))
             })
         }
     })

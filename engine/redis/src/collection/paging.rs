@@ -55,11 +55,8 @@ pub(super) fn take_page<T>(
 }
 
 /// Splits up to `len` ranks off one end of a range. Returns them and the remainder.
-pub(crate) fn split_off(
-    Range { start, end }: Range<u64>,
-    from: End,
-    len: u64,
-) -> (Range<u64>, Range<u64>) {
+pub(crate) fn split_off(ranks: Range<u64>, from: End, len: u64) -> (Range<u64>, Range<u64>) {
+    let Range { start, end } = ranks;
     let len = len.min(end.saturating_sub(start));
     match from {
         End::Front => (start..start + len, start + len..end),

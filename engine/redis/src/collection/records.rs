@@ -23,10 +23,8 @@ pub(crate) fn prefetch_chunks(
     keys: &[ChunkKey],
     max_bytes: u64,
 ) -> Result<(), Abort> {
-    let mut keys = keys
-        .iter()
-        .map(|key| Bytes::copy_from_slice(&key.internal_key()));
-    records.prefetch(&mut keys, max_bytes)
+    let encode = |key: &ChunkKey| Bytes::copy_from_slice(&key.internal_key());
+    records.prefetch(&mut keys.iter().map(encode), max_bytes)
 }
 
 #[cold]

@@ -55,14 +55,11 @@ impl<'a> Part<'a> {
     #[inline(always)]
     fn decode_with_tag(tag: u64, decoder: &mut Decoder<'a>) -> Option<Self> {
         let bytes = decoder.take(usize::try_from(tag >> 1).ok()?)?;
-        Some(Self {
-            bytes,
-            overflows: tag & 1 == 1,
-        })
+        let overflows = tag & 1 == 1;
+        Some(Self { bytes, overflows })
     }
 }
 
-/// A key and its value.
 pub(super) type Pair<'a> = (Part<'a>, Part<'a>);
 
 fn varint_size(value: u64) -> usize {
@@ -275,11 +272,8 @@ impl Run {
             let mut next = rest;
             let tag = next.varint().ok_or(Corrupt)?;
             let tail = next.rest();
-            if !predicate(
-                index,
-                Part::decode_with_tag(tag, &mut next).ok_or(Corrupt)?,
-                tail,
-            ) {
+            let key = Part::decode_with_tag(tag, &mut next).ok_or(Corrupt)?;
+            if !predicate(index, key, tail) {
                 break;
             }
             Part::decode(&mut next).ok_or(Corrupt)?;
@@ -416,10 +410,8 @@ impl<'a> Iterator for Entries<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         let index = self.indexes.next()?;
         let start = self.end - self.decoder.rest().len();
-        let (Some(key), Some(value)) = (
-            Part::decode(&mut self.decoder),
-            Part::decode(&mut self.decoder),
-        ) else {
+        let key = Part::decode(&mut self.decoder);
+        let (Some(key), Some(value)) = (key, Part::decode(&mut self.decoder)) else {
             return Some(Err(Corrupt));
         };
         let end = self.end - self.decoder.rest().len();

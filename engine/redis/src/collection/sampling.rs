@@ -49,9 +49,8 @@ impl Sampling {
         let len = elements.len();
         if self == Self::Repeating && len > 0 {
             chunks.charge(count as u64 * ELEMENT_OVERHEAD_BYTES)?;
-            return Ok((0..count)
-                .map(|_| elements[random.index(len)].clone())
-                .collect());
+            let pick = |_| elements[random.index(len)].clone();
+            return Ok((0..count).map(pick).collect());
         }
         if count < len {
             // A partial Fisher-Yates shuffle.

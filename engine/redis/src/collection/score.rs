@@ -18,16 +18,9 @@ impl Score {
     /// Decodes the full or the [short](Self::short) form.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Corrupt> {
         let mut score = Self([0; 8]);
-        score
-            .0
-            .get_mut(..bytes.len())
-            .ok_or(Corrupt)?
-            .copy_from_slice(bytes);
-        if score.get().is_nan() {
-            Err(Corrupt)
-        } else {
-            Ok(score)
-        }
+        let prefix = score.0.get_mut(..bytes.len()).ok_or(Corrupt)?;
+        prefix.copy_from_slice(bytes);
+        (!score.get().is_nan()).then_some(score).ok_or(Corrupt)
     }
 
     pub(super) fn get(self) -> f64 {

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use super::map::{Layout, Map};
 use super::run::{Part, compare_keys};
-use super::{Chunks, Collection, Context, End, Pager, Sampling, SavedChanges, StoredValue, Type};
+use super::{
+    Chunks, Collection, Context, End, Pager, Pairs, Sampling, SavedChanges, StoredValue, Type,
+};
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 use trilith_store::sorted::sort_cold;
@@ -133,7 +135,7 @@ impl Set {
     }
 }
 
-fn members(pairs: Vec<(Bytes, Bytes)>) -> Vec<Bytes> {
+fn members(pairs: Pairs) -> Vec<Bytes> {
     pairs.into_iter().map(|(member, _)| member).collect()
 }
 

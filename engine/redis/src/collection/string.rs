@@ -163,12 +163,10 @@ impl ByteString {
                         copy_padded(page, part.start % self.page_bytes, part.len(), &mut out);
                     }
                 }
-                extent => copy_padded(
-                    extent,
-                    part.start % self.extent_bytes(),
-                    part.len(),
-                    &mut out,
-                ),
+                extent => {
+                    let offset = part.start % self.extent_bytes();
+                    copy_padded(extent, offset, part.len(), &mut out);
+                }
             }
         }
         Ok(out.into())
@@ -180,10 +178,8 @@ impl ByteString {
         chunks: &dyn Chunks,
         remaining: &mut Range<usize>,
     ) -> Result<Bytes, Abort> {
-        let part = split_aligned(remaining.clone(), self.extent_bytes())
-            .next()
-            .unwrap_or_default();
-        let bytes = self.read(chunks, part)?;
+        let mut parts = split_aligned(remaining.clone(), self.extent_bytes());
+        let bytes = self.read(chunks, parts.next().unwrap_or_default())?;
         remaining.start += bytes.len();
         Ok(bytes)
     }
@@ -215,10 +211,8 @@ impl ByteString {
         chunks: &dyn Chunks,
         offsets: impl Iterator<Item = usize>,
     ) -> Result<(), Abort> {
-        self.buffer.prefetch(
-            chunks,
-            offsets.flat_map(|at| [self.extent_at(at), self.page_at(at)]),
-        )
+        let numbers = offsets.flat_map(|at| [self.extent_at(at), self.page_at(at)]);
+        self.buffer.prefetch(chunks, numbers)
     }
 
     /// Pads the string with zeros to at least `len` bytes.
@@ -248,11 +242,8 @@ impl ByteString {
         } else {
             self.prefetch(chunks, offset..range.end.min(self.len))?;
             for part in split_aligned(range, self.extent_bytes()) {
-                self.write_extent(
-                    chunks,
-                    part.start,
-                    &bytes[part.start - offset..part.end - offset],
-                )?;
+                let new = &bytes[part.start - offset..part.end - offset];
+                self.write_extent(chunks, part.start, new)?;
             }
         }
         self.len = len;
@@ -284,11 +275,9 @@ impl ByteString {
             let number = self.page_at(part.start);
             let old = self.buffer.find(chunks, number)?.unwrap_or_default();
             let new = &bytes[part.start - offset..part.end - offset];
-            self.buffer.replace(
-                number,
-                old.len(),
-                patched(old, part.start % self.page_bytes, new),
-            );
+            let (old_len, within_page) = (old.len(), part.start % self.page_bytes);
+            self.buffer
+                .replace(number, old_len, patched(old, within_page, new));
         }
         Ok(())
     }

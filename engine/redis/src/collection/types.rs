@@ -57,11 +57,10 @@ impl Type {
     #[inline]
     pub fn decode(stored: ValueType) -> trilith_store::Result<(Self, bool)> {
         let number = stored.number();
+        let is_large = number & Self::LARGE != 0;
         match Self::ALL.get(usize::from(number & !Self::LARGE)) {
-            Some(&kind) => Ok((kind, number & Self::LARGE != 0)),
-            None if Self::has_field_deadlines(stored) => {
-                Ok((Self::Hash, number & Self::LARGE != 0))
-            }
+            Some(&kind) => Ok((kind, is_large)),
+            None if Self::has_field_deadlines(stored) => Ok((Self::Hash, is_large)),
             _ => {
                 let detail = format!("unknown value type {number}");
                 Err(Error::new(ErrorKind::Newer, "reading a value", detail))

@@ -56,10 +56,8 @@ fn interval(number: f64) -> ([u64; 3], i32) {
     let below = if fraction == 0 { 1 } else { 2 };
     let quarters = [4 * mantissa - below, 4 * mantissa, 4 * mantissa + 2];
     let shift = quarters[2].leading_zeros();
-    (
-        quarters.map(|bound| bound << shift),
-        exponent - 2 - shift as i32,
-    )
+    let bounds = quarters.map(|bound| bound << shift);
+    (bounds, exponent - 2 - shift as i32)
 }
 
 /// The index of a power of ten whose product with a mantissa of this exponent has 32 to 60 bits after the point.
@@ -107,8 +105,6 @@ pub(super) fn decimal(number: f64) -> (u64, i32) {
         digits -= 1;
         rest += unit;
     }
-    (
-        digits,
-        digit_exponent - MIN_POWER - POWER_STEP * index as i32,
-    )
+    let scaled_by = MIN_POWER + POWER_STEP * index as i32;
+    (digits, digit_exponent - scaled_by)
 }

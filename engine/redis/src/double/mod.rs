@@ -36,10 +36,8 @@ fn read_c_string(text: &[u8]) -> Option<(f64, bool)> {
     if text.is_empty() {
         return Some((0.0, false));
     }
-    let start = text
-        .iter()
-        .position(|byte| !matches!(byte, b' ' | b'\t'..=b'\r'))?;
-    read(&text[start..])
+    let is_space = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
+    read(&text[text.iter().position(|byte| !is_space(byte))?..])
 }
 
 /// Returns the nearest double, and whether it may have been rounded (the text is neither zero nor infinity).
@@ -150,10 +148,8 @@ fn format_decimal(out: &mut Vec<u8>, (digits, power): (u64, i32)) {
     if (0..8).contains(&power) {
         out.resize(out.len() + places, b'0');
     } else if (-6..0).contains(&power) || exponent.abs() < 4 {
-        out.splice(
-            start..start,
-            std::iter::repeat_n(b'0', (places + 1).saturating_sub(len)),
-        );
+        let zeros = std::iter::repeat_n(b'0', (places + 1).saturating_sub(len));
+        out.splice(start..start, zeros);
         out.insert(out.len() - places, b'.');
     } else {
         if len > 1 {
@@ -167,8 +163,8 @@ fn format_decimal(out: &mut Vec<u8>, (digits, power): (u64, i32)) {
 /// Returns the integer that formats identically, if any. Negative zero has none.
 fn as_integer(number: f64) -> Option<i64> {
     let integer = number as i64;
-    (number.abs() <= MAX_PLAIN_INTEGER && (integer as f64).to_bits() == number.to_bits())
-        .then_some(integer)
+    let is_exact = (integer as f64).to_bits() == number.to_bits();
+    (is_exact && number.abs() <= MAX_PLAIN_INTEGER).then_some(integer)
 }
 
 /// Formats a number with `digits` significant digits, like C's `%g`.
@@ -184,10 +180,8 @@ pub fn with_digits(number: f64, digits: u8) -> String {
     }
     let is_plain = (-4..digits.into()).contains(&exponent);
     if is_plain {
-        let (first, places) = (
-            usize::from(number.is_sign_negative()),
-            exponent.unsigned_abs() as usize,
-        );
+        let first = usize::from(number.is_sign_negative());
+        let places = exponent.unsigned_abs() as usize;
         text.remove(first + 1);
         match exponent {
             0.. => text.insert(first + 1 + places, '.'),

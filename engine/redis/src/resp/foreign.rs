@@ -83,17 +83,14 @@ fn is_version(token: &[u8]) -> bool {
     let Some((b"HTTP/", version)) = token.split_at_checked(5) else {
         return false;
     };
-    version.first().is_some_and(u8::is_ascii_digit)
-        && version
-            .iter()
-            .all(|byte| byte.is_ascii_digit() || *byte == b'.')
+    let is_digit_or_dot = |byte: &u8| byte.is_ascii_digit() || *byte == b'.';
+    version.first().is_some_and(u8::is_ascii_digit) && version.iter().all(is_digit_or_dot)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::ForeignProtocol::{self, HttpHeader, HttpRequest};
     use crate::command::table::TABLE;
-
-    use super::*;
 
     #[test]
     fn request_lines_are_detected_by_version_for_any_method_and_target() {
@@ -111,7 +108,7 @@ mod tests {
             " SET / HTTP/1.1 ",
         ] {
             let found = ForeignProtocol::from_line(line.as_bytes());
-            assert_eq!(found, Some(ForeignProtocol::HttpRequest), "{line}");
+            assert_eq!(found, Some(HttpRequest), "{line}");
         }
     }
 
@@ -125,7 +122,7 @@ mod tests {
             "DEL:k",
         ] {
             let found = ForeignProtocol::from_line(line.as_bytes());
-            assert_eq!(found, Some(ForeignProtocol::HttpHeader), "{line}");
+            assert_eq!(found, Some(HttpHeader), "{line}");
         }
     }
 
@@ -159,20 +156,14 @@ mod tests {
     fn an_unterminated_line_is_detected_by_its_prefix() {
         let long = "x".repeat(100);
         for (line, expected) in [
-            (format!("GET /{long}"), Some(ForeignProtocol::HttpRequest)),
-            (
-                format!("GET http://h/{long}"),
-                Some(ForeignProtocol::HttpRequest),
-            ),
-            (format!("Cookie: {long}"), Some(ForeignProtocol::HttpHeader)),
+            (format!("GET /{long}"), Some(HttpRequest)),
+            (format!("GET http://h/{long}"), Some(HttpRequest)),
+            (format!("Cookie: {long}"), Some(HttpHeader)),
             (format!("SET key {long}"), None),
             (long, None),
         ] {
-            assert_eq!(
-                ForeignProtocol::from_line_prefix(line.as_bytes()),
-                expected,
-                "{line}"
-            );
+            let found = ForeignProtocol::from_line_prefix(line.as_bytes());
+            assert_eq!(found, expected, "{line}");
         }
     }
 }

@@ -83,10 +83,8 @@ fn single_quoted<'a>(mut rest: &'a [u8], unescaped: &mut BytesMut) -> Option<&'a
 
 /// Checks that a closing quote is followed by whitespace or the end of the line.
 fn after_closing_quote(rest: &[u8]) -> Option<&[u8]> {
-    match rest {
-        [] => Some(rest),
-        [next, ..] => next.is_ascii_whitespace().then_some(rest),
-    }
+    let is_valid = rest.first().is_none_or(u8::is_ascii_whitespace);
+    is_valid.then_some(rest)
 }
 
 fn hex(digit: u8) -> u8 {

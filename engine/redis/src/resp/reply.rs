@@ -23,15 +23,10 @@ fn read_at(input: &[u8], at: &mut usize, depth: usize) -> Result<Option<Reply>, 
         return Err("reply starts with an empty line".to_owned());
     };
     *at = end + 2;
-    let number = || {
-        parse_integer(line).ok_or_else(|| {
-            format!(
-                "invalid integer in reply: {}",
-                String::from_utf8_lossy(line)
-            )
-        })
-    };
-    let text = || String::from_utf8_lossy(line).into_owned().into();
+    let lossy = || String::from_utf8_lossy(line);
+    let invalid = || format!("invalid integer in reply: {}", lossy());
+    let number = || parse_integer(line).ok_or_else(invalid);
+    let text = || lossy().into_owned().into();
     Ok(Some(match marker {
         b'+' => Reply::Simple(text()),
         b'-' => Reply::Error(text()),
@@ -58,11 +53,7 @@ fn read_at(input: &[u8], at: &mut usize, depth: usize) -> Result<Option<Reply>, 
                 return Err("reply is nested too deeply".to_owned());
             }
             let mut items = Vec::new();
-            let len = if marker == b'%' {
-                len.saturating_mul(2)
-            } else {
-                len
-            };
+            let len = len.saturating_mul(if marker == b'%' { 2 } else { 1 });
             while items.len() < len {
                 let Some(item) = read_at(input, at, depth - 1)? else {
                     return Ok(None);

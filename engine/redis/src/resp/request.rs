@@ -151,13 +151,9 @@ impl Requests {
         {
             args.push(Bytes::from_static(name));
         }
-        args.extend(spans[args.len()..].iter().map(|span| {
-            let buffer = if span.is_inline {
-                &self.unescaped
-            } else {
-                &self.input
-            };
-            buffer.slice(span.start..span.end)
+        args.extend(spans[args.len()..].iter().map(|span| match span.is_inline {
+            true => self.unescaped.slice(span.start..span.end),
+            false => self.input.slice(span.start..span.end),
         }));
         true
     }
@@ -165,11 +161,8 @@ impl Requests {
     /// The first two arguments of a non-inline request: usually the command name and a key.
     #[inline]
     pub fn first_two_args(&self, index: usize) -> Option<[&[u8]; 2]> {
-        let args = self
-            .spans_of(index)?
-            .first_chunk::<2>()
-            .filter(|args| !args[0].is_inline)?;
-        Some(args.map(|arg| &self.input[arg.start..arg.end]))
+        let args = self.spans_of(index)?.first_chunk::<2>()?;
+        (!args[0].is_inline).then(|| args.map(|arg| &self.input[arg.start..arg.end]))
     }
 
     #[inline]

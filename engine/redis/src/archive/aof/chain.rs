@@ -74,12 +74,8 @@ impl Manifest {
         let mut chains = vec![newest];
         let mut bases: Vec<&File> = self.history.iter().filter(|file| file.is_base()).collect();
         sort_short(&mut bases, |base| std::cmp::Reverse(base.seq));
-        let mut incrementals: Vec<&File> = self
-            .history
-            .iter()
-            .filter(|file| !file.is_base())
-            .chain(&self.incrementals)
-            .collect();
+        let superseded = self.history.iter().filter(|file| !file.is_base());
+        let mut incrementals: Vec<&File> = superseded.chain(&self.incrementals).collect();
         sort_short(&mut incrementals, |file| file.seq);
         for base in bases {
             let Some(first) = base.first_incremental else {

@@ -1,7 +1,7 @@
 //! The `#CRC:` annotation that ends each write: a CRC-32 of all bytes since the previous one.
 
-use trilith_store::crc32;
-use trilith_store::{Result, storage};
+use super::reader::read;
+use trilith_store::{Result, crc32, storage};
 
 const PREFIX: &[u8] = b"#CRC:";
 /// Read size when verifying a checksum.
@@ -35,26 +35,17 @@ pub(crate) fn append_with_hasher(tail: &mut Vec<u8>, mut hasher: crc32::Hasher) 
 /// assert_eq!(checksum::parse(b"#TS:1700000000"), None);
 /// ```
 pub fn parse(line: &[u8]) -> Option<u32> {
-    let digits = line
-        .strip_prefix(PREFIX)
-        .filter(|digits| digits.len() == 8)?;
-    u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+    let hex = line.strip_prefix(PREFIX).filter(|hex| hex.len() == 8)?;
+    u32::from_str_radix(std::str::from_utf8(hex).ok()?, 16).ok()
 }
 
 /// Computes the CRC-32 of a file's bytes in `from..to`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub async fn compute<R: storage::Reader>(reader: &R, from: u64, to: u64) -> Result<u32> {
     let mut hasher = crc32::Hasher::new();
     let mut at = from;
     while at < to {
         let len = (to - at).min(READ_BYTES) as u32;
-        let bytes = match reader.read_now(at, len) {
-            Some(read) => read?,
-            None => reader.read_at(at, len).await?,
-        };
-        hasher.update(&bytes);
+        hasher.update(&read(reader, at, len).await?);
         at += u64::from(len);
     }
     Ok(hasher.finalize())

@@ -1,5 +1,7 @@
 //! Encodes commands and annotations into a caller's buffer, without temporary allocations.
 
+use std::ops::Range;
+
 use super::number;
 use crate::frame::{bulk, header};
 
@@ -92,9 +94,7 @@ fn numeric_annotation(out: &mut Vec<u8>, prefix: &[u8], number: u64) {
 }
 
 /// Iterates over the commands in `bytes`, which this module encoded, yielding each one's byte range and arguments.
-pub(crate) fn commands_in(
-    bytes: &[u8],
-) -> impl Iterator<Item = (std::ops::Range<usize>, Vec<&[u8]>)> {
+pub(crate) fn commands_in(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, Vec<&[u8]>)> {
     let read_line = |at: &mut usize| {
         let line = bytes.get(*at..)?.split(|&byte| byte == b'\r').next()?;
         *at += line.len() + 2;
@@ -127,19 +127,13 @@ mod tests {
 
     #[test]
     fn commands_are_arrays_of_bulk_strings() {
-        assert_eq!(
-            encoded(|out| set(out, b"key", b"", 0)),
-            "*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$0\r\n\r\n"
-        );
-        assert_eq!(
-            encoded(|out| del(out, b"k")),
-            "*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n"
-        );
+        let text = encoded(|out| set(out, b"key", b"", 0));
+        assert_eq!(text, "*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$0\r\n\r\n");
+        let text = encoded(|out| del(out, b"k"));
+        assert_eq!(text, "*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n");
         assert_eq!(encoded(flush_all), "*1\r\n$8\r\nFLUSHALL\r\n");
-        assert_eq!(
-            encoded(|out| command(out, &["SELECT", "0"])),
-            "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"
-        );
+        let text = encoded(|out| command(out, &["SELECT", "0"]));
+        assert_eq!(text, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n");
     }
 
     #[test]
@@ -150,10 +144,8 @@ mod tests {
 
     #[test]
     fn annotations_are_lines() {
-        assert_eq!(
-            encoded(|out| timestamp(out, 1_700_000_000)),
-            "#TS:1700000000\r\n"
-        );
+        let text = encoded(|out| timestamp(out, 1_700_000_000));
+        assert_eq!(text, "#TS:1700000000\r\n");
         assert_eq!(encoded(|out| gap(out, 0)), "#GAP:0\r\n");
     }
 }

@@ -82,6 +82,17 @@ impl File {
     pub fn is_rdb(&self) -> bool {
         self.name.ends_with(".rdb")
     }
+
+    fn apply_metadata(&mut self, metadata: &[(String, u64)]) {
+        for (key, value) in metadata {
+            match key.as_str() {
+                "time" => self.time = Some(*value),
+                "incr" => self.first_incremental = Some(*value),
+                "until" => self.until = Some(*value),
+                _ => {}
+            }
+        }
+    }
 }
 
 /// The list of files that make up a multi-part AOF.
@@ -130,11 +141,9 @@ impl Manifest {
                 ("incr", file.first_incremental),
                 ("until", file.until),
             ];
-            let present = metadata
-                .iter()
-                .filter_map(|(key, value)| Some((key, (*value)?)));
-            let metadata: String = present
-                .map(|(key, value)| format!(" {key} {value}"))
+            let metadata: String = metadata
+                .into_iter()
+                .filter_map(|(key, value)| Some(format!(" {key} {}", value?)))
                 .collect();
             if !metadata.is_empty() {
                 text.push_str(&format!("{METADATA_PREFIX}{name}:{metadata}\n"));
@@ -182,31 +191,14 @@ impl Manifest {
             Kind::Base if self.base.is_some() => return Err("more than one base file"),
             Kind::Base => self.base = Some(file),
             Kind::History => self.history.push(file),
-            Kind::Incremental => {
-                if self
-                    .incrementals
-                    .last()
-                    .is_some_and(|last| last.seq >= file.seq)
-                {
+            Kind::Incremental => match self.incrementals.last() {
+                Some(last) if last.seq >= file.seq => {
                     return Err("incremental files are out of order");
                 }
-                self.incrementals.push(file);
-            }
+                _ => self.incrementals.push(file),
+            },
         }
         Ok(())
-    }
-}
-
-impl File {
-    fn apply_metadata(&mut self, metadata: &[(String, u64)]) {
-        for (key, value) in metadata {
-            match key.as_str() {
-                "time" => self.time = Some(*value),
-                "incr" => self.first_incremental = Some(*value),
-                "until" => self.until = Some(*value),
-                _ => {}
-            }
-        }
     }
 }
 
@@ -226,10 +218,8 @@ fn parse_file_line(line: &str) -> Result<File, &'static str> {
         return Err("expected at least three key-value pairs");
     }
     let value = |key: &str| {
-        let mut pairs = tokens.chunks(2);
-        pairs
-            .find(|pair| pair[0].eq_ignore_ascii_case(key))
-            .map(|pair| pair[1].as_str())
+        let has_key = |pair: &&[String]| pair[0].eq_ignore_ascii_case(key);
+        tokens.chunks(2).find(has_key).map(|pair| pair[1].as_str())
     };
     let name = value("file").ok_or("missing file name")?;
     let is_valid_name = !name.contains('/') && Object::Archive(name.into()).check_name().is_ok();
@@ -250,16 +240,9 @@ fn parse_file_line(line: &str) -> Result<File, &'static str> {
     Ok(File::new(name, seq, kind))
 }
 
-/// Whether a name can be written without quotes.
-fn is_bare(name: &str) -> bool {
-    !name.is_empty()
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'' | b'\\'))
-}
-
 fn quote(name: &str) -> String {
-    if is_bare(name) {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'' | b'\\');
+    if !name.is_empty() && name.bytes().all(is_plain) {
         return name.to_owned();
     }
     let mut quoted = String::from("\"");

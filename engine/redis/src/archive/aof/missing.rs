@@ -23,7 +23,7 @@ impl MissingChanges {
         let (Some(one), Some(other)) = (&one, &other) else {
             return one.or(other);
         };
-        let ranges = one.ranges.iter().zip(&other.ranges).next();
+        let ranges = one.ranges.as_ref().zip(other.ranges.as_ref());
         Some(Self {
             since_s: one.since_s.min(other.since_s),
             ranges: ranges.map(|(one, other)| one.iter().chain(&**other).copied().collect()),
@@ -35,11 +35,10 @@ impl MissingChanges {
         encode::gap(out, self.since_s);
         let Some(ranges) = &self.ranges else { return };
         let mut digits = [0; number::MAX_DIGITS];
-        let mut is_first = true;
         out.extend_from_slice(RANGES_PREFIX);
         // Consecutive ranges are written as intervals, so that any subset of a cluster's ranges fits on one line.
-        for (first, last) in consecutive_runs(ranges) {
-            if !std::mem::take(&mut is_first) {
+        for (index, (first, last)) in consecutive_runs(ranges).into_iter().enumerate() {
+            if index > 0 {
                 out.push(b',');
             }
             out.extend_from_slice(number::format(first.into(), &mut digits));
@@ -61,16 +60,11 @@ pub fn parse_gap_ranges(line: &[u8]) -> Option<SortedSet<u32>> {
         (number < MAX_RANGES).then_some(number)
     };
     let mut ranges = SortedSet::new();
-    for run in line
-        .strip_prefix(RANGES_PREFIX)?
-        .split(|&byte| byte == b',')
-    {
+    let runs = line.strip_prefix(RANGES_PREFIX)?;
+    for run in runs.split(|&byte| byte == b',') {
         let mut ends = run.splitn(2, |&byte| byte == b'-');
         let first = range(ends.next()?)?;
-        let last = match ends.next() {
-            Some(last) => range(last)?,
-            None => first,
-        };
+        let last = ends.next().map_or(Some(first), range)?;
         ranges.extend(first..=last);
     }
     Some(ranges)
@@ -92,6 +86,11 @@ fn consecutive_runs(ranges: &SortedSet<u32>) -> Vec<(u32, u32)> {
 mod tests {
     use super::*;
 
+    fn missing(since_s: u64, ranges: Option<&[u32]>) -> MissingChanges {
+        let ranges = ranges.map(|ranges| ranges.iter().copied().collect());
+        MissingChanges { since_s, ranges }
+    }
+
     fn encoded(missing: &MissingChanges) -> String {
         let mut out = Vec::new();
         missing.encode(&mut out);
@@ -100,26 +99,17 @@ mod tests {
 
     #[test]
     fn gap_ranges_round_trip() {
-        let missing = |ranges: &[u32]| MissingChanges {
-            since_s: 7,
-            ranges: Some(ranges.iter().copied().collect()),
-        };
-        assert_eq!(
-            encoded(&missing(&[3, 17, 18, 20])),
-            "#GAP:7\r\n#GAPOF:3,17-18,20\r\n"
-        );
+        let text = encoded(&missing(7, Some(&[3, 17, 18, 20])));
+        assert_eq!(text, "#GAP:7\r\n#GAPOF:3,17-18,20\r\n");
         let every_other: Vec<u32> = (0..256).step_by(2).collect();
         for ranges in [&[0][..], &[255], &every_other, &[1, 2, 3, 9]] {
-            let written = encoded(&missing(ranges));
-            let line = written.lines().last().unwrap();
+            let gap = missing(7, Some(ranges));
+            let text = encoded(&gap);
+            let line = text.lines().last().unwrap();
             assert!(line.len() < encode::MAX_LINE_BYTES);
-            assert_eq!(parse_gap_ranges(line.as_bytes()), missing(ranges).ranges);
+            assert_eq!(parse_gap_ranges(line.as_bytes()), gap.ranges);
         }
-        let unknown = MissingChanges {
-            since_s: 7,
-            ranges: None,
-        };
-        assert_eq!(encoded(&unknown), "#GAP:7\r\n");
+        assert_eq!(encoded(&missing(7, None)), "#GAP:7\r\n");
     }
 
     #[test]
@@ -138,14 +128,10 @@ mod tests {
 
     #[test]
     fn merge_keeps_the_earlier_start_and_unknown_ranges() {
-        let missing = |since_s, ranges: Option<&[u32]>| {
-            let ranges = ranges.map(|ranges| ranges.iter().copied().collect());
-            Some(MissingChanges { since_s, ranges })
-        };
-        let both = MissingChanges::merge(missing(9, Some(&[1])), missing(7, Some(&[2])));
-        assert_eq!(both, missing(7, Some(&[1, 2])));
+        let gap = |since_s, ranges: Option<&[u32]>| Some(missing(since_s, ranges));
+        let both = MissingChanges::merge(gap(9, Some(&[1])), gap(7, Some(&[2])));
+        assert_eq!(both, gap(7, Some(&[1, 2])));
         assert_eq!(MissingChanges::merge(both.clone(), None), both);
-        let any = MissingChanges::merge(both, missing(8, None));
-        assert_eq!(any, missing(7, None));
+        assert_eq!(MissingChanges::merge(both, gap(8, None)), gap(7, None));
     }
 }

@@ -6,6 +6,9 @@ use trilith_store::storage::Object;
 pub const DIRECTORY: &str = "appendonlydir";
 /// The common prefix of all AOF file names.
 pub const STEM: &str = "appendonly.aof";
+/// The extension of a manifest's file name.
+pub const MANIFEST_SUFFIX: &str = ".manifest";
+
 /// Returns the storage object of the AOF manifest.
 pub fn manifest() -> Object {
     Object::Archive(crate::archive::AOF_MANIFEST.into())
@@ -15,9 +18,6 @@ pub fn manifest() -> Object {
 pub fn manifest_name(stem: &str) -> String {
     format!("{stem}{MANIFEST_SUFFIX}")
 }
-
-/// The extension of a manifest's file name.
-pub const MANIFEST_SUFFIX: &str = ".manifest";
 
 /// Returns the name of the base file with sequence number `seq`.
 pub fn base(seq: u64) -> String {

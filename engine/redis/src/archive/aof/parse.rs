@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::number;
+use ParseResult::{Incomplete, Invalid};
 
 /// Maximum line length that Redis accepts, including the line ending.
 const MAX_LINE_BYTES: usize = 1023;
@@ -27,24 +28,23 @@ pub(super) enum ParseResult {
 /// Parses the first item in `bytes`. For a command, stores the byte ranges of its arguments in `args`.
 pub(super) fn parse_item(bytes: &[u8], args: &mut Vec<Range<usize>>) -> ParseResult {
     match bytes.first() {
-        None => ParseResult::Incomplete(1),
+        None => Incomplete(1),
         Some(b'*') => parse_command(bytes, args),
         Some(b'#') => parse_annotation(bytes),
-        Some(_) => ParseResult::Invalid(0, "expected a command ('*') or an annotation ('#')"),
+        Some(_) => Invalid(0, "expected a command ('*') or an annotation ('#')"),
     }
 }
 
 fn parse_annotation(bytes: &[u8]) -> ParseResult {
     let head = &bytes[..bytes.len().min(MAX_LINE_BYTES)];
-    let end = head.iter().position(|&byte| byte == b'\n' || byte == 0);
-    match end {
-        Some(end) if bytes[end] == 0 => ParseResult::Invalid(end, "NUL byte in an annotation"),
+    match head.iter().position(|&byte| byte == b'\n' || byte == 0) {
+        Some(end) if bytes[end] == 0 => Invalid(end, "NUL byte in an annotation"),
         Some(end) => ParseResult::Annotation {
             len: end + 1,
             text_len: end - usize::from(bytes[end - 1] == b'\r'),
         },
-        None if bytes.len() >= MAX_LINE_BYTES => ParseResult::Invalid(0, "annotation is too long"),
-        None => ParseResult::Incomplete(bytes.len() as u64 + 1),
+        None if bytes.len() >= MAX_LINE_BYTES => Invalid(0, "annotation is too long"),
+        None => Incomplete(bytes.len() as u64 + 1),
     }
 }
 
@@ -55,17 +55,14 @@ fn parse_command(bytes: &[u8], args: &mut Vec<Range<usize>>) -> ParseResult {
         Err(result) => return result,
     };
     if count == 0 {
-        return ParseResult::Invalid(0, "empty command");
+        return Invalid(0, "empty command");
     }
     for index in 0..count {
-        let (length, start) = match self::parse_header(bytes, at, b'$') {
+        // Each remaining argument takes at least six bytes.
+        let rest_bytes = || (count - index - 1).saturating_mul(6);
+        let (length, start) = match parse_header(bytes, at, b'$') {
             Ok(found) => found,
-            // Each remaining argument takes at least six bytes.
-            Err(ParseResult::Incomplete(needed)) => {
-                return ParseResult::Incomplete(
-                    needed.saturating_add((count - index - 1).saturating_mul(6)),
-                );
-            }
+            Err(Incomplete(needed)) => return Incomplete(needed.saturating_add(rest_bytes())),
             Err(result) => return result,
         };
         let Some(end) = usize::try_from(length)
@@ -73,13 +70,12 @@ fn parse_command(bytes: &[u8], args: &mut Vec<Range<usize>>) -> ParseResult {
             .and_then(|length| start.checked_add(length))
             .filter(|&end| end < bytes.len() - 1)
         else {
-            let rest = (count - index - 1).saturating_mul(6);
             let needed = (start as u64 + 2).saturating_add(length);
-            return ParseResult::Incomplete(needed.saturating_add(rest));
+            return Incomplete(needed.saturating_add(rest_bytes()));
         };
         if bytes[end..end + 2] != *b"\r\n" {
             let error_offset = end + usize::from(bytes[end] == b'\r');
-            return ParseResult::Invalid(error_offset, "expected CRLF after an argument");
+            return Invalid(error_offset, "expected CRLF after an argument");
         }
         args.push(start..end);
         at = end + 2;
@@ -90,31 +86,23 @@ fn parse_command(bytes: &[u8], args: &mut Vec<Range<usize>>) -> ParseResult {
 /// Parses the array or bulk string header at `at`, which must start with `prefix`. Returns its number and its end offset.
 fn parse_header(bytes: &[u8], at: usize, prefix: u8) -> Result<(u64, usize), ParseResult> {
     let Some(line) = bytes.get(at..).filter(|line| !line.is_empty()) else {
-        return Err(ParseResult::Incomplete(at as u64 + 1));
+        return Err(Incomplete(at as u64 + 1));
     };
     if line[0] != prefix {
-        return Err(ParseResult::Invalid(
-            at,
-            "expected an argument length ('$')",
-        ));
+        return Err(Invalid(at, "expected an argument length ('$')"));
     }
     let head = &line[..line.len().min(MAX_HEADER_BYTES)];
     let is_digit = |byte: &&u8| byte.is_ascii_digit();
     let end = 1 + head[1..].iter().take_while(is_digit).count();
     match &head[end..] {
-        [] | [b'\r'] if head.len() < MAX_HEADER_BYTES => {
-            Err(ParseResult::Incomplete((at + end) as u64 + 2))
-        }
-        [] | [b'\r'] => Err(ParseResult::Invalid(at, "invalid length")),
+        [] | [b'\r'] if head.len() < MAX_HEADER_BYTES => Err(Incomplete((at + end) as u64 + 2)),
+        [] | [b'\r'] => Err(Invalid(at, "invalid length")),
         [b'\r', b'\n', ..] => match number::parse(&line[1..end]) {
             Some(number) => Ok((number, at + end + 2)),
-            None => Err(ParseResult::Invalid(at, "invalid length")),
+            None => Err(Invalid(at, "invalid length")),
         },
-        [b'\r', ..] => Err(ParseResult::Invalid(
-            at + end + 1,
-            "expected CRLF after a length",
-        )),
-        _ => Err(ParseResult::Invalid(at + end, "invalid length")),
+        [b'\r', ..] => Err(Invalid(at + end + 1, "expected CRLF after a length")),
+        _ => Err(Invalid(at + end, "invalid length")),
     }
 }
 
@@ -124,7 +112,6 @@ pub(super) fn locate_set_value(bytes: &[u8], args: &[Range<usize>]) -> Option<(u
     let [name, key] = args else { return None };
     let (len, start) = parse_header(bytes, key.end + 2, b'$').ok()?;
     let value = start as u64..len.checked_add(start as u64)?;
-    bytes[name.clone()]
-        .eq_ignore_ascii_case(b"set")
-        .then_some((key.end + 2, value))
+    let is_set = bytes[name.clone()].eq_ignore_ascii_case(b"set");
+    is_set.then_some((key.end + 2, value))
 }

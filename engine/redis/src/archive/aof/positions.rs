@@ -34,10 +34,9 @@ pub struct Positions {
 impl FromIterator<(u32, u64)> for Positions {
     fn from_iter<T: IntoIterator<Item = (u32, u64)>>(pairs: T) -> Self {
         let indices = SortedMap::from_iter(pairs);
-        let expected_len = Some(indices.len() as u64);
         Self {
+            expected_len: Some(indices.len() as u64),
             indices,
-            expected_len,
         }
     }
 }
@@ -55,8 +54,7 @@ impl Positions {
 
     /// Whether a full set has been read completely.
     pub fn is_complete(&self) -> bool {
-        self.expected_len
-            .is_some_and(|expected_len| self.indices.len() as u64 >= expected_len)
+        matches!(self.expected_len, Some(len) if self.indices.len() as u64 >= len)
     }
 
     /// Parses a full set in the RDB snapshot format, `range=index,range=index`. Returns `None` if malformed.
@@ -66,8 +64,7 @@ impl Positions {
 
     /// Whether every range is at or beyond its position in `others`.
     pub fn covers(&self, others: &Self) -> bool {
-        let reached =
-            |(range, index)| index == 0 || self.get(range).is_some_and(|reached| reached >= index);
+        let reached = |(range, index)| self.get(range).unwrap_or(0) >= index;
         others.iter().all(reached)
     }
 
@@ -88,11 +85,6 @@ impl Positions {
     /// Appends `(range, index)` pairs as `#AT:` lines, or nothing if there are none.
     pub fn encode(out: &mut Vec<u8>, pairs: impl IntoIterator<Item = (u32, u64)>) {
         encode_lines(out, AT_PREFIX, pairs, false);
-    }
-
-    /// Whether an annotation starts a full set (`#ATALL:`).
-    pub fn starts_full_set(line: &[u8]) -> bool {
-        line.starts_with(AT_ALL_PREFIX)
     }
 
     /// Updates the positions from an annotation, given without its line ending. Returns `false`, and changes nothing, if
@@ -187,10 +179,8 @@ mod tests {
     #[test]
     fn full_sets_of_any_size_round_trip() {
         for count in [0, 1, 7, 40, 257, 5000] {
-            let written = Positions::from_iter((0..count).map(|range| {
-                let index = u64::MAX - u64::from(range);
-                (u32::MAX - range, index)
-            }));
+            let pair = |range| (u32::MAX - range, u64::MAX - u64::from(range));
+            let written = Positions::from_iter((0..count).map(pair));
             let mut out = Vec::new();
             written.encode_all(&mut out);
             let read = read(&out);
@@ -216,12 +206,9 @@ mod tests {
         let mut out = Vec::new();
         Positions::from_iter([(1, 1), (2, 2)]).encode_all(&mut out);
         Positions::encode(&mut out, [(2, 5), (3, 1)]);
-        assert_eq!(
-            read(&out).iter().collect::<Vec<_>>(),
-            [(1, 1), (2, 5), (3, 1)]
-        );
+        assert_eq!(Vec::from_iter(read(&out).iter()), [(1, 1), (2, 5), (3, 1)]);
         Positions::from_iter([(9, 9)]).encode_all(&mut out);
-        assert_eq!(read(&out).iter().collect::<Vec<_>>(), [(9, 9)]);
+        assert_eq!(Vec::from_iter(read(&out).iter()), [(9, 9)]);
         let before = out.len();
         Positions::encode(&mut out, []);
         assert_eq!(out.len(), before);

@@ -24,7 +24,7 @@ const MAX_READ_VALUE_BYTES: u64 = 1 << 20;
 /// Maximum bytes that follow a long `SET` value: CRLF, `PXAT` and a timestamp.
 const MAX_OPTION_BYTES: u64 = 64;
 
-const ERROR_CONTEXT: &str = "reading the append-only file";
+pub(super) const ERROR_CONTEXT: &str = "reading the append-only file";
 
 /// A command read from an AOF, with its offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,11 +131,10 @@ pub struct Reader<R> {
 impl<R: storage::Reader> Reader<R> {
     /// Creates a reader for a whole file. `object` names the file in errors.
     pub fn new(reader: R, object: Object) -> Self {
-        let len = reader.len();
         Self {
+            len: reader.len(),
             reader,
             object,
-            len,
             window: Bytes::new(),
             window_offset: 0,
             consumed: 0,
@@ -248,24 +247,19 @@ impl<R: storage::Reader> Reader<R> {
 
     /// Builds a `Command` from the arguments that were just parsed.
     fn current_command(&self) -> Command {
-        let args = self.args.iter();
-        let args = args.map(|arg| {
-            self.window
-                .slice(self.consumed + arg.start..self.consumed + arg.end)
-        });
+        let start = self.consumed;
+        let slice = |arg: &Range<usize>| self.window.slice(start + arg.start..start + arg.end);
         Command {
             offset: self.offset(),
-            args: args.collect(),
+            args: self.args.iter().map(slice).collect(),
             long_value: None,
         }
     }
 
     /// Advances past the command that was just parsed, and checks that `MULTI` and `EXEC` are paired.
     fn consume_command(&mut self, len: usize) -> Result<()> {
-        let (offset, name) = (
-            self.offset(),
-            &self.window[self.consumed..][self.args[0].clone()],
-        );
+        let offset = self.offset();
+        let name = &self.window[self.consumed..][self.args[0].clone()];
         if name.eq_ignore_ascii_case(b"multi") && self.multi_offset.replace(offset).is_some() {
             return Err(self.corrupt(offset, "nested MULTI"));
         }
@@ -281,12 +275,12 @@ impl<R: storage::Reader> Reader<R> {
     async fn take_long_set(&mut self, needed: u64) -> Result<Option<Command>> {
         let (offset, bytes) = (self.offset(), &self.window[self.consumed..]);
         let is_long = (MAX_READ_VALUE_BYTES..=MAX_COMMAND_BYTES).contains(&needed);
-        let Some((header_offset, value)) = locate_set_value(bytes, &self.args).filter(|_| is_long)
+        let Some((header_at, value)) = locate_set_value(bytes, &self.args).filter(|_| is_long)
         else {
             return Ok(None);
         };
         let value = offset + value.start..offset + value.end;
-        let mut without_value = [&bytes[..header_offset], b"$0\r\n"].concat();
+        let mut without_value = [&bytes[..header_at], b"$0\r\n"].concat();
         let value_at = without_value.len();
         let option_bytes = (self.len - value.end).min(MAX_OPTION_BYTES) as u32;
         without_value.extend_from_slice(&read(&self.reader, value.end, option_bytes).await?);
@@ -311,18 +305,14 @@ impl<R: storage::Reader> Reader<R> {
 
     /// Reads the next part of a [long value](Command::long_value), and advances `rest` past it. Returns `None` once `rest`
     /// is empty.
-    ///
-    /// # Errors
-    /// Fails on a storage error.
     pub async fn next_part(&self, rest: &mut Range<u64>) -> Result<Option<Bytes>> {
         let len = (rest.end - rest.start).min(STRING_PART_BYTES as u64);
         if len == 0 {
             return Ok(None);
         }
         rest.start += len;
-        read(&self.reader, rest.start - len, len as u32)
-            .await
-            .map(Some)
+        let part = read(&self.reader, rest.start - len, len as u32).await?;
+        Ok(Some(part))
     }
 
     fn take_annotation(&mut self, len: usize, text_len: usize) -> Result<Item> {
@@ -354,23 +344,20 @@ impl<R: storage::Reader> Reader<R> {
 
     async fn is_zero_from(&self, mut offset: u64) -> Result<bool> {
         while offset < self.len {
-            let bytes = (self.len - offset).min(WINDOW_BYTES) as u32;
-            if read(&self.reader, offset, bytes)
-                .await?
-                .iter()
-                .any(|&byte| byte != 0)
-            {
+            let len = (self.len - offset).min(WINDOW_BYTES) as u32;
+            let bytes = read(&self.reader, offset, len).await?;
+            if bytes.iter().any(|&byte| byte != 0) {
                 return Ok(false);
             }
-            offset += u64::from(bytes);
+            offset += u64::from(len);
         }
         Ok(true)
     }
 }
 
-async fn read<R: storage::Reader>(reader: &R, offset: u64, bytes: u32) -> Result<Bytes> {
-    match reader.read_now(offset, bytes) {
+pub(super) async fn read<R: storage::Reader>(reader: &R, offset: u64, len: u32) -> Result<Bytes> {
+    match reader.read_now(offset, len) {
         Some(read) => read,
-        None => reader.read_at(offset, bytes).await,
+        None => reader.read_at(offset, len).await,
     }
 }

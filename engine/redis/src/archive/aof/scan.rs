@@ -3,12 +3,13 @@
 use super::annotation::AnnotationKind;
 use super::missing::parse_gap_ranges;
 use super::positions::Positions;
-use super::reader::{Command, EndState, Item, Reader, TornTailKind};
+use super::reader::{Command, ERROR_CONTEXT, Item, Reader, TornTailKind};
 use super::{checksum, encode};
 use trilith_store::sorted::SortedSet;
 use trilith_store::{Error, Result, storage};
 
-const ERROR_CONTEXT: &str = "reading the append-only file";
+/// Bytes scanned between two progress reports.
+const PROGRESS_BYTES: u64 = 1 << 20;
 
 /// A `#GAP:` annotation, after which the file is incomplete.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,8 +50,7 @@ pub struct Scan {
 impl Scan {
     /// Returns the offset at which loading stops: the cutoff or the valid length, whichever is less.
     pub fn end(&self) -> u64 {
-        self.cutoff
-            .map_or(self.valid_len, |cut| cut.min(self.valid_len))
+        self.cutoff.unwrap_or(u64::MAX).min(self.valid_len)
     }
 }
 
@@ -114,11 +114,10 @@ impl<R: storage::Reader> Scanner<R> {
                 match kind {
                     AnnotationKind::Timestamp(seconds) => self.on_timestamp(seconds, valid_len),
                     AnnotationKind::Gap(seconds) => {
-                        let ranges = None;
                         self.scan.gaps.push(Gap {
                             offset,
                             seconds,
-                            ranges,
+                            ranges: None,
                         });
                         self.set_cutoff_if_later(seconds, valid_len);
                     }
@@ -178,16 +177,13 @@ impl<R: storage::Reader> Scanner<R> {
 
     /// Finishes the scan and returns its summary.
     pub fn finish(mut self) -> Scan {
-        let EndState {
-            valid_len,
-            torn_tail,
-        } = self.reader.end_state();
-        self.scan.valid_len = valid_len;
-        self.scan.torn_tail = torn_tail;
+        let end = self.reader.end_state();
+        self.scan.valid_len = end.valid_len;
+        self.scan.torn_tail = end.torn_tail;
         if let Some((offset, flushall_end)) = self.open_run {
             // An unterminated run of commands may end in the middle of a transaction.
-            self.scan.valid_len = valid_len.min(offset);
-            self.scan.torn_tail = torn_tail.or(Some(TornTailKind::Checksum));
+            self.scan.valid_len = end.valid_len.min(offset);
+            self.scan.torn_tail = end.torn_tail.or(Some(TornTailKind::Checksum));
             self.scan.flushall_end = flushall_end;
         }
         if let Some(mismatch_offset) = self.mismatch_offset {
@@ -212,6 +208,3 @@ impl<R: storage::Reader> Scanner<R> {
         Ok(self.finish())
     }
 }
-
-/// Bytes scanned between two progress reports.
-const PROGRESS_BYTES: u64 = 1 << 20;

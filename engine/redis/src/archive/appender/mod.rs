@@ -12,15 +12,15 @@ mod repair;
 
 use super::aof::{File, Kind, Manifest, MissingChanges, Positions, checksum, encode, names};
 use super::feed::FeedBatch;
+use super::retain::files_to_remove;
 use super::timed::TimedFile;
 use super::{TimedStorage, draft_of};
 use crate::Mode;
 pub(crate) use open::AofState;
 use repair::UnfinalisedFile;
-use trilith_store::crc32;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{Durability, Writer as _};
-use trilith_store::{Error, ErrorKind, Result, Storage};
+use trilith_store::{Error, ErrorKind, Result, Storage, crc32};
 
 /// The size at which an incremental file is rotated.
 const ROTATION_BYTES: u64 = if cfg!(test) { 12 << 10 } else { 64 << 20 };
@@ -29,6 +29,8 @@ const ROTATION_BYTES: u64 = if cfg!(test) { 12 << 10 } else { 64 << 20 };
 const MAX_APPEND_BYTES: usize = 1 << 20;
 
 /// Writes feed batches to the AOF's incremental files, and maintains the manifest.
+///
+/// After an error from writing, syncing or switching files, only [`Self::close`] may be called.
 pub(crate) struct Appender<S: Storage> {
     storage: TimedStorage<S>,
     /// The manifest as last committed to storage.
@@ -75,7 +77,6 @@ struct CurrentFile<W> {
 }
 
 impl<S: Storage> Appender<S> {
-    /// Whether there is a file to append to.
     pub fn is_open(&self) -> bool {
         self.current.is_some()
     }
@@ -95,11 +96,9 @@ impl<S: Storage> Appender<S> {
         (base, base + incrementals + current)
     }
 
-    /// Returns the total size in bytes and the number of the history files.
-    pub fn history_usage(&self) -> (u64, usize) {
-        let files = &self.manifest.history;
-        let bytes = files.iter().filter_map(|file| self.sizes.get(&file.name));
-        (bytes.sum(), files.len())
+    pub fn history_bytes(&self) -> u64 {
+        let files = self.manifest.history.iter();
+        files.filter_map(|file| self.sizes.get(&file.name)).sum()
     }
 
     /// Takes the sequence number of the incremental file that was started for the latest rewrite.
@@ -108,13 +107,8 @@ impl<S: Storage> Appender<S> {
     }
 
     /// Appends a batch, and rotates the file if it is full or the batch ends it.
-    ///
-    /// # Errors
-    /// Fails on a storage error, after which only [`Self::close`] may be called.
     pub async fn write(&mut self, batch: &FeedBatch, mode: Mode) -> Result<()> {
-        let Some(current) = &mut self.current else {
-            return Err(not_open());
-        };
+        let current = self.current.as_mut().ok_or_else(not_open)?;
         self.positions.extend(batch.positions.iter().copied());
         self.time_s = self.time_s.max(batch.time_s);
         self.gap = MissingChanges::merge(self.gap.take(), batch.gap.clone());
@@ -155,13 +149,8 @@ impl<S: Storage> Appender<S> {
     }
 
     /// Syncs all data written to the current file.
-    ///
-    /// # Errors
-    /// As [`Self::write`].
     pub async fn sync(&mut self) -> Result<()> {
-        let Some(current) = &mut self.current else {
-            return Err(not_open());
-        };
+        let current = self.current.as_mut().ok_or_else(not_open)?;
         if current.synced_bytes < current.bytes {
             let synced = current.writer.settle(current.bytes, Durability::Synced);
             synced.await?;
@@ -192,9 +181,6 @@ impl<S: Storage> Appender<S> {
     }
 
     /// Starts an unlisted file that records all changes after `positions`.
-    ///
-    /// # Errors
-    /// As [`Self::write`].
     pub async fn start_unlisted_file(
         &mut self,
         positions: SortedMap<u32, u64>,
@@ -204,11 +190,10 @@ impl<S: Storage> Appender<S> {
         self.gap_before_base = MissingChanges::merge(self.gap_before_base.take(), self.gap.take());
         self.finalise_file().await;
         // If the previous file does not record the gap, a skipped sequence number marks it.
-        let seq = self.last_incremental_seq + if self.is_contiguous { 1 } else { 2 };
-        let seq = if self.last_incremental_seq == 0 {
-            1
-        } else {
-            seq
+        let seq = match self.last_incremental_seq {
+            0 => 1,
+            last if self.is_contiguous => last + 1,
+            last => last + 2,
         };
         self.current = Some(self.create(seq, true).await?);
         self.rewrite_seq = Some(seq);
@@ -223,12 +208,8 @@ impl<S: Storage> Appender<S> {
         self.has_mode = false;
         self.annotations.clear();
         encode::timestamp(&mut self.annotations, self.time_s);
-        let positions: Positions = self
-            .positions
-            .iter()
-            .map(|(&range, &index)| (range, index))
-            .collect();
-        positions.encode_all(&mut self.annotations);
+        let positions = self.positions.iter().map(|(&range, &index)| (range, index));
+        Positions::from_iter(positions).encode_all(&mut self.annotations);
         if let (false, Some(missing)) = (is_unlisted, &self.gap) {
             missing.encode(&mut self.annotations);
         }
@@ -255,9 +236,6 @@ impl<S: Storage> Appender<S> {
 
     /// Commits to the manifest a base that is complete, synced and under its final name. It supersedes the previous base
     /// and all incremental files numbered below `first`, which become history.
-    ///
-    /// # Errors
-    /// As [`Self::write`].
     pub async fn install_base(
         &mut self,
         seq: u64,
@@ -265,10 +243,7 @@ impl<S: Storage> Appender<S> {
         time_s: u64,
         first: u64,
     ) -> Result<()> {
-        let is_unlisted = self
-            .current
-            .as_ref()
-            .is_some_and(|current| current.is_unlisted);
+        let is_unlisted = matches!(&self.current, Some(current) if current.is_unlisted);
         if is_unlisted {
             self.sync().await?;
         }
@@ -307,9 +282,6 @@ impl<S: Storage> Appender<S> {
     }
 
     /// Recovers from a failed rewrite. If the current file is unlisted, records the gap in it and adds it to the manifest.
-    ///
-    /// # Errors
-    /// As [`Self::write`].
     pub async fn continue_without_base(&mut self) -> Result<()> {
         let Some(current) = self.current.as_mut().filter(|current| current.is_unlisted) else {
             return Ok(());
@@ -341,15 +313,10 @@ impl<S: Storage> Appender<S> {
     }
 
     /// Removes history files, oldest first, that are older than `oldest_s` or exceed `max_bytes` in total. A base and its
-    /// incremental files are removed together.
-    ///
-    /// # Errors
-    /// Fails on a storage error. The manifest never lists a file that was removed.
+    /// incremental files are removed together. Even after an error, the manifest never lists a removed file.
     pub async fn retain(&mut self, oldest_s: u64, max_bytes: u64) -> Result<()> {
-        let expired =
-            super::retain::files_to_remove(&self.manifest.history, oldest_s, max_bytes, |file| {
-                self.sizes.get(&file.name).copied().unwrap_or(0)
-            });
+        let size = |file: &File| self.sizes.get(&file.name).copied().unwrap_or(0);
+        let expired = files_to_remove(&self.manifest.history, oldest_s, max_bytes, size);
         if expired.is_empty() {
             return Ok(());
         }
@@ -359,11 +326,8 @@ impl<S: Storage> Appender<S> {
         for name in &expired {
             self.sizes.remove(name);
         }
-        let objects = expired
-            .iter()
-            .map(|name| names::in_directory(name))
-            .collect();
-        self.storage.remove(objects).await
+        let objects = expired.iter().map(|name| names::in_directory(name));
+        self.storage.remove(objects.collect()).await
     }
 
     async fn commit_manifest(&mut self, next: Manifest) -> Result<()> {

@@ -6,10 +6,9 @@ use crate::archive::aof::{
     parse_gap_ranges,
 };
 use crate::archive::{DRAFT_SUFFIX, TimedStorage};
-use trilith_store::crc32;
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::Reader as _;
-use trilith_store::{Error, ErrorKind, Object, Result, Storage};
+use trilith_store::{Error, ErrorKind, Object, Result, Storage, crc32};
 
 /// The name to which a corrupt manifest is renamed.
 const CORRUPT_MANIFEST_NAME: &str = "appendonly.aof.manifest.damaged";
@@ -118,9 +117,8 @@ impl<S: Storage> Appender<S> {
         }
         let max_seq = |files: &[&File]| files.iter().map(|file| file.seq).max().unwrap_or(0);
         let all: Vec<&File> = manifest.files().collect();
-        let (bases, incrementals): (Vec<&File>, Vec<&File>) =
-            all.iter().partition(|file| file.is_base());
-        let last = (max_seq(&bases), max_seq(&incrementals));
+        let (bases, others): (Vec<&File>, Vec<&File>) = all.iter().partition(|file| file.is_base());
+        let last = (max_seq(&bases), max_seq(&others));
         for file in all {
             let bytes = file_sizes.get(file.name.as_str()).copied().unwrap_or(0);
             self.sizes.insert(file.name.clone(), bytes);
@@ -133,17 +131,9 @@ impl<S: Storage> Appender<S> {
     }
 
     /// Removes the drafts and unlisted files that a crash left behind.
-    async fn remove_orphans(
-        &self,
-        file_sizes: &SortedMap<&str, u64>,
-        last: (u64, u64),
-    ) -> Result<()> {
-        let listed: SortedSet<&str> = self
-            .manifest
-            .files()
-            .map(|file| file.name.as_str())
-            .collect();
-        let has_quarantined_manifest = file_sizes.contains_key(CORRUPT_MANIFEST_NAME);
+    async fn remove_orphans(&self, files: &SortedMap<&str, u64>, last: (u64, u64)) -> Result<()> {
+        let listed = SortedSet::from_iter(self.manifest.files().map(|file| file.name.as_str()));
+        let has_quarantined_manifest = files.contains_key(CORRUPT_MANIFEST_NAME);
         let is_orphan = |name: &str| match parse_file_name(name) {
             Some((seq, is_base)) => {
                 let last = if is_base { last.0 } else { last.1 };
@@ -152,7 +142,7 @@ impl<S: Storage> Appender<S> {
             }
             None => name.ends_with(DRAFT_SUFFIX),
         };
-        let orphans = file_sizes.keys().filter(|name| is_orphan(name));
+        let orphans = files.keys().filter(|name| is_orphan(name));
         let orphans: Vec<Object> = orphans.map(|name| names::in_directory(name)).collect();
         if orphans.is_empty() {
             return Ok(());
@@ -174,8 +164,8 @@ impl<S: Storage> Appender<S> {
         loop {
             match reader.next_annotation().await {
                 Ok(Some(Item::Annotation { offset, text, kind })) => match kind {
-                    AnnotationKind::Timestamp(second) => {
-                        summary.time_s = summary.time_s.max(second)
+                    AnnotationKind::Timestamp(time_s) => {
+                        summary.time_s = summary.time_s.max(time_s)
                     }
                     AnnotationKind::Gap(since_s) => summary.gaps.push(MissingChanges {
                         since_s,
@@ -183,8 +173,8 @@ impl<S: Storage> Appender<S> {
                     }),
                     AnnotationKind::Positions => _ = summary.positions.apply_annotation(&text),
                     AnnotationKind::Other | AnnotationKind::Corrupt => {
-                        if let (Some(gap), Some(ranges)) =
-                            (summary.gaps.last_mut(), parse_gap_ranges(&text))
+                        if let Some(gap) = summary.gaps.last_mut()
+                            && let Some(ranges) = parse_gap_ranges(&text)
                         {
                             gap.ranges = Some(ranges);
                         }
@@ -209,11 +199,9 @@ impl<S: Storage> Appender<S> {
             tracing::warn!(%object, "AOF has no valid Trilith checksum; writing a new base file");
             return Ok(());
         };
-        let len = file_sizes
-            .get(file.name.as_str())
-            .copied()
-            .unwrap_or(valid_len);
-        if len > valid_len {
+        if let Some(&len) = file_sizes.get(file.name.as_str())
+            && len > valid_len
+        {
             tracing::warn!(%object, offset = valid_len, bytes = len - valid_len, "truncating torn AOF tail");
         }
         let writer = self.storage.resume(object, valid_len).await?;

@@ -20,17 +20,15 @@ impl<S: Storage> Appender<S> {
             return;
         };
         // An unlisted file's commands are lost with it, so a preceding gap in some ranges becomes a gap in all ranges.
-        if let Some(MissingChanges {
-            since_s,
-            ranges: Some(_),
-        }) = self.gap_before_base
+        if let Some(gap) = &self.gap_before_base
+            && gap.ranges.is_some()
             && let Some(last) = self.manifest.incrementals.last()
             && let Some(&valid_len) = self.sizes.get(&last.name)
         {
             self.unfinalised = Some(UnfinalisedFile {
                 name: last.name.clone(),
                 valid_len,
-                gap_s: since_s,
+                gap_s: gap.since_s,
             });
         }
         let gap = MissingChanges {
@@ -48,11 +46,11 @@ impl<S: Storage> Appender<S> {
                 tracing::warn!(%error, "cannot remove unused AOF file");
             }
         } else {
-            self.sizes
-                .insert(current.file.name.clone(), current.valid_len);
+            let (name, valid_len) = (current.file.name, current.valid_len);
+            self.sizes.insert(name.clone(), valid_len);
             self.unfinalised = Some(UnfinalisedFile {
-                name: current.file.name,
-                valid_len: current.valid_len,
+                name,
+                valid_len,
                 gap_s,
             });
         }

@@ -91,13 +91,11 @@ struct HeldRange {
 }
 
 impl Feed {
-    /// Whether the feed accepts effects.
     #[inline]
     pub fn is_enabled(&self) -> bool {
         self.is_enabled.load(Relaxed)
     }
 
-    /// Returns the number of bytes that are ready for the writer to take.
     #[inline]
     pub fn pending_bytes(&self) -> usize {
         self.pending_bytes.load(Relaxed)
@@ -108,7 +106,6 @@ impl Feed {
         self.held_count.load(Relaxed) > 0
     }
 
-    /// Returns the number of keys set or removed since the store was opened.
     pub fn changes(&self) -> u64 {
         self.changes.load(Relaxed)
     }
@@ -121,9 +118,8 @@ impl Feed {
     /// Resets and enables the feed, starting from the given range positions.
     pub fn start(&self, positions: impl IntoIterator<Item = (u32, u64)>, time_ms: u64) {
         let mut state = self.state.lock();
-        let entries = state.entries;
         *state = State {
-            entries,
+            entries: state.entries,
             time_ms: time_ms.max(state.time_ms),
             last_timestamp_s: time_ms / 1000,
             ..State::default()
@@ -342,9 +338,8 @@ impl Feed {
     /// Whether the AOF is ahead of `positions` for any range. After a restart, it is until the log has been replayed.
     pub fn is_ahead_of(&self, positions: &SortedMap<u32, u64>) -> bool {
         let mut state = self.state.lock();
-        positions
-            .iter()
-            .any(|(&range, &index)| state.position_mut(range).index > index)
+        let is_ahead = |(&range, &index): (&u32, &u64)| state.position_mut(range).index > index;
+        positions.iter().any(is_ahead)
     }
 
     /// Seals the buffered data, so that later additions go to a new file. Must not run concurrently with an addition.

@@ -30,9 +30,7 @@ impl State {
     }
 
     pub(super) fn is_held_for(&self, range: u32, index: u64) -> bool {
-        self.held
-            .get(&range)
-            .is_some_and(|held| held.clear_index == index)
+        matches!(self.held.get(&range), Some(held) if held.clear_index == index)
     }
 
     #[inline]

@@ -22,6 +22,13 @@ fn take_batch(feed: &Feed) -> (String, Vec<(u32, u64)>, u64) {
     (text.replace("\r\n", " "), batch.positions, batch.entries)
 }
 
+/// Returns the annotations of the next batch that start with `prefix`.
+fn take_annotations(feed: &Feed, prefix: &str) -> Vec<String> {
+    let (text, ..) = take_batch(feed);
+    let annotations = text.split(' ').filter(|word| word.starts_with(prefix));
+    annotations.map(String::from).collect()
+}
+
 #[test]
 fn entries_already_in_the_aof_are_skipped() {
     let feed = started_feed();
@@ -40,12 +47,7 @@ fn timestamps_are_written_once_and_never_decrease() {
     for (index, time_ms) in [(1, 1_999), (2, 2_000), (3, 1_000), (4, 2_999), (5, 4_000)] {
         feed.add_one(2, index, time_ms, &set("k"), 1);
     }
-    let (text, ..) = take_batch(&feed);
-    let times: Vec<&str> = text
-        .split(' ')
-        .filter(|word| word.starts_with("#TS"))
-        .collect();
-    assert_eq!(times, ["#TS:2", "#TS:4"]);
+    assert_eq!(take_annotations(&feed, "#TS"), ["#TS:2", "#TS:4"]);
 }
 
 #[test]
@@ -55,14 +57,9 @@ fn each_second_ends_with_the_range_positions() {
         feed.add_one(range, index, time_ms, &set("k"), 1);
     }
     feed.add_gap(3_000, Some([2].into()));
-    let (text, ..) = take_batch(&feed);
-    let annotations: Vec<&str> = text
-        .split(' ')
-        .filter(|word| word.starts_with('#'))
-        .collect();
     // The first entry of a new second is not included in the previous second's positions.
     let expected = ["#AT:2=1,1=6", "#TS:2", "#AT:2=2,1=7", "#GAP:3", "#GAPOF:2"];
-    assert_eq!(annotations, expected);
+    assert_eq!(take_annotations(&feed, "#"), expected);
 }
 
 #[test]
@@ -75,10 +72,7 @@ fn an_entry_without_effects_only_advances_the_position() {
 #[test]
 fn a_held_range_advances_only_when_released() {
     let feed = started_feed();
-    assert!(
-        !feed.hold(1, 5, 1_000, &[]),
-        "the entry is already in the AOF"
-    );
+    assert!(!feed.hold(1, 5, 1_000, &[]), "already in the AOF");
     feed.add_one(2, 1, 1_000, &set("before"), 1);
     assert!(feed.hold(1, 6, 1_000, &set("k")));
     feed.add_one(2, 2, 1_000, &set("after"), 1);
@@ -170,10 +164,8 @@ fn a_large_unit_is_taken_in_parts_without_positions() {
     feed.add_one(2, 1, 1_000, &set("k"), 1);
     feed.end_batch();
     assert!(feed.take(&mut batch) && !batch.is_partial);
-    assert_eq!(
-        (batch.bytes, batch.positions),
-        (set("k"), vec![(1, 6), (2, 1)])
-    );
+    assert_eq!(batch.bytes, set("k"));
+    assert_eq!(batch.positions, [(1, 6), (2, 1)]);
 }
 
 #[test]

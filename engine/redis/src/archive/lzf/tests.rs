@@ -76,15 +76,9 @@ fn matches_are_found_only_within_the_maximum_distance() {
 
 #[test]
 fn earlier_inputs_do_not_affect_the_output() {
-    let inputs: Vec<Vec<u8>> = (0..200u32)
-        .map(|n| {
-            let words = ["alpha", "beta", "gamma", "delta"];
-            (0..n % 60)
-                .map(|i| words[(n * 7 + i * i) as usize % 4])
-                .collect::<String>()
-                .into_bytes()
-        })
-        .collect();
+    let words = ["alpha", "beta", "gamma", "delta"];
+    let input = |n: usize| String::from_iter((0..n % 60).map(|i| words[(n * 7 + i * i) % 4]));
+    let inputs: Vec<Vec<u8>> = (0..200).map(|n| input(n).into_bytes()).collect();
     let mut reused = Compressor::default();
     for input in inputs.iter().chain(&inputs) {
         let fresh = compressed(&mut Compressor::default(), input);
@@ -110,12 +104,8 @@ fn table_is_reset_before_positions_overflow() {
 /// Generates compressible strings: repeated pieces over a small alphabet.
 fn repetitive() -> impl Strategy<Value = Vec<u8>> {
     let piece = (prop::collection::vec(0u8..4, 1..40), 1usize..60);
-    prop::collection::vec(piece, 0..40).prop_map(|pieces| {
-        pieces
-            .into_iter()
-            .flat_map(|(piece, times)| piece.repeat(times))
-            .collect()
-    })
+    let repeated = piece.prop_map(|(piece, times)| piece.repeat(times));
+    prop::collection::vec(repeated, 0..40).prop_map(|pieces| pieces.concat())
 }
 
 proptest! {

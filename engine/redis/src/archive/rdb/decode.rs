@@ -207,10 +207,9 @@ impl ElementDecoder {
             }
             Layout::ByTemplate { template, fields } => {
                 let index = (fields - self.units_left.unwrap_or(0)) as usize;
-                let field = templates
-                    .get(&template)
-                    .and_then(|fields| fields.get(index));
-                self.add([field.ok_or(MISSING_TEMPLATE)?.clone(), scan.string()?]);
+                let fields = templates.get(&template).ok_or(MISSING_TEMPLATE)?;
+                let field = fields.get(index).ok_or(MISSING_TEMPLATE)?;
+                self.add([field.clone(), scan.string()?]);
             }
             _ => return Err(ParseError::Corrupt("value is not a collection")),
         }
@@ -274,13 +273,8 @@ impl ElementDecoder {
                     }
                 }
                 Some(element) => self.add_packed(&mut unit.strings, element)?,
-                None => {
-                    return unit
-                        .strings
-                        .is_empty()
-                        .then_some(true)
-                        .ok_or(INVALID_PACKED);
-                }
+                None if unit.strings.is_empty() => return Ok(true),
+                None => return Err(INVALID_PACKED),
             }
         }
         Ok(false)
@@ -323,10 +317,8 @@ impl ElementDecoder {
             *template = Some((id.ok_or(MISSING_TEMPLATE)?, 0));
             return Ok(true);
         };
-        match (
-            templates.get(id).ok_or(MISSING_TEMPLATE)?.get(*index),
-            element,
-        ) {
+        let fields = templates.get(id).ok_or(MISSING_TEMPLATE)?;
+        match (fields.get(*index), element) {
             (Some(field), Some(value)) => self.add([field.clone(), value.into_bytes()]),
             (None, None) => return Ok(false),
             _ => return Err(MISSING_TEMPLATE),

@@ -19,21 +19,17 @@ const VERSION_BYTES: usize = 2;
 
 /// Returns the footer version for a value type: that of the first Redis release that reads the type.
 pub(crate) fn dump_version(type_byte: u8) -> u16 {
-    if type_byte == value_type::EXPIRING_HASH {
-        12
-    } else {
-        DUMP_VERSION
+    match type_byte {
+        value_type::EXPIRING_HASH => 12,
+        _ => DUMP_VERSION,
     }
 }
 
 /// Whether a dumped collection is a hash with deadlines, or comes from a server that writes the shortest back-lengths.
 pub(crate) fn may_have_newer_encoding(payload: &[u8]) -> bool {
     const REDIS_8_8: u8 = 14;
-    matches!(payload, [22..=25, ..])
-        || matches!(
-            payload.last_chunk::<{ VERSION_BYTES + CHECKSUM_BYTES }>(),
-            Some([REDIS_8_8..=u8::MAX, ..])
-        )
+    let footer = payload.last_chunk::<{ VERSION_BYTES + CHECKSUM_BYTES }>();
+    matches!(payload, [22..=25, ..]) || matches!(footer, Some([REDIS_8_8..=u8::MAX, ..]))
 }
 
 /// Returns the DUMP payload of a string.
@@ -119,9 +115,8 @@ pub(super) fn verify_footer(payload: &[u8]) -> Result<(&[u8], Dialect), DumpErro
 }
 
 fn strip_footer(payload: &[u8]) -> Result<(&[u8], Dialect), DumpError> {
-    let content =
-        split_footer(payload).and_then(|(value, version)| Some((value, dialect_of(version)?)));
-    content.ok_or(DumpError::Corrupt)
+    let (value, version) = split_footer(payload).ok_or(DumpError::Corrupt)?;
+    Ok((value, dialect_of(version).ok_or(DumpError::Corrupt)?))
 }
 
 /// Verifies a DUMP payload and starts to decode it.
@@ -160,10 +155,8 @@ pub(crate) fn read_checked_dump(
             decoder: Decoder::new(kind, layout, size),
         })),
         (_, Layout::Module) => {
-            let module = input.read(|scan| scan.number())?;
-            Err(DumpError::UnsupportedType(ValueKind::Module(module_name(
-                module,
-            ))))
+            let name = module_name(input.read(|scan| scan.number())?);
+            Err(DumpError::UnsupportedType(ValueKind::Module(name)))
         }
         (kind, _) => Err(DumpError::UnsupportedType(kind)),
     }
@@ -192,10 +185,10 @@ impl Input {
     }
 
     fn check_end(&self) -> Result<(), DumpError> {
-        self.rest
-            .is_empty()
-            .then_some(())
-            .ok_or(DumpError::BadFormat)
+        match self.rest.is_empty() {
+            true => Ok(()),
+            false => Err(DumpError::BadFormat),
+        }
     }
 }
 
@@ -255,8 +248,8 @@ impl DumpedPieces {
         let Decoder::Stream(decoder) = &mut self.decoder else {
             return Ok(());
         };
-        let (mut input, mut lookahead, mut ids) =
-            (self.input.clone(), decoder.restarted(), Vec::new());
+        let (mut input, mut lookahead) = (self.input.clone(), decoder.restarted());
+        let mut ids = Vec::new();
         while !lookahead.is_done() {
             let piece = input.read(|scan| lookahead.step(scan))?;
             ids.extend(piece.iter().flat_map(stream::Piece::pending_ids));
@@ -272,10 +265,8 @@ impl DumpedPieces {
     pub fn next_piece(&mut self) -> Result<Option<Piece>, DumpError> {
         let templates = Templates::new();
         while !self.decoder.is_done() {
-            if let Some(piece) = self
-                .input
-                .read(|scan| self.decoder.step(scan, &templates))?
-            {
+            let step = |scan: &mut Scan<'_>| self.decoder.step(scan, &templates);
+            if let Some(piece) = self.input.read(step)? {
                 return Ok(Some(piece));
             }
         }

@@ -83,11 +83,8 @@ impl Encoder {
             let detail = format!(
                 "cannot write RDB version {version}; supported versions are {WRITABLE_VERSIONS:?}"
             );
-            return Err(Error::new(
-                ErrorKind::Invalid,
-                "writing an RDB file",
-                detail,
-            ));
+            let error = Error::new(ErrorKind::Invalid, "writing an RDB file", detail);
+            return Err(error);
         }
         Ok(Self {
             version,
@@ -269,15 +266,9 @@ fn canonical_number(bytes: &[u8]) -> Option<i32> {
     if !is_canonical {
         return None;
     }
-    let magnitude = digits.iter().fold(0i64, |magnitude, digit| {
-        magnitude * 10 + i64::from(digit - b'0')
-    });
-    let number = if digits.len() < bytes.len() {
-        -magnitude
-    } else {
-        magnitude
-    };
-    i32::try_from(number).ok()
+    let push_digit = |number: i64, digit: &u8| number * 10 + i64::from(digit - b'0');
+    let sign = if digits.len() < bytes.len() { -1 } else { 1 };
+    i32::try_from(sign * digits.iter().fold(0, push_digit)).ok()
 }
 
 fn put_number(out: &mut Vec<u8>, number: i32) {

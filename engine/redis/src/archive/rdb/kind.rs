@@ -30,10 +30,8 @@ pub enum ValueKind {
 
 impl ValueKind {
     pub(super) fn is_supported(self) -> bool {
-        matches!(
-            self,
-            Self::List | Self::Set | Self::SortedSet | Self::Hash | Self::Stream
-        )
+        use ValueKind::{Hash, List, Set, SortedSet, Stream};
+        matches!(self, List | Set | SortedSet | Hash | Stream)
     }
 }
 
@@ -59,11 +57,10 @@ pub(super) enum Layout {
     /// One string that holds all elements.
     Packed(Packing),
     /// A listpack with a deadline after each element. With `earliest_first`, the earliest deadline (8 bytes) precedes it.
-    PackedWithDeadlines {
-        earliest_first: bool,
-    },
+    PackedWithDeadlines { earliest_first: bool },
     /// A listpack with a template ID, then one value per template field.
     PackedByTemplate,
+    /// A number, then a string.
     NumberAndString,
     /// A count, then that many groups of the given number of strings.
     Strings(u64),
@@ -77,9 +74,7 @@ pub(super) enum Layout {
     Quicklist,
     /// A count, then that many (deadline, field, value) triples. With `earliest_first`, the earliest deadline (8 bytes)
     /// precedes the count.
-    FieldsWithDeadlines {
-        earliest_first: bool,
-    },
+    FieldsWithDeadlines { earliest_first: bool },
     /// The earliest deadline (8 bytes), a count, then that many pairs of deadline and member.
     MembersWithDeadlines,
     /// Valkey: a count, then that many (field, value, 8-byte deadline) triples.
@@ -87,10 +82,7 @@ pub(super) enum Layout {
     /// A count, then that many pairs of string and hash.
     Hashes,
     /// A template ID, then one string per template field. The reader consumes the ID and fills in `template` and `fields`.
-    ByTemplate {
-        template: u64,
-        fields: u64,
-    },
+    ByTemplate { template: u64, fields: u64 },
     /// A sparse array.
     Array,
     /// A stream, in version 1 to 5 of the stream encoding.
@@ -143,12 +135,8 @@ pub(super) fn layout_of(type_byte: u8, dialect: Dialect) -> Option<(ValueKind, L
         19 => (ValueKind::Stream, Stream(2)),
         20 => (Set, Packed(Listpack)),
         21 => (ValueKind::Stream, Stream(3)),
-        _ => {
-            return match dialect {
-                Dialect::Redis => layout_of_redis(type_byte),
-                Dialect::Valkey => layout_of_valkey(type_byte),
-            };
-        }
+        _ if dialect == Dialect::Valkey => return layout_of_valkey(type_byte),
+        _ => return layout_of_redis(type_byte),
     })
 }
 
@@ -158,6 +146,7 @@ fn layout_of_redis(type_byte: u8) -> Option<(ValueKind, Layout)> {
     use ValueKind::{Hash, Set};
     let fields = |earliest_first| FieldsWithDeadlines { earliest_first };
     let packed = |earliest_first| PackedWithDeadlines { earliest_first };
+    let by_template = |template, fields| Layout::ByTemplate { template, fields };
     Some(match type_byte {
         22 => (Hash, fields(false)),
         23 => (Hash, packed(false)),
@@ -167,13 +156,7 @@ fn layout_of_redis(type_byte: u8) -> Option<(ValueKind, Layout)> {
         27 => (ValueKind::Stream, Stream(5)),
         28 => (ValueKind::Array, Layout::Array),
         30 => (Hash, Layout::PackedByTemplate),
-        32 => (
-            Hash,
-            Layout::ByTemplate {
-                template: 0,
-                fields: 0,
-            },
-        ),
+        32 => (Hash, by_template(0, 0)),
         33 => (ValueKind::Bitmap, Layout::NumberAndString),
         34 => (Set, packed(true)),
         35 => (Set, Layout::MembersWithDeadlines),

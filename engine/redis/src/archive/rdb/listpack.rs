@@ -171,8 +171,8 @@ impl Builder {
     fn push(&mut self, header: &[u8], body: &[u8]) {
         self.bytes.extend_from_slice(header);
         self.bytes.extend_from_slice(body);
-        self.bytes
-            .extend(back_length(header.len() + body.len(), self.form));
+        let len = header.len() + body.len();
+        self.bytes.extend(back_length(len, self.form));
         self.count = self.count.saturating_add(1);
     }
 

@@ -63,10 +63,7 @@ impl LongString {
         scan.raw(stored_len as u64)?;
         self.stored_remaining -= stored_len;
         self.remaining -= len;
-        let has_surplus = self
-            .decompressor
-            .as_ref()
-            .is_some_and(lzf::Decompressor::has_output);
+        let has_surplus = matches!(&self.decompressor, Some(lzf) if lzf.has_output());
         match is_last && (self.stored_remaining > 0 || has_surplus) {
             true => Err(INVALID_LZF),
             false => Ok(()),

@@ -25,7 +25,6 @@ const MAX_TRAILER_BYTES: usize = 255;
 pub(super) const INVALID_PACKED: ParseError =
     ParseError::Corrupt("invalid listpack, ziplist, zipmap or intset");
 
-/// A packed encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Packing {
     Intset,
@@ -57,7 +56,12 @@ impl PackedReader {
         };
         scan.commit();
         Ok(Self {
-            parser: Parser::new(packing),
+            parser: Parser {
+                packing,
+                declared: None,
+                count: 0,
+                element_bytes: 0,
+            },
             buffer,
             collected: Vec::new(),
             needed: 0,
@@ -81,16 +85,13 @@ impl PackedReader {
                     self.parser = parser;
                     return Ok(element);
                 }
-                Err(ParseError::Incomplete(bytes)) if bytes > remaining => {
-                    return Err(INVALID_PACKED);
-                }
-                Err(ParseError::Incomplete(bytes)) => {
-                    scan.check_element(bytes)?;
-                    self.needed = remaining.min(bytes + MAX_TRAILER_BYTES);
-                    self.collected
-                        .reserve_exact(self.needed + STRING_PART_BYTES);
-                    self.collected
-                        .extend_from_slice(&std::mem::take(&mut self.buffer));
+                Err(ParseError::Incomplete(len)) if len > remaining => return Err(INVALID_PACKED),
+                Err(ParseError::Incomplete(len)) => {
+                    scan.check_element(len)?;
+                    self.needed = remaining.min(len + MAX_TRAILER_BYTES);
+                    let collected = &mut self.collected;
+                    collected.reserve_exact(self.needed + STRING_PART_BYTES);
+                    collected.extend_from_slice(&std::mem::take(&mut self.buffer));
                 }
                 Err(error) => return Err(error),
             }
@@ -120,15 +121,6 @@ struct Parser {
 }
 
 impl Parser {
-    fn new(packing: Packing) -> Self {
-        Self {
-            packing,
-            declared: None,
-            count: 0,
-            element_bytes: 0,
-        }
-    }
-
     fn next(&mut self, cursor: &mut Cursor<'_>) -> Result<Option<Element>, ParseError> {
         let declared = match self.declared {
             Some(declared) => declared,
@@ -256,10 +248,8 @@ impl<'a> Cursor<'a> {
 
     /// Reads the total length at the start of the string, and checks it against the actual length.
     fn check_total_length(&mut self) -> Result<(), ParseError> {
-        let declared = u32::from_le_bytes(self.array()?);
-        (declared as usize == self.len)
-            .then_some(())
-            .ok_or(INVALID_PACKED)
+        let is_valid = u32::from_le_bytes(self.array()?) as usize == self.len;
+        is_valid.then_some(()).ok_or(INVALID_PACKED)
     }
 
     /// Reads a length encoded in one or five bytes.

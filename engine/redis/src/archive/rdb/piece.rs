@@ -69,12 +69,9 @@ pub fn field_deadline_commands(
     names: &[Bytes],
 ) -> impl Iterator<Item = Vec<Bytes>> {
     names.chunks(MAX_PIECE_ELEMENTS).map(move |names| {
-        let mut args = vec![
-            "HPEXPIREAT".into(),
-            key.clone(),
-            deadline_ms.to_string().into(),
-        ];
-        args.extend(["FIELDS".into(), names.len().to_string().into()]);
+        let (deadline, count) = (deadline_ms.to_string(), names.len().to_string());
+        let mut args = vec!["HPEXPIREAT".into(), key.clone(), deadline.into()];
+        args.extend(["FIELDS".into(), count.into()]);
         args.extend_from_slice(names);
         args
     })
@@ -95,11 +92,8 @@ impl Piece {
         if let Self::Hash(fields) = self {
             return fields.retain(|field| !(1..=now_ms).contains(&field.deadline_ms));
         }
-        let expired = deadlines
-            .iter()
-            .filter(|element| element.deadline_ms <= now_ms)
-            .map(|element| &element.name);
-        let expired = SortedSet::from_vec(expired.collect());
+        let expired = deadlines.iter().filter(|ttl| ttl.deadline_ms <= now_ms);
+        let expired = SortedSet::from_vec(expired.map(|ttl| &ttl.name).collect());
         self.retain(|name| !expired.contains(name));
     }
 
@@ -126,11 +120,8 @@ impl Piece {
                     [field.name.clone(), field.value.clone()]
                 });
                 for (deadline_ms, names) in Field::by_deadline(fields) {
-                    all.extend(field_deadline_commands(
-                        key,
-                        deadline_ms,
-                        &Vec::from_iter(names.cloned()),
-                    ));
+                    let names = Vec::from_iter(names.cloned());
+                    all.extend(field_deadline_commands(key, deadline_ms, &names));
                 }
                 all
             }
@@ -146,10 +137,8 @@ fn commands<T, const N: usize>(
     to_args: fn(&T) -> [Bytes; N],
 ) -> Vec<Vec<Bytes>> {
     let command = |chunk: &[T]| {
-        let head = [Bytes::from(name), key.clone()];
-        head.into_iter()
-            .chain(chunk.iter().flat_map(to_args))
-            .collect()
+        let args = chunk.iter().flat_map(to_args);
+        [name.into(), key.clone()].into_iter().chain(args).collect()
     };
     elements.chunks(MAX_PIECE_ELEMENTS).map(command).collect()
 }

@@ -42,7 +42,7 @@ pub(super) struct Scan<'a> {
 
 /// The location and encoding of a string in the buffer.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum EncodedString {
+pub(super) enum RawString {
     Plain {
         from: usize,
         len: usize,
@@ -104,7 +104,6 @@ impl<'a> Scan<'a> {
         self.committed
     }
 
-    /// Whether all bytes have been read.
     pub(super) fn is_at_end(&self) -> bool {
         self.at == self.bytes.len()
     }
@@ -112,9 +111,7 @@ impl<'a> Scan<'a> {
     #[inline]
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], ParseError> {
         let array = self.bytes.get(self.at..).and_then(<[u8]>::first_chunk);
-        let Some(array) = array else {
-            return Err(ParseError::Incomplete(self.at + N));
-        };
+        let array = array.ok_or(ParseError::Incomplete(self.at + N))?;
         self.at += N;
         Ok(*array)
     }
@@ -160,12 +157,12 @@ impl<'a> Scan<'a> {
 
     /// Locates the next string, which must be completely buffered.
     #[inline]
-    pub(super) fn encoded_string(&mut self) -> Result<EncodedString, ParseError> {
+    pub(super) fn raw_string(&mut self) -> Result<RawString, ParseError> {
         match self.length()? {
             Length::Plain(len) => {
                 let from = self.at;
                 let len = self.skip_bytes(len)?;
-                Ok(EncodedString::Plain { from, len })
+                Ok(RawString::Plain { from, len })
             }
             Length::Number(width) => self.integer_string(width),
             Length::Compressed => self.compressed_string(),
@@ -174,11 +171,11 @@ impl<'a> Scan<'a> {
 
     /// Reads the next string and decodes it into an owned buffer.
     pub(super) fn string(&mut self) -> Result<Bytes, ParseError> {
-        let encoded = self.encoded_string()?;
-        if let EncodedString::Plain { from, len } = encoded {
+        let encoded = self.raw_string()?;
+        if let RawString::Plain { from, len } = encoded {
             return Ok(Bytes::copy_from_slice(&self.bytes[from..from + len]));
         }
-        if let EncodedString::Compressed { len, .. } = encoded {
+        if let RawString::Compressed { len, .. } = encoded {
             self.check_element(len)?;
         }
         let mut decoded = Vec::new();
@@ -217,9 +214,8 @@ impl<'a> Scan<'a> {
     /// Returns the next `len` bytes without consuming them.
     pub(super) fn peek(&self, len: usize) -> Result<&'a [u8], ParseError> {
         let end = self.at + len;
-        self.bytes
-            .get(self.at..end)
-            .ok_or(ParseError::Incomplete(end))
+        let bytes = self.bytes.get(self.at..end);
+        bytes.ok_or(ParseError::Incomplete(end))
     }
 
     /// Consumes and returns the next `len` bytes, undecoded.
@@ -229,27 +225,26 @@ impl<'a> Scan<'a> {
     }
 
     #[cold]
-    fn integer_string(&mut self, width: usize) -> Result<EncodedString, ParseError> {
-        Ok(EncodedString::Number(match width {
+    fn integer_string(&mut self, width: usize) -> Result<RawString, ParseError> {
+        Ok(RawString::Number(match width {
             1 => i8::from_le_bytes(self.array()?).into(),
             2 => i16::from_le_bytes(self.array()?).into(),
             _ => i32::from_le_bytes(self.array()?),
         }))
     }
 
-    fn compressed_string(&mut self) -> Result<EncodedString, ParseError> {
+    fn compressed_string(&mut self) -> Result<RawString, ParseError> {
         let (stored_len, len) = (self.number()?, self.number()?);
         let from = self.at;
         let stored_len = self.skip_bytes(stored_len)?;
         if len > MAX_VALUE_BYTES as u64 {
             return Err(ParseError::StringTooLong(len));
         }
-        // At most VALUE_BYTES_MAX, so it fits.
-        let len = len as usize;
-        Ok(EncodedString::Compressed {
+        Ok(RawString::Compressed {
             from,
             stored_len,
-            len,
+            // At most `MAX_VALUE_BYTES`, so it fits.
+            len: len as usize,
         })
     }
 
@@ -285,7 +280,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-impl EncodedString {
+impl RawString {
     /// Decodes an integer or compressed string from the parsed `bytes` into `scratch`. A plain string needs no copy.
     #[inline]
     pub(super) fn decode(&self, bytes: &[u8], scratch: &mut Vec<u8>) -> Result<(), ParseError> {

@@ -6,7 +6,7 @@ use super::scan::{MAX_ELEMENT_BYTES, ParseError, Scan};
 use super::window::Window;
 use trilith_store::record::MAX_VALUE_BYTES;
 use trilith_store::storage::Reader;
-use trilith_store::{ErrorKind, Result};
+use trilith_store::{Error, ErrorKind, Result};
 
 /// The size of a stream ID in its raw form, as opposed to two encoded numbers.
 const RAW_ID_BYTES: u64 = 16;
@@ -240,13 +240,11 @@ pub(super) async fn parse_with_refill<R: Reader, T>(
         let mut scan = Scan::new(window.buffered(), window.remaining());
         match read(&mut scan) {
             Ok(value) => {
-                let bytes = scan.offset();
-                window.consume(bytes);
+                window.consume(scan.offset());
                 return Ok(value);
             }
             Err(error) => {
-                let bytes = scan.committed();
-                window.consume(bytes);
+                window.consume(scan.committed());
                 refill_or_fail(window, error).await?;
             }
         }
@@ -280,10 +278,7 @@ pub(super) async fn refill_or_fail<R: Reader>(
 
 /// Builds the error for an unknown item type. If the file's checksum is valid, the file is not corrupt but was written by a
 /// different or newer server.
-async fn unknown_type_error<R: Reader>(
-    window: &mut Window<R>,
-    type_byte: u8,
-) -> Result<trilith_store::Error> {
+async fn unknown_type_error<R: Reader>(window: &mut Window<R>, type_byte: u8) -> Result<Error> {
     let corrupt = window.corrupt(format!("invalid item type {type_byte}"));
     let unsupported = window.error(
         ErrorKind::Newer,

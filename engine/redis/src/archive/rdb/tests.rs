@@ -11,12 +11,27 @@ mod writer;
 use futures_lite::future::block_on;
 
 use super::window::{READ_BYTES, Window};
-use super::{EncodeOptions, Encoder, FileEnd, Item, KeyCounts, Reader};
-use trilith_store::storage::{MemoryStorage, Object, Storage, Writer as _};
-use trilith_store::{Durability, Error, Result};
+use super::{EncodeOptions, Encoder, FileEnd, Item, KeyCounts, Reader, put_string};
+use trilith_store::storage::{MemoryReader, MemoryStorage, Object, Storage, Writer as _};
+use trilith_store::{Durability, Error, ErrorKind, Result};
 
 /// A key, value and deadline.
 type Entry = (Vec<u8>, Vec<u8>, u64);
+
+fn entry(key: &str, value: &str, deadline_ms: u64) -> Entry {
+    (key.into(), value.into(), deadline_ms)
+}
+
+fn options(version: u16, compress: bool) -> EncodeOptions {
+    EncodeOptions { version, compress }
+}
+
+/// Encodes a plain RDB string.
+fn string(bytes: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_string(&mut out, bytes);
+    out
+}
 
 fn dump_object() -> Object {
     Object::Archive("dump.rdb".into())
@@ -36,13 +51,9 @@ fn encoded(options: EncodeOptions, entries: &[Entry]) -> Vec<u8> {
 
 /// Builds an RDB file of the given version around raw `items`, without a checksum.
 fn raw_file(version: u16, items: &[u8]) -> Vec<u8> {
-    let mut file = format!("REDIS{version:04}").into_bytes();
-    file.extend_from_slice(items);
-    file.push(255);
-    if version >= 5 {
-        file.extend_from_slice(&[0; 8]);
-    }
-    file
+    let checksum: &[u8] = if version >= 5 { &[0; 8] } else { &[] };
+    let header = format!("REDIS{version:04}");
+    [header.as_bytes(), items, b"\xff", checksum].concat()
 }
 
 /// A decoded file: the debug form of each item, the string entries, and the end of the file.
@@ -53,20 +64,13 @@ struct Content {
     file_end: FileEnd,
 }
 
-async fn open(
-    bytes: &[u8],
-    read_bytes: usize,
-) -> Result<Reader<<MemoryStorage as Storage>::Reader>> {
+async fn open(bytes: &[u8], read_bytes: usize) -> Result<Reader<MemoryReader>> {
     let storage = MemoryStorage::new();
     let mut writer = storage.create(dump_object()).await?;
     let len = writer.append(bytes)?;
     writer.settle(len, Durability::Written).await?;
-    let window = Window::new(
-        storage.open(dump_object()).await?,
-        dump_object(),
-        read_bytes,
-    );
-    Reader::from_window(window).await
+    let reader = storage.open(dump_object()).await?;
+    Reader::from_window(Window::new(reader, dump_object(), read_bytes)).await
 }
 
 /// Decodes a file, reading `read_bytes` at a time.
@@ -97,11 +101,10 @@ fn read_with_size(bytes: &[u8], read_bytes: usize) -> Result<Content> {
             }
         }
         assert_eq!(file.next().await?, None);
-        let file_end = file.file_end().unwrap();
         Ok(Content {
             items,
             entries,
-            file_end,
+            file_end: file.file_end().unwrap(),
         })
     })
 }
@@ -126,4 +129,10 @@ fn expect_rejected(bytes: &[u8]) -> Error {
     assert_eq!(error.object(), Some(&dump_object()));
     assert!(error.offset().is_some(), "{error}");
     error
+}
+
+#[track_caller]
+fn assert_rejected(bytes: &[u8], kind: ErrorKind) {
+    let error = expect_rejected(bytes);
+    assert_eq!(error.kind(), kind, "{error}");
 }

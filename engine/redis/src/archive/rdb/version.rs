@@ -56,10 +56,9 @@ pub(super) fn read_header(header: &[u8; HEADER_BYTES]) -> Result<(Dialect, u16),
 
 /// Returns the dialect of a version number where there is no magic string, or `None` if the version is unknown.
 pub(super) fn dialect_of(version: u16) -> Option<Dialect> {
-    if REDIS_VERSIONS.contains(&version) {
-        return Some(Dialect::Redis);
+    match version {
+        _ if REDIS_VERSIONS.contains(&version) => Some(Dialect::Redis),
+        _ if VALKEY_VERSIONS.contains(&version) => Some(Dialect::Valkey),
+        _ => None,
     }
-    VALKEY_VERSIONS
-        .contains(&version)
-        .then_some(Dialect::Valkey)
 }

@@ -91,9 +91,8 @@ impl<S: Storage> Writer<S> {
     pub async fn finish(mut self) -> Result<WriteSummary> {
         self.encoder.end(&mut self.buffer);
         self.flush().await?;
-        self.writer
-            .settle(self.appended, Durability::Synced)
-            .await?;
+        let synced = self.writer.settle(self.appended, Durability::Synced);
+        synced.await?;
         let summary = WriteSummary {
             bytes: self.appended,
             keys: self.keys,

@@ -25,10 +25,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     ) -> Result<(ReplicaSnapshot<S, R>, Subscription<S, R>)> {
         self.db.upgrade()?.await_counts().await?;
         self.between_batches(move |this| {
-            let (state, archiver) = (
-                this.pin_state()?,
-                this.weak_self.upgrade().ok_or_else(closing)?,
-            );
+            let state = this.pin_state()?;
+            let archiver = this.weak_self.upgrade().ok_or_else(closing)?;
             // Library changes are not log entries, so this lock orders each one before or after the snapshot.
             let libraries = this.libraries.lock();
             let sources = libraries.sources.clone().unwrap_or_default();

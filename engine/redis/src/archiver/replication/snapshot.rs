@@ -25,12 +25,11 @@ impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
         state: PinnedState<S, R>,
         libraries: Vec<Bytes>,
     ) -> Self {
-        let gaps = archiver.stream_gaps();
         Self {
+            gaps: archiver.stream_gaps(),
             archiver,
             state,
             libraries,
-            gaps,
         }
     }
 
@@ -47,17 +46,16 @@ impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
             ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
         ];
         aux.extend(with_libraries.then_some((LIBRARIES_FIELD, &b"1"[..])));
-        let key_counts = if with_keys {
-            self.state.key_counts()
-        } else {
-            KeyCounts::default()
+        let counts = match with_keys {
+            true => self.state.key_counts(),
+            false => KeyCounts::default(),
         };
         let options = EncodeOptions {
             version,
             ..EncodeOptions::default()
         };
         let (mut encoder, mut header) = (Encoder::new(options)?, Vec::new());
-        encoder.header(&mut header, &aux, key_counts);
+        encoder.header(&mut header, &aux, counts);
         if with_libraries {
             encoder.items(&mut header, &library_items(&self.libraries));
         }

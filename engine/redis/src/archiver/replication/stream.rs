@@ -132,10 +132,9 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
     pub fn gap(&self) {
         self.state.lock().gaps += 1;
         self.update(|state| {
-            state
-                .backlogs
-                .iter()
-                .for_each(|backlog| backlog.end(EndReason::Gap))
+            for backlog in &state.backlogs {
+                backlog.end(EndReason::Gap);
+            }
         });
     }
 
@@ -252,11 +251,10 @@ impl<S: Storage, R: Runtime> StagedCommands<S, R> {
         }
         let mut copied = 0;
         if let Some(pin) = self.placeholder_pin.take() {
-            for (position, placeholder) in Placeholder::find_all(commands) {
-                self.tail
-                    .extend_from_slice(&commands[copied..position.start]);
+            for (span, placeholder) in Placeholder::find_all(commands) {
+                self.tail.extend_from_slice(&commands[copied..span.start]);
                 self.defer(&pin, Effect::Create(placeholder));
-                copied = position.end;
+                copied = span.end;
             }
         }
         self.tail.extend_from_slice(&commands[copied..]);

@@ -17,7 +17,6 @@ const ITEM_OVERHEAD_BYTES: usize = 96;
 /// The memory charged for deferred commands: their description and their pin.
 const DEFERRED_BYTES: usize = 1024;
 
-/// A part of the stream.
 #[derive(Clone)]
 pub(super) enum Item<S: Storage, R: Runtime> {
     Commands(Bytes),
@@ -184,10 +183,9 @@ impl<S: Storage, R: Runtime> Subscription<S, R> {
                 None => break,
                 Some(Item::Commands(commands)) => out.extend_from_slice(&commands),
                 Some(Item::Deferred(deferred)) => {
-                    let generator = deferred.generator()?;
                     self.generating = Some(ActiveGenerator {
+                        generator: deferred.generator()?,
                         deferred,
-                        generator,
                         bytes: 0,
                     });
                 }

@@ -48,11 +48,8 @@ pub(in crate::collection) struct Deadlines {
 
 /// Reads the deadline at the start of `bytes`.
 pub(in crate::collection) fn decode_deadline(bytes: &[u8]) -> Result<u64, Corrupt> {
-    bytes
-        .first_chunk()
-        .copied()
-        .map(u64::from_be_bytes)
-        .ok_or(Corrupt)
+    let bytes = bytes.first_chunk().ok_or(Corrupt)?;
+    Ok(u64::from_be_bytes(*bytes))
 }
 
 fn time_key(deadline_ms: u64, field: &[u8]) -> Vec<u8> {
@@ -166,15 +163,13 @@ impl Deadlines {
         let value = deadline_ms.to_be_bytes();
         match &mut self.by_field {
             Layout::Packed(run) => {
-                *run = run.splice(
-                    run.end(End::Back),
-                    &[(Part::inline(field), Part::inline(&value))],
-                )
+                let pair = (Part::inline(field), Part::inline(&value));
+                *run = run.splice(run.end(End::Back), &[pair]);
             }
             Layout::Large(table) => {
                 table.insert(chunks, buffer, field, &value)?;
-                self.by_time
-                    .insert(chunks, buffer, &time_key(deadline_ms, field), &[])?;
+                let key = time_key(deadline_ms, field);
+                self.by_time.insert(chunks, buffer, &key, &[])?;
             }
         }
         self.first_ms = self.first_ms.min(deadline_ms);
@@ -193,8 +188,8 @@ impl Deadlines {
             Layout::Packed(run) => *run = run.splice(find(run, field)?.ok_or(Corrupt)?.span, &[]),
             Layout::Large(table) => {
                 table.remove(chunks, buffer, field)?;
-                self.by_time
-                    .remove(chunks, buffer, &time_key(deadline_ms, field))?;
+                let key = time_key(deadline_ms, field);
+                self.by_time.remove(chunks, buffer, &key)?;
                 if table.len() == 0 {
                     table.destroy(chunks, buffer)?;
                 }
@@ -214,9 +209,8 @@ impl Deadlines {
         now_ms: u64,
     ) -> Result<(u64, Option<u64>), Abort> {
         let Layout::Packed(run) = &self.by_field else {
-            let (count, _) =
-                self.by_time
-                    .rank(chunks, buffer, &now_ms.saturating_add(1).to_be_bytes())?;
+            let key = now_ms.saturating_add(1).to_be_bytes();
+            let (count, _) = self.by_time.rank(chunks, buffer, &key)?;
             let next = self.range(chunks, buffer, count..count + 1)?.pop();
             return Ok((count, next.map(|(deadline_ms, _)| deadline_ms)));
         };
@@ -239,22 +233,16 @@ impl Deadlines {
         ranks: Range<u64>,
     ) -> Result<Vec<(u64, Bytes)>, Abort> {
         if let Layout::Packed(run) = &self.by_field {
-            let all = sorted_deadlines(run)?.into_iter();
-            return Ok(all
-                .take(ranks.end as usize)
-                .skip(ranks.start as usize)
-                .collect());
+            let prefix = sorted_deadlines(run)?.into_iter().take(ranks.end as usize);
+            return Ok(prefix.skip(ranks.start as usize).collect());
         }
-        let page = self
-            .by_time
-            .contents(chunks, buffer, ranks)?
-            .page(buffer, End::Front);
+        let contents = self.by_time.contents(chunks, buffer, ranks)?;
+        let page = contents.page(buffer, End::Front);
         let keys = page.finish(chunks, buffer)?.into_iter();
         keys.map(|(key, _)| Ok((decode_deadline(&key)?, key.slice(DEADLINE_BYTES..))))
             .collect()
     }
 
-    /// Prefetches the deadlines of `fields`.
     pub(super) fn prefetch(
         &self,
         chunks: &dyn Chunks,
@@ -288,10 +276,8 @@ fn sorted_deadlines(run: &Run) -> Result<Vec<(u64, Bytes)>, Corrupt> {
     let mut all = Vec::with_capacity(run.len());
     for entry in run.entries() {
         let entry = entry?;
-        all.push((
-            decode_deadline(entry.value.bytes)?,
-            run.bytes().slice_ref(entry.key.bytes),
-        ));
+        let field = run.bytes().slice_ref(entry.key.bytes);
+        all.push((decode_deadline(entry.value.bytes)?, field));
     }
     sort_cold(&mut all, Ord::cmp);
     Ok(all)

@@ -9,7 +9,7 @@ use trilith_store::abort::Abort;
 use super::{Deadlines, Hash};
 use crate::archive::rdb::{Field, field_deadline_commands};
 use crate::collection::map::Layout;
-use crate::collection::{Chunks, Pager, Transient};
+use crate::collection::{Chunks, Pager, Pairs, Transient};
 
 impl Hash {
     /// The earliest field deadline, including those of hidden fields.
@@ -23,10 +23,8 @@ impl Hash {
             return Ok(None);
         };
         let ranks = deadlines.len().saturating_sub(1)..deadlines.len();
-        let last = deadlines
-            .range(&Transient(chunks), &self.map.buffer, ranks)?
-            .pop();
-        Ok(last.map(|(deadline_ms, _)| deadline_ms))
+        let mut last = deadlines.range(&Transient(chunks), &self.map.buffer, ranks)?;
+        Ok(last.pop().map(|(deadline_ms, _)| deadline_ms))
     }
 
     /// The number of fields that are hidden because they have expired.
@@ -63,9 +61,8 @@ impl Hash {
             if accepts(before) && before.is_some() {
                 self.clear_deadline(chunks, field)?;
                 if deadline_ms != 0 {
-                    let deadlines = self
-                        .deadlines
-                        .get_or_insert_with(|| Box::new(Deadlines::new(&mut self.map)));
+                    let create = || Box::new(Deadlines::new(&mut self.map));
+                    let deadlines = self.deadlines.get_or_insert_with(create);
                     deadlines.insert(chunks, &mut self.map.buffer, field, deadline_ms)?;
                     self.unpack_if_full()?;
                 }
@@ -159,7 +156,7 @@ impl Hash {
     pub(in crate::collection) fn with_deadlines(
         &self,
         chunks: &dyn Chunks,
-        pairs: Vec<(Bytes, Bytes)>,
+        pairs: Pairs,
     ) -> Result<Vec<Field>, Abort> {
         if let Some(deadlines) = &self.deadlines {
             deadlines.prefetch(chunks, &self.map.buffer, pairs.iter().map(|(name, _)| name))?;
@@ -174,11 +171,7 @@ impl Hash {
         pairs.into_iter().map(field).collect()
     }
 
-    pub(super) fn without_hidden(
-        &self,
-        chunks: &dyn Chunks,
-        pairs: Vec<(Bytes, Bytes)>,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    pub(super) fn without_hidden(&self, chunks: &dyn Chunks, pairs: Pairs) -> Result<Pairs, Abort> {
         if self.expired == 0 {
             return Ok(pairs);
         }
@@ -199,9 +192,8 @@ impl Hash {
         chunks: &dyn Chunks,
         field: &[u8],
     ) -> Result<bool, Abort> {
-        let (deadline_ms @ 1.., Some(deadlines)) =
-            (self.stored_deadline(chunks, field)?, &mut self.deadlines)
-        else {
+        let deadline_ms = self.stored_deadline(chunks, field)?;
+        let Some(deadlines) = self.deadlines.as_mut().filter(|_| deadline_ms != 0) else {
             return Ok(false);
         };
         if !deadlines.remove(chunks, &mut self.map.buffer, field, deadline_ms)? {
@@ -235,9 +227,8 @@ impl Hash {
             // Redis 8.8 ignores an HPERSIST if it loads the AOF after the old deadline.
             return fields.iter().try_for_each(|field| {
                 let value = self.map.get(chunks, field)?.unwrap_or_default();
-                self.map
-                    .buffer
-                    .journal_variadic(chunks, "HSET", &[field, &value])
+                let buffer = &mut self.map.buffer;
+                buffer.journal_variadic(chunks, "HSET", &[field, &value])
             });
         }
         let key = self.map.buffer.key().clone();

@@ -14,7 +14,9 @@ use trilith_store::random::Random;
 use super::{Hash, MAX_DRAWS_PER_FIELD, PersistentFields};
 use crate::archive::rdb::Field;
 use crate::collection::overflow::{Contents, ELEMENT_OVERHEAD_BYTES};
-use crate::collection::{Chunks, Collection, Corrupt, End, Pager, Sampling, Transient, page_len};
+use crate::collection::{
+    Chunks, Collection, Corrupt, End, Pager, Pairs, Sampling, Transient, page_len,
+};
 
 /// The maximum number of stored fields that one scan, or one round of random sampling, examines.
 const MAX_EXAMINED_FIELDS: usize = 8192;
@@ -23,8 +25,6 @@ const BULK_PAGE_FIELDS: u64 = 1 << 16;
 /// At worst, about half of all sampling rounds find no live field. This many empty rounds in a row mean that the counts are
 /// corrupt.
 const MAX_EMPTY_ROUNDS: u32 = 200;
-
-type Pairs = Vec<(Bytes, Bytes)>;
 
 /// A read-only view of the unexpired fields of a hash.
 pub struct LiveFields {
@@ -82,10 +82,9 @@ impl LiveFields {
 
     /// The size of the live fields according to the header, or 0 (unknown) if reads skip expired fields.
     pub fn known_bytes(&self) -> u64 {
-        if self.skips_expired() {
-            0
-        } else {
-            self.hash.bytes()
+        match self.skips_expired() {
+            true => 0,
+            false => self.hash.bytes(),
         }
     }
 
@@ -136,9 +135,9 @@ impl LiveFields {
         if !self.skips_expired() {
             return hash.scan(chunks, cursor, count);
         }
-        let (table, count) = (hash.large_table()?, count.min(MAX_EXAMINED_FIELDS));
-        let (cursor, stored) =
-            (table.without_long_values()).scan(&transient, &hash.map.buffer, cursor, count)?;
+        let table = hash.large_table()?.without_long_values();
+        let count = count.min(MAX_EXAMINED_FIELDS);
+        let (cursor, stored) = table.scan(&transient, &hash.map.buffer, cursor, count)?;
         let names = self.filter_live(chunks, stored)?;
         Ok((cursor, self.read_pairs(chunks, &names)?))
     }
@@ -199,8 +198,8 @@ impl LiveFields {
             AccessPath::Walk => self.walk(chunks, pager, len),
             AccessPath::Ranked(persistent) => {
                 let ranks = pager.bucket..self.hash.len().min(pager.bucket + len);
-                let mut entries =
-                    self.find_entries(chunks, &self.names_at(chunks, persistent, ranks)?)?;
+                let names = self.names_at(chunks, persistent, ranks)?;
+                let mut entries = self.find_entries(chunks, &names)?;
                 if !retains_all {
                     // The live values may be much longer than the mean.
                     entries = entries.page(&self.hash.map.buffer, End::Front);
@@ -265,19 +264,13 @@ impl LiveFields {
     ) -> Result<Vec<Bytes>, Abort> {
         chunks.charge(count as u64 * ELEMENT_OVERHEAD_BYTES)?;
         let (hash, transient) = (&self.hash, Transient(chunks));
-        let table = hash.large_table()?.without_long_values();
+        let (table, buffer) = (hash.large_table()?.without_long_values(), &hash.map.buffer);
         let draws_per_field = hash.map.len().div_ceil(hash.len().max(1)) as usize;
         let (mut names, mut seen, mut empty_rounds) = (Vec::new(), BTreeSet::new(), 0);
         while names.len() < count {
             let draws = (count - names.len()).saturating_mul(draws_per_field);
             let draws = draws.min(MAX_EXAMINED_FIELDS);
-            let stored = table.random(
-                &transient,
-                &hash.map.buffer,
-                random,
-                draws,
-                Sampling::Repeating,
-            )?;
+            let stored = table.random(&transient, buffer, random, draws, Sampling::Repeating)?;
             empty_rounds += 1;
             for name in self.filter_live(chunks, stored)? {
                 let name = Bytes::copy_from_slice(&name);
@@ -309,8 +302,7 @@ impl LiveFields {
 
     fn finish(&self, chunks: &dyn Chunks, entries: Contents) -> Result<Pairs, Abort> {
         chunks.charge(entries.len() as u64 * ELEMENT_OVERHEAD_BYTES)?;
-        entries
-            .copied(chunks)?
-            .finish(chunks, &self.hash.map.buffer)
+        let entries = entries.copied(chunks)?;
+        entries.finish(chunks, &self.hash.map.buffer)
     }
 }

@@ -16,8 +16,8 @@ use super::map::{Layout, Map, find};
 use super::overflow::ELEMENT_OVERHEAD_BYTES;
 use super::run::Part;
 use super::{
-    Chunks, Collection, Context, ElementExpiry, End, PagedChunks, Pager, Sampling, SavedChanges,
-    StoredValue, Type,
+    Chunks, Collection, Context, ElementExpiry, End, PagedChunks, Pager, Pairs, Sampling,
+    SavedChanges, StoredValue, Type,
 };
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
@@ -149,9 +149,8 @@ impl Hash {
             }
             Layout::Large(table) => table.insert(chunks, &mut self.map.buffer, field, value)?,
         };
-        self.map
-            .buffer
-            .journal_variadic(chunks, "HSET", &[field, value])?;
+        let buffer = &mut self.map.buffer;
+        buffer.journal_variadic(chunks, "HSET", &[field, value])?;
         Ok(is_new)
     }
 
@@ -160,10 +159,8 @@ impl Hash {
     }
 
     fn unpack_if_full(&mut self) -> Result<(), Abort> {
-        match (
-            self.map.unpack_if_full_with(self.packed_deadline_bytes())?,
-            &mut self.deadlines,
-        ) {
+        let old_run = self.map.unpack_if_full_with(self.packed_deadline_bytes())?;
+        match (old_run, &mut self.deadlines) {
             (Some(_), Some(deadlines)) => deadlines.unpack(&mut self.map),
             _ => Ok(()),
         }
@@ -213,18 +210,14 @@ impl Hash {
         chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Abort> {
+    ) -> Result<(u64, Pairs), Abort> {
         let (cursor, pairs) = self.map.scan(chunks, cursor, count)?;
         Ok((cursor, self.without_hidden(chunks, pairs)?))
     }
 
     /// Returns the next page of fields and values, which is empty at the end. After an abort, `pager` has skipped only
     /// hidden fields.
-    pub fn page(
-        &self,
-        chunks: &dyn Chunks,
-        pager: &mut Pager,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    pub fn page(&self, chunks: &dyn Chunks, pager: &mut Pager) -> Result<Pairs, Abort> {
         loop {
             let mut next = *pager;
             let stored = self.map.page(chunks, &mut next)?;
@@ -243,7 +236,7 @@ impl Hash {
     }
 
     /// All fields and values.
-    pub fn all(&self, chunks: &dyn Chunks) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    pub fn all(&self, chunks: &dyn Chunks) -> Result<Pairs, Abort> {
         if self.expired == 0 {
             return self.map.all(chunks);
         }
@@ -266,7 +259,7 @@ impl Hash {
         random: &mut Random,
         count: usize,
         sampling: Sampling,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    ) -> Result<Pairs, Abort> {
         if self.expired == 0 {
             return self.map.random(chunks, random, count, sampling);
         }

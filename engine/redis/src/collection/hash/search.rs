@@ -81,9 +81,8 @@ impl FieldSearch {
 
     fn check_candidates(&mut self, chunks: &dyn Chunks) -> Result<Vec<Bytes>, Abort> {
         let from = self.candidates.len().saturating_sub(FIELDS_PER_STEP);
-        let names = self
-            .hash
-            .filter_persistent(chunks, &self.candidates[from..])?;
+        let candidates = &self.candidates[from..];
+        let names = self.hash.filter_persistent(chunks, candidates)?;
         self.candidates.truncate(from);
         Ok(names)
     }

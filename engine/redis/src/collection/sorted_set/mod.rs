@@ -17,12 +17,15 @@ use super::run::{Part, Run, Span, compare_keys};
 use super::score::Score;
 use super::tree::Tree;
 use super::{
-    Chunks, Collection, Context, Corrupt, End, NoChunks, Sampling, SavedChanges, StoredValue, Type,
-    page_len, take_page,
+    Chunks, Collection, Context, Corrupt, End, NoChunks, Pairs, Sampling, SavedChanges,
+    StoredValue, Type, page_len, take_page,
 };
 use crate::double;
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
+
+/// Members with their scores.
+type Elements = Vec<(Bytes, f64)>;
 
 /// A handle for a sorted set. A score must not be NaN, and -0 is stored as 0.
 #[derive(Clone, Debug)]
@@ -86,9 +89,8 @@ impl SortedSet {
     /// The number of members before `member`, or `None` if it is not in the set.
     pub fn rank(&self, chunks: &dyn Chunks, member: &[u8]) -> Result<Option<u64>, Abort> {
         let score = self.stored_score(chunks, member)?;
-        score
-            .map(|score| self.count_below(chunks, score, member))
-            .transpose()
+        let rank = score.map(|score| self.count_below(chunks, score, member));
+        rank.transpose()
     }
 
     /// Counts the members whose score is below `score`, or also equal to it if `or_equal`.
@@ -143,21 +145,15 @@ impl SortedSet {
     }
 
     /// Returns the members and scores at `ranks`, clamped to the set's length.
-    pub fn range(
-        &self,
-        chunks: &dyn Chunks,
-        ranks: Range<u64>,
-    ) -> Result<Vec<(Bytes, f64)>, Abort> {
+    pub fn range(&self, chunks: &dyn Chunks, ranks: Range<u64>) -> Result<Elements, Abort> {
         self.elements(chunks, self.contents(chunks, ranks)?)
     }
 
     /// Estimates the size of the elements at `ranks`.
     pub fn bytes_at(&self, chunks: &dyn Chunks, ranks: &Range<u64>) -> Result<u64, Abort> {
-        self.map
-            .buffer
-            .estimate_bytes(self, ranks.end - ranks.start, || {
-                self.contents(chunks, ranks.clone())
-            })
+        let len = ranks.end - ranks.start;
+        let contents = || self.contents(chunks, ranks.clone());
+        self.map.buffer.estimate_bytes(self, len, contents)
     }
 
     fn contents(&self, chunks: &dyn Chunks, ranks: Range<u64>) -> Result<Contents, Abort> {
@@ -169,11 +165,7 @@ impl SortedSet {
         Ok(contents)
     }
 
-    fn elements(
-        &self,
-        chunks: &dyn Chunks,
-        contents: Contents,
-    ) -> Result<Vec<(Bytes, f64)>, Abort> {
+    fn elements(&self, chunks: &dyn Chunks, contents: Contents) -> Result<Elements, Abort> {
         let pairs = contents.finish(chunks, &self.map.buffer)?;
         if let Layout::Packed(_) = self.map.layout {
             return decode_scores(pairs);
@@ -193,14 +185,12 @@ impl SortedSet {
         chunks: &dyn Chunks,
         remaining: &mut Range<u64>,
         from: End,
-    ) -> Result<Vec<(Bytes, f64)>, Abort> {
+    ) -> Result<Elements, Abort> {
         *remaining = relative_range(remaining, 0, self.len());
         let len = page_len(self.bytes(), self.len());
         take_page(remaining, from, len, |ranks| {
-            self.elements(
-                chunks,
-                self.contents(chunks, ranks)?.page(&self.map.buffer, from),
-            )
+            let page = self.contents(chunks, ranks)?.page(&self.map.buffer, from);
+            self.elements(chunks, page)
         })
     }
 
@@ -210,7 +200,7 @@ impl SortedSet {
         chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<(Bytes, f64)>), Abort> {
+    ) -> Result<(u64, Elements), Abort> {
         let (cursor, pairs) = self.map.scan(chunks, cursor, count)?;
         if !self.has_stale_entries() {
             return Ok((cursor, decode_scores(pairs)?));
@@ -230,7 +220,7 @@ impl SortedSet {
         random: &mut Random,
         count: usize,
         sampling: Sampling,
-    ) -> Result<Vec<(Bytes, f64)>, Abort> {
+    ) -> Result<Elements, Abort> {
         match self.has_stale_entries() {
             true => sampling.sample_by_rank(chunks, self.len(), random, count, |ranks| {
                 self.range(chunks, ranks)
@@ -252,10 +242,8 @@ impl SortedSet {
         self.map.prefetch(chunks, &members)?;
         let mut keys = Vec::new();
         for member in members.iter().map(AsRef::as_ref) {
-            keys.extend(
-                self.map_score(chunks, member)?
-                    .map(|score| score.key(member)),
-            );
+            let score = self.map_score(chunks, member)?;
+            keys.extend(score.map(|score| score.key(member)));
         }
         self.tree.prefetch(chunks, &self.map.buffer, &keys)
     }
@@ -291,10 +279,8 @@ impl SortedSet {
         let score = Score::new(score);
         let old = self.put(chunks, member, score)?;
         if old != Some(score) {
-            let arguments = [&double::text(score.get()), member];
-            self.map
-                .buffer
-                .journal_variadic(chunks, "ZADD", &arguments)?;
+            let args = [&double::text(score.get()), member];
+            self.map.buffer.journal_variadic(chunks, "ZADD", &args)?;
         }
         Ok(old.map(Score::get))
     }
@@ -310,13 +296,11 @@ impl SortedSet {
     }
 
     fn count_below(&self, chunks: &dyn Chunks, score: Score, member: &[u8]) -> Result<u64, Abort> {
-        match &self.map.layout {
-            Layout::Packed(run) => Ok(position(run, score, member)?.index as u64),
-            Layout::Large(_) => Ok(self
-                .tree
-                .rank(chunks, &self.map.buffer, &score.key(member))?
-                .0),
+        if let Layout::Packed(run) = &self.map.layout {
+            return Ok(position(run, score, member)?.index as u64);
         }
+        let key = score.key(member);
+        Ok(self.tree.rank(chunks, &self.map.buffer, &key)?.0)
     }
 
     /// Like [`Self::insert`], but without journalling.
@@ -390,9 +374,7 @@ fn put_packed(run: &mut Run, member: &[u8], score: Score) -> Result<Option<Score
     Ok(Some(old))
 }
 
-pub(super) fn decode_scores(pairs: Vec<(Bytes, Bytes)>) -> Result<Vec<(Bytes, f64)>, Abort> {
-    pairs
-        .into_iter()
-        .map(|(member, score)| Ok((member, Score::decode(&score)?.get())))
-        .collect()
+pub(super) fn decode_scores(pairs: Pairs) -> Result<Elements, Abort> {
+    let decode = |(member, score): (Bytes, Bytes)| Ok((member, Score::decode(&score)?.get()));
+    pairs.into_iter().map(decode).collect()
 }

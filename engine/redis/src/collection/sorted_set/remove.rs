@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use trilith_store::abort::Abort;
 
-use super::SortedSet;
+use super::{Elements, SortedSet};
 use crate::collection::deque::splice;
 use crate::collection::map::Layout;
 use crate::collection::paging::{relative_range, split_off};
@@ -24,8 +24,8 @@ impl SortedSet {
             let Some(score) = self.stored_score(chunks, member)? else {
                 return Ok(false);
             };
-            self.tree
-                .remove(chunks, &mut self.map.buffer, &score.key(member))?;
+            let key = score.key(member);
+            self.tree.remove(chunks, &mut self.map.buffer, &key)?;
         }
         self.map.remove(chunks, "ZREM", member)
     }
@@ -40,12 +40,7 @@ impl SortedSet {
     }
 
     /// Removes up to `count` members at one end, and returns them in order from that end.
-    pub fn pop(
-        &mut self,
-        chunks: &dyn Chunks,
-        end: End,
-        count: u64,
-    ) -> Result<Vec<(Bytes, f64)>, Abort> {
+    pub fn pop(&mut self, chunks: &dyn Chunks, end: End, count: u64) -> Result<Elements, Abort> {
         let (ranks, _) = split_off(0..self.len(), end, count);
         let mut popped = self.range(chunks, ranks.clone())?;
         match self.remove_without_reading(chunks, ranks.clone())? {
@@ -77,7 +72,7 @@ impl SortedSet {
             true => self.tree.detach(chunks, &mut self.map.buffer, &ranks)?,
         };
         if !removed.is_empty() {
-            self.journal_range_removal(chunks, &removed)?;
+            self.journal_removal(chunks, &removed)?;
         }
         Ok(ranks.start..ranks.end - (removed.end - removed.start))
     }
@@ -89,12 +84,11 @@ impl SortedSet {
         chunks: &dyn Chunks,
         ranks: &Range<u64>,
     ) -> Result<Range<u64>, Abort> {
-        let leaves = self
-            .tree
-            .detach_leaves(chunks, &mut self.map.buffer, ranks)?;
+        let buffer = &mut self.map.buffer;
+        let increment = buffer.limits().increment_bytes();
+        let leaves = self.tree.detach_leaves(chunks, buffer, ranks)?;
         let ends = ranks.start..ranks.end - (leaves.end - leaves.start);
-        if self.overflow_bytes(chunks, ends.clone())? <= self.map.buffer.limits().increment_bytes()
-        {
+        if self.overflow_bytes(chunks, ends.clone())? <= increment {
             return Ok(leaves);
         }
         self.tree
@@ -113,17 +107,10 @@ impl SortedSet {
             && self.bytes_at(chunks, ranks)? > buffer.limits().increment_bytes())
     }
 
-    fn journal_range_removal(
-        &mut self,
-        chunks: &dyn Chunks,
-        ranks: &Range<u64>,
-    ) -> Result<(), Abort> {
+    fn journal_removal(&mut self, chunks: &dyn Chunks, ranks: &Range<u64>) -> Result<(), Abort> {
         let (first, last) = (ranks.start.to_string(), (ranks.end - 1).to_string());
-        self.map.buffer.journal(
-            chunks,
-            "ZREMRANGEBYRANK",
-            &[first.as_bytes(), last.as_bytes()],
-        )
+        let args = [first.as_bytes(), last.as_bytes()];
+        self.map.buffer.journal(chunks, "ZREMRANGEBYRANK", &args)
     }
 
     /// Removes `elements`, which must be the elements at `ranks`.
@@ -135,12 +122,11 @@ impl SortedSet {
     ) -> Result<(), Abort> {
         let members = elements.iter().map(|(member, _)| member);
         if let Layout::Packed(run) = &mut self.map.layout {
+            let buffer = &mut self.map.buffer;
             for member in members {
-                self.map
-                    .buffer
-                    .journal_variadic(chunks, "ZREM", &[member])?;
+                buffer.journal_variadic(chunks, "ZREM", &[member])?;
             }
-            return Ok(splice(&mut self.map.buffer, run, ranks, &[])?);
+            return Ok(splice(buffer, run, ranks, &[])?);
         }
         self.prefetch(chunks, members.clone())?;
         let buffer = &mut self.map.buffer;
@@ -154,7 +140,7 @@ impl SortedSet {
             for member in members {
                 table.remove(chunks, buffer, member)?;
             }
-            return self.journal_range_removal(chunks, &ranks);
+            return self.journal_removal(chunks, &ranks);
         }
         for member in members {
             self.map.remove(chunks, "ZREM", member)?;
@@ -204,10 +190,12 @@ impl SortedSet {
         score: Option<Score>,
     ) -> Result<Option<Score>, Abort> {
         match score {
-            Some(score) if self.has_stale_entries() => Ok(self
-                .tree
-                .get(chunks, &self.map.buffer, &score.key(member))?
-                .map(|_| score)),
+            Some(score) if self.has_stale_entries() => {
+                let entry = self
+                    .tree
+                    .get(chunks, &self.map.buffer, &score.key(member))?;
+                Ok(entry.map(|_| score))
+            }
             score => Ok(score),
         }
     }
@@ -216,10 +204,8 @@ impl SortedSet {
     /// [`prune`](crate::collection::prune).
     pub(in crate::collection) fn prune(&mut self, chunks: &dyn Chunks) -> Result<(), Abort> {
         let keys = Tree::prune(chunks, &mut self.map.buffer)?;
-        self.map.prefetch(
-            chunks,
-            keys.iter().filter_map(|key| key.get(size_of::<Score>()..)),
-        )?;
+        let members = keys.iter().filter_map(|key| key.get(size_of::<Score>()..));
+        self.map.prefetch(chunks, members)?;
         self.tree.prefetch(chunks, &self.map.buffer, &keys)?;
         for key in &keys {
             let (score, member) = key.split_at_checked(size_of::<Score>()).ok_or(Corrupt)?;

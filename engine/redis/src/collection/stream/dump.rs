@@ -28,9 +28,11 @@ pub struct Dump {
     pub back_length: BackLength,
     next: NextPart,
     group: Group,
-    next_group_rank: u64,
+    /// The rank of the group after `group`.
+    next_group: u64,
     consumer: Consumer,
-    next_consumer_rank: u64,
+    /// The rank of the consumer after `consumer`.
+    next_consumer: u64,
 }
 
 impl Dump {
@@ -47,15 +49,11 @@ impl Dump {
                 NextPart::Entries(0)
             }
             NextPart::Entries(rank) => put_entries(stream, chunks, rank, self.back_length, out)?,
-            NextPart::Group if self.next_group_rank == stream.groups_len() => return Ok(false),
+            NextPart::Group if self.next_group == stream.groups_len() => return Ok(false),
             NextPart::Group => self.begin_group(stream, chunks, out)?,
             NextPart::Pending(rank) if rank < self.group.pending_len() => {
-                for pending in stream.pending_range(
-                    chunks,
-                    &self.group,
-                    None,
-                    rank..rank + MAX_PENDING_PER_PART,
-                )? {
+                let ranks = rank..rank + MAX_PENDING_PER_PART;
+                for pending in stream.pending_range(chunks, &self.group, None, ranks)? {
                     encode::delivery(out, pending.delivery);
                 }
                 NextPart::Pending(rank + MAX_PENDING_PER_PART)
@@ -64,14 +62,13 @@ impl Dump {
                 put_length(out, self.group.consumers_len());
                 NextPart::Consumer
             }
-            NextPart::Consumer if self.next_consumer_rank == self.group.consumers_len() => {
+            NextPart::Consumer if self.next_consumer == self.group.consumers_len() => {
                 NextPart::Group
             }
             NextPart::Consumer => self.begin_consumer(stream, chunks, out)?,
             NextPart::Owned(rank) if rank < self.consumer.pending_len() => {
-                for id in
-                    stream.owned_ids(chunks, &self.consumer, rank..rank + MAX_PENDING_PER_PART)?
-                {
+                let ranks = rank..rank + MAX_PENDING_PER_PART;
+                for id in stream.owned_ids(chunks, &self.consumer, ranks)? {
                     out.extend_from_slice(&id.to_bytes());
                 }
                 NextPart::Owned(rank + MAX_PENDING_PER_PART)
@@ -87,13 +84,11 @@ impl Dump {
         chunks: &dyn Chunks,
         out: &mut Vec<u8>,
     ) -> Result<NextPart, Abort> {
-        let rank = self.next_group_rank;
-        self.group = stream
-            .groups(chunks, rank..rank + 1)?
-            .pop()
-            .ok_or(Corrupt)?;
-        self.next_group_rank += 1;
-        self.next_consumer_rank = 0;
+        let rank = self.next_group;
+        let mut found = stream.groups(chunks, rank..rank + 1)?;
+        self.group = found.pop().ok_or(Corrupt)?;
+        self.next_group += 1;
+        self.next_consumer = 0;
         encode::group(out, &self.group.name, self.group.position);
         put_length(out, self.group.pending_len());
         Ok(NextPart::Pending(0))
@@ -105,10 +100,10 @@ impl Dump {
         chunks: &dyn Chunks,
         out: &mut Vec<u8>,
     ) -> Result<NextPart, Abort> {
-        let rank = self.next_consumer_rank;
+        let rank = self.next_consumer;
         let mut found = stream.consumers(chunks, &self.group, rank..rank + 1)?;
         self.consumer = found.pop().ok_or(Corrupt)?;
-        self.next_consumer_rank += 1;
+        self.next_consumer += 1;
         encode::consumer(out, &self.consumer.name, self.consumer.activity.seen_ms);
         put_length(out, self.consumer.pending_len());
         Ok(NextPart::Owned(0))

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::super::tree::Tree;
 use super::super::{Chunks, Collection};
+use super::commands::xgroup;
 use super::records::decode_all;
 use super::{Consumer, Group, Id, Position, Stream, commands, keys_of};
 use trilith_store::abort::Abort;
@@ -24,11 +25,8 @@ impl Stream {
 
     /// The groups at `ranks`, in name order.
     pub fn groups(&self, chunks: &dyn Chunks, ranks: Range<u64>) -> Result<Vec<Group>, Abort> {
-        decode_all(
-            chunks,
-            self.groups.range(chunks, &self.buffer, ranks)?,
-            Group::decode,
-        )
+        let pairs = self.groups.range(chunks, &self.buffer, ranks)?;
+        decode_all(chunks, pairs, Group::decode)
     }
 
     /// Creates a group. Returns false if the name already exists.
@@ -41,14 +39,12 @@ impl Stream {
         if self.group(chunks, name)?.is_some() {
             return Ok(false);
         }
-        self.put_group(
-            chunks,
-            &Group {
-                name: name.clone(),
-                position,
-                ..Group::default()
-            },
-        )?;
+        let group = Group {
+            name: name.clone(),
+            position,
+            ..Group::default()
+        };
+        self.put_group(chunks, &group)?;
         self.journal(chunks, |key| [commands::create_group(key, name, position)])?;
         Ok(true)
     }
@@ -62,10 +58,7 @@ impl Stream {
         self.free(chunks, group.pending)?;
         self.free(chunks, group.idle.tree)?;
         self.groups.remove(chunks, &mut self.buffer, &group.name)?;
-        self.journal(chunks, |key| {
-            [commands::xgroup("DESTROY", key, &group.name, [])]
-        })?;
-        Ok(())
+        self.journal(chunks, |key| [xgroup("DESTROY", key, &group.name, [])])
     }
 
     /// Sets a group's read position.
@@ -130,9 +123,8 @@ impl Stream {
         name: &Bytes,
     ) -> Result<Option<Consumer>, Abort> {
         let value = group.consumers.get(chunks, &self.buffer, name)?;
-        Ok(value
-            .map(|value| Consumer::decode(name, &value))
-            .transpose()?)
+        let consumer = value.map(|value| Consumer::decode(name, &value));
+        Ok(consumer.transpose()?)
     }
 
     /// A group's consumers at `ranks`, in name order.
@@ -142,11 +134,8 @@ impl Stream {
         group: &Group,
         ranks: Range<u64>,
     ) -> Result<Vec<Consumer>, Abort> {
-        decode_all(
-            chunks,
-            group.consumers.range(chunks, &self.buffer, ranks)?,
-            Consumer::decode,
-        )
+        let pairs = group.consumers.range(chunks, &self.buffer, ranks)?;
+        decode_all(chunks, pairs, Consumer::decode)
     }
 
     /// Removes a consumer with its pending entries.
@@ -169,16 +158,10 @@ impl Stream {
             group.pending.remove_all(chunks, &mut self.buffer, &keys)?;
         }
         self.free(chunks, consumer.owned)?;
-        group
-            .consumers
-            .remove(chunks, &mut self.buffer, &consumer.name)?;
+        let name = consumer.name;
+        group.consumers.remove(chunks, &mut self.buffer, &name)?;
         self.journal(chunks, |key| {
-            [commands::xgroup(
-                "DELCONSUMER",
-                key,
-                &group.name,
-                [consumer.name],
-            )]
+            [xgroup("DELCONSUMER", key, &group.name, [name])]
         })?;
         self.put_group(chunks, group)
     }
@@ -196,9 +179,10 @@ impl Stream {
         group: &mut Group,
         consumer: &Consumer,
     ) -> Result<bool, Abort> {
+        let (name, value) = (&consumer.name, consumer.encode());
         group
             .consumers
-            .insert(chunks, &mut self.buffer, &consumer.name, &consumer.encode())
+            .insert(chunks, &mut self.buffer, name, &value)
     }
 
     pub(super) fn free(&mut self, chunks: &dyn Chunks, mut tree: Tree) -> Result<(), Abort> {

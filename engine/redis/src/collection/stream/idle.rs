@@ -80,11 +80,8 @@ impl Stream {
     }
 
     fn idle_len(&self, chunks: &dyn Chunks, group: &Group, before_ms: u64) -> Result<u64, Abort> {
-        Ok(group
-            .idle
-            .tree
-            .rank(chunks, &self.buffer, &idle_key(before_ms, Id::MIN))?
-            .0)
+        let key = idle_key(before_ms, Id::MIN);
+        Ok(group.idle.tree.rank(chunks, &self.buffer, &key)?.0)
     }
 
     /// Indexes one increment of pending entries, and continues as long as all of them will be claimed.
@@ -96,8 +93,8 @@ impl Stream {
         mut count: u64,
     ) -> Result<(), Abort> {
         while let Some(next) = group.idle.max_indexed_id.successor() {
-            let remaining =
-                self.pending_ranks(chunks, group, None, next.max(self.first_id)..=Id::MAX)?;
+            let ids = next.max(self.first_id)..=Id::MAX;
+            let remaining = self.pending_ranks(chunks, group, None, ids)?;
             let end = remaining.start + INCREMENT_ENTRIES;
             let increment = self.pending_range(chunks, group, None, remaining.start..end)?;
             let increment: Vec<_> = increment.iter().map(|pending| pending.delivery).collect();
@@ -106,9 +103,7 @@ impl Stream {
             self.add_to_idle_index(chunks, group, &increment)?;
             count = count.saturating_sub(INCREMENT_ENTRIES);
             let entries = self.ranks(chunks, next..=group.idle.max_indexed_id)?;
-            let all_idle = increment
-                .iter()
-                .all(|delivery| delivery.time_ms < before_ms);
+            let all_idle = increment.iter().all(|entry| entry.time_ms < before_ms);
             if count == 0 || !all_idle || entries.end - entries.start < INCREMENT_ENTRIES {
                 break;
             }
@@ -128,19 +123,11 @@ impl Stream {
         }
         // If an entry is delivered twice, the later delivery wins.
         let mut times = BTreeMap::new();
-        times.extend(
-            deliveries
-                .iter()
-                .map(|delivery| (delivery.id, delivery.time_ms)),
-        );
+        times.extend(deliveries.iter().map(|entry| (entry.id, entry.time_ms)));
         let covered = times.range(..=group.idle.max_indexed_id);
-        let keys: Vec<_> = covered
-            .map(|(&id, &time_ms)| idle_key(time_ms, id))
-            .collect();
-        group
-            .idle
-            .tree
-            .insert_all(chunks, &mut self.buffer, &keys, &|_| Vec::new())
+        let keys = Vec::from_iter(covered.map(|(&id, &time_ms)| idle_key(time_ms, id)));
+        let tree = &mut group.idle.tree;
+        tree.insert_all(chunks, &mut self.buffer, &keys, &|_| Vec::new())
     }
 
     /// Removes `entries` from the idle index, if present. The caller must write the group.
@@ -154,10 +141,8 @@ impl Stream {
         if tree.is_empty() {
             return Ok(());
         }
-        let keys: Vec<_> = entries
-            .iter()
-            .map(|pending| idle_key(pending.delivery.time_ms, pending.delivery.id))
-            .collect();
+        let key = |pending: &PendingEntry| idle_key(pending.delivery.time_ms, pending.delivery.id);
+        let keys: Vec<_> = entries.iter().map(key).collect();
         tree.prefetch(chunks, &self.buffer, &keys)?;
         for key in keys {
             tree.remove(chunks, &mut self.buffer, &key)?;

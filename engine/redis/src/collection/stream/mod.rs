@@ -135,11 +135,9 @@ impl Stream {
     }
 
     fn decode(&self, chunks: &dyn Chunks, contents: Contents) -> Result<Vec<Entry>, Abort> {
-        records::decode_all(
-            chunks,
-            contents.finish(chunks, &self.buffer)?,
-            |key, value| records::decode_entry(chunks, key, value),
-        )
+        let pairs = contents.finish(chunks, &self.buffer)?;
+        let decode = |key: &Bytes, value: &Bytes| records::decode_entry(chunks, key, value);
+        records::decode_all(chunks, pairs, decode)
     }
 
     /// Reads a page of entries from one end of `remaining`, in order from that end, and shrinks `remaining`.
@@ -185,10 +183,8 @@ impl Stream {
         let pairs = contents
             .without_long_values()
             .finish(chunks, &self.buffer)?;
-        pairs
-            .iter()
-            .map(|(key, _)| Ok(records::decode_key(key)?))
-            .collect()
+        let ids = pairs.iter().map(|(key, _)| records::decode_key(key));
+        Ok(ids.collect::<Result<_, _>>()?)
     }
 
     /// Prefetches the entries with these IDs, before they are read or removed.

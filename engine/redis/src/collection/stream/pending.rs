@@ -6,6 +6,7 @@ use std::ops::{Range, RangeInclusive};
 use bytes::Bytes;
 
 use super::super::{Chunks, Corrupt};
+use super::commands::xgroup;
 use super::records::{decode_all, decode_key};
 use super::{
     Activity, Consumer, Delivery, Group, Id, PendingEntry, Stream, commands, keys_of, ranks_of,
@@ -61,9 +62,8 @@ impl Stream {
             }
         }
         if ids.len() > 1 {
-            group
-                .pending
-                .prefetch(chunks, &self.buffer, &keys_of(ids))?;
+            let keys = keys_of(ids);
+            group.pending.prefetch(chunks, &self.buffer, &keys)?;
         }
         let mut found = Vec::new();
         for &id in ids {
@@ -99,10 +99,9 @@ impl Stream {
         let mut owned = before.owned;
         let keys = keys_of(&ids);
         let value = |index: usize| PendingEntry::encode(&deliveries[index], name);
-        group
-            .pending
-            .insert_all(chunks, &mut self.buffer, &keys, &value)?;
-        owned.insert_all(chunks, &mut self.buffer, &keys, &|_| Vec::new())?;
+        let buffer = &mut self.buffer;
+        group.pending.insert_all(chunks, buffer, &keys, &value)?;
+        owned.insert_all(chunks, buffer, &keys, &|_| Vec::new())?;
         let consumer = Consumer {
             name: name.clone(),
             activity,
@@ -112,14 +111,9 @@ impl Stream {
         self.put_group(chunks, group)?;
 
         if is_new {
-            self.journal(chunks, |key| {
-                [commands::xgroup(
-                    "CREATECONSUMER",
-                    key,
-                    &group.name,
-                    [consumer.name],
-                )]
-            })?;
+            let create =
+                |key: &Bytes| [xgroup("CREATECONSUMER", key, &group.name, [consumer.name])];
+            self.journal(chunks, create)?;
         }
         self.journal(chunks, |key| {
             commands::claims(key, &group.name, name, deliveries)
@@ -160,11 +154,8 @@ impl Stream {
         consumer: &Consumer,
         ranks: Range<u64>,
     ) -> Result<Vec<Id>, Abort> {
-        decode_all(
-            chunks,
-            consumer.owned.range(chunks, &self.buffer, ranks)?,
-            |key, _| decode_key(key),
-        )
+        let pairs = consumer.owned.range(chunks, &self.buffer, ranks)?;
+        decode_all(chunks, pairs, |key, _| decode_key(key))
     }
 
     /// Removes pending entries from their owners' trees.
@@ -176,10 +167,8 @@ impl Stream {
     ) -> Result<(), Abort> {
         let mut by_owner = BTreeMap::<_, Vec<_>>::new();
         for PendingEntry { delivery, consumer } in entries {
-            by_owner
-                .entry(consumer)
-                .or_default()
-                .push(delivery.id.to_bytes());
+            let keys = by_owner.entry(consumer).or_default();
+            keys.push(delivery.id.to_bytes());
         }
         for (name, keys) in by_owner {
             let mut owner = self.consumer(chunks, group, name)?.ok_or(Corrupt)?;

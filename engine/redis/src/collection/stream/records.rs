@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 
-use super::super::Corrupt;
-use super::super::tree::Tree;
 use super::idle::IdleIndex;
 use super::{Activity, Counters, Delivery, Entry, Id, Position};
-use crate::collection::Chunks;
+use crate::collection::tree::Tree;
+use crate::collection::{Chunks, Corrupt, Pairs};
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_bytes, put_varint};
 
@@ -161,10 +160,8 @@ pub(super) fn decode_entry(
         fields.push(value.slice_ref(decoder.bytes().ok_or(Corrupt)?));
     }
     chunks.charge(fields.len() as u64 * FIELD_OVERHEAD_BYTES)?;
-    Ok(Entry {
-        id: decode_key(key)?,
-        fields,
-    })
+    let id = decode_key(key)?;
+    Ok(Entry { id, fields })
 }
 
 pub(super) fn decode_key(key: &[u8]) -> Result<Id, Corrupt> {
@@ -174,17 +171,15 @@ pub(super) fn decode_key(key: &[u8]) -> Result<Id, Corrupt> {
 /// Decodes the keys and values that a tree has returned.
 pub(super) fn decode_all<T, E>(
     chunks: &dyn Chunks,
-    items: Vec<(Bytes, Bytes)>,
+    items: Pairs,
     decode: impl Fn(&Bytes, &Bytes) -> Result<T, E>,
 ) -> Result<Vec<T>, Abort>
 where
     Abort: From<E>,
 {
     chunks.charge(items.len() as u64 * ITEM_OVERHEAD_BYTES)?;
-    items
-        .iter()
-        .map(|(key, value)| Ok(decode(key, value)?))
-        .collect()
+    let decoded = items.iter().map(|(key, value)| Ok(decode(key, value)?));
+    decoded.collect()
 }
 
 pub(super) fn put_counters(out: &mut Vec<u8>, counters: Counters) {

@@ -52,9 +52,9 @@ impl Stream {
             remaining: count,
         };
         let mut stack = vec![count.min(end)..end, 0..count.min(end)];
-        while let Some(ranks) = stack
-            .pop()
-            .filter(|_| collector.remaining > 0 && budget > 0)
+        while collector.remaining > 0
+            && budget > 0
+            && let Some(ranks) = stack.pop()
         {
             let len = ranks.end - ranks.start;
             if len == 0 {

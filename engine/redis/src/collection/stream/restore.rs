@@ -1,9 +1,8 @@
 //! Fills a new stream from the pieces of an RDB value, or from another stream.
 
-use super::super::{Chunks, Collection, Corrupt};
 use super::{Group, Stream, commands};
 use crate::archive::rdb::stream::{Id, Piece, StandIns};
-use crate::collection::End;
+use crate::collection::{Chunks, Collection, Corrupt, End};
 use trilith_store::abort::Abort;
 
 /// The number of pending entries to look up at a time.
@@ -81,15 +80,13 @@ impl Stream {
             pieces.push(piece);
         }
         if copy.buffer.has_stand_ins() {
-            let mut placeholders =
-                StandIns::new(pieces.iter().flat_map(Piece::pending_ids).collect());
-            pieces.drain(..).for_each(|piece| placeholders.push(piece));
-            placeholders.finish();
-            pieces.extend(std::iter::from_fn(|| placeholders.pop()));
+            let mut stand_ins = StandIns::new(pieces.iter().flat_map(Piece::pending_ids).collect());
+            pieces.drain(..).for_each(|piece| stand_ins.push(piece));
+            stand_ins.finish();
+            pieces.extend(std::iter::from_fn(|| stand_ins.pop()));
         }
-        pieces
-            .into_iter()
-            .try_for_each(|piece| copy.restore(chunks, piece))
+        let mut pieces = pieces.into_iter();
+        pieces.try_for_each(|piece| copy.restore(chunks, piece))
     }
 
     /// Returns a paged reader of the pending IDs whose entries have been deleted. After an abort, it reads the same page
@@ -126,10 +123,8 @@ impl Stream {
         (piece, *next) = match *next {
             NextPiece::Entries(rank) if rank < self.len() => {
                 let mut remaining = rank..self.len().min(rank + len);
-                (
-                    Piece::Entries(self.page(chunks, &mut remaining, End::Front)?),
-                    NextPiece::Entries(remaining.start),
-                )
+                let entries = self.page(chunks, &mut remaining, End::Front)?;
+                (Piece::Entries(entries), NextPiece::Entries(remaining.start))
             }
             NextPiece::Entries(_) => {
                 let (counters, is_empty) = (self.counters, self.is_empty());
@@ -139,11 +134,9 @@ impl Stream {
                 let Some(group) = self.groups(chunks, rank..rank + 1)?.pop() else {
                     return Ok(None);
                 };
-                let (name, position) = (group.name.clone(), group.position);
-                (
-                    Piece::Group { name, position },
-                    NextPiece::in_group(&group, rank, 0, 0),
-                )
+                let next = NextPiece::in_group(&group, rank, 0, 0);
+                let (name, position) = (group.name, group.position);
+                (Piece::Group { name, position }, next)
             }
             NextPiece::Consumer {
                 group: rank,
@@ -151,14 +144,12 @@ impl Stream {
                 pending,
             } => {
                 let group = self.groups(chunks, rank..rank + 1)?.pop().ok_or(Corrupt)?;
-                let owner = self
-                    .consumers(chunks, &group, consumer..consumer + 1)?
-                    .pop()
-                    .ok_or(Corrupt)?;
-                let owned =
-                    self.pending_range(chunks, &group, Some(&owner), pending..pending + len)?;
-                let next = match pending + len < owner.pending_len() {
-                    true => NextPiece::in_group(&group, rank, consumer, pending + len),
+                let mut found = self.consumers(chunks, &group, consumer..consumer + 1)?;
+                let owner = found.pop().ok_or(Corrupt)?;
+                let end = pending + len;
+                let owned = self.pending_range(chunks, &group, Some(&owner), pending..end)?;
+                let next = match end < owner.pending_len() {
+                    true => NextPiece::in_group(&group, rank, consumer, end),
                     false => NextPiece::in_group(&group, rank, consumer + 1, 0),
                 };
                 let piece = Piece::Consumer {

@@ -59,9 +59,8 @@ impl Records {
         change: impl FnOnce(&mut Stream, &Self, &mut Group) -> Result<T, Abort>,
     ) -> usize {
         let mut stream = self.open();
-        stream
-            .create_group(self, &GROUP, Position::default())
-            .unwrap();
+        let start = Position::default();
+        stream.create_group(self, &GROUP, start).unwrap();
         let mut group = stream.group(self, &GROUP).unwrap().unwrap();
         change(&mut stream, self, &mut group).unwrap();
         let saved = stream.save(&mut || Ok(1)).unwrap();
@@ -98,20 +97,14 @@ fn delivery(ms: u64) -> Delivery {
 #[test]
 fn a_write_is_small_among_thousands_of_entries_groups_and_consumers() {
     let mut records = Records::with_len(5000);
+    let (activity, acknowledged) = (Activity::at(6, true), [Id::new(200, 0)]);
     let written = [
         records.change(|stream, chunks, _| stream.append(chunks, Id::MAX, &[name(1), name(2)])),
         records.change(|stream, chunks, _| stream.remove(chunks, Id::new(2000, 0))),
         records.change(|stream, chunks, group| {
-            stream.deliver(
-                chunks,
-                group,
-                &name(7),
-                Activity::at(6, true),
-                &[delivery(100)],
-            )
+            stream.deliver(chunks, group, &name(7), activity, &[delivery(100)])
         }),
-        records
-            .change(|stream, chunks, group| stream.acknowledge(chunks, group, &[Id::new(200, 0)])),
+        records.change(|stream, chunks, group| stream.acknowledge(chunks, group, &acknowledged)),
     ];
     assert!(written.iter().all(|&bytes| bytes < 10_000), "{written:?}");
     assert!(records.header.unwrap().bytes.len() < 1000);
@@ -121,13 +114,8 @@ fn a_write_is_small_among_thousands_of_entries_groups_and_consumers() {
 fn removing_everything_frees_every_chunk() {
     let mut records = Records::with_len(500);
     records.change(|stream, chunks, group| {
-        stream.deliver(
-            chunks,
-            group,
-            &name(7),
-            Activity::at(6, true),
-            &[delivery(3), delivery(4)],
-        )?;
+        let deliveries = [delivery(3), delivery(4)];
+        stream.deliver(chunks, group, &name(7), Activity::at(6, true), &deliveries)?;
         assert_eq!(stream.find_idle(chunks, group, 6, 1)?, [delivery(1)]);
         let consumer = stream.consumer(chunks, group, &name(0))?.unwrap();
         stream.remove_consumer(chunks, group, consumer)?;
@@ -155,9 +143,8 @@ fn batched_deliveries_and_acknowledgements_match_a_model() {
     let (mut records, mut owners) = (Records::default(), BTreeMap::new());
     for iteration in 0..400 {
         let (first, stride) = (10 * iteration + 1 + random.below(200), 1 + random.below(2));
-        let mut batch: Vec<_> = (0..random.below(90))
-            .map(|at| delivery(first + at * stride))
-            .collect();
+        let mut batch =
+            Vec::from_iter((0..random.below(90)).map(|at| delivery(first + at * stride)));
         if random.below(5) == 0 {
             batch.push(delivery(first));
         }
@@ -172,19 +159,16 @@ fn batched_deliveries_and_acknowledgements_match_a_model() {
                 assert_eq!(stream.acknowledge(chunks, group, &ids)?, removed as u64);
             }
             let pending = stream.pending_range(chunks, group, None, 0..u64::MAX)?;
-            assert!(
-                pending
-                    .iter()
-                    .map(|entry| (&entry.delivery.id, &entry.consumer))
-                    .eq(&owners)
-            );
+            let actual = pending
+                .iter()
+                .map(|entry| (&entry.delivery.id, &entry.consumer));
+            assert!(actual.eq(&owners));
             let consumer = stream.consumer(chunks, group, &owner)?.unwrap_or_default();
-            let owned = owners.keys().filter(|id| owners[*id] == owner);
+            let owned = stream.owned_ids(chunks, &consumer, 0..u64::MAX)?;
             assert!(
-                stream
-                    .owned_ids(chunks, &consumer, 0..u64::MAX)?
+                owned
                     .iter()
-                    .eq(owned)
+                    .eq(owners.keys().filter(|id| owners[*id] == owner))
             );
             Ok(())
         });
@@ -211,9 +195,7 @@ fn legacy_semantics_keep_the_consumer_encoding_and_entries_read() {
             last_id: Id::new(2, 0),
             entries_read: Some(2),
         };
-        assert_eq!(
-            stream.advance(position, Id::new(8, 0)).entries_read,
-            Some(entries_read)
-        );
+        let next = stream.advance(position, Id::new(8, 0));
+        assert_eq!(next.entries_read, Some(entries_read));
     }
 }

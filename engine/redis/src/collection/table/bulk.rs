@@ -25,12 +25,9 @@ impl TableBuilder {
 
     /// The approximate size of an entry in its bucket.
     pub fn entry_bytes(limits: Limits, key: &[u8], value: &[u8]) -> u64 {
-        let size = |part: &[u8]| {
-            if part.len() > limits.chunk_bytes / 4 {
-                12
-            } else {
-                1 + part.len() as u64
-            }
+        let size = |part: &[u8]| match part.len() > limits.chunk_bytes / 4 {
+            true => 12,
+            false => 1 + part.len() as u64,
         };
         size(key) + size(value)
     }
@@ -56,11 +53,9 @@ impl TableBuilder {
     }
 
     /// Makes this the builder of the collection's second table.
-    pub fn into_second(self) -> Self {
-        Self {
-            table: self.table.into_second(),
-            ..self
-        }
+    pub fn into_second(mut self) -> Self {
+        self.table = self.table.into_second();
+        self
     }
 
     pub fn add(&mut self, buffer: &mut Buffer, key: &[u8], value: &[u8]) {
@@ -69,13 +64,10 @@ impl TableBuilder {
             self.end_bucket(buffer);
         }
         self.table.overflows |= key.len().max(value.len()) > max_inline;
-        let (key, value) = (
-            buffer.new_part(key, max_inline, &hash.to_le_bytes()),
-            buffer.new_part(value, max_inline, &[]),
-        );
-        self.run = self
-            .run
-            .splice(self.run.end(End::Back), &[(key.part(), value.part())]);
+        let key = buffer.new_part(key, max_inline, &hash.to_le_bytes());
+        let value = buffer.new_part(value, max_inline, &[]);
+        let end = self.run.end(End::Back);
+        self.run = self.run.splice(end, &[(key.part(), value.part())]);
     }
 
     pub fn finish(mut self, buffer: &mut Buffer) -> Table {
@@ -87,12 +79,8 @@ impl TableBuilder {
     }
 
     fn end_bucket(&mut self, buffer: &mut Buffer) {
-        self.table.write(
-            buffer,
-            self.bucket,
-            0,
-            std::mem::replace(&mut self.run, Run::from_pairs(&[])),
-        );
+        let run = std::mem::replace(&mut self.run, Run::from_pairs(&[]));
+        self.table.write(buffer, self.bucket, 0, run);
         self.bucket = self.table.next_cursor(self.bucket);
     }
 }

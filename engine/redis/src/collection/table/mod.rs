@@ -57,19 +57,15 @@ impl Table {
     }
 
     /// Marks a decoded table as the second table of its collection.
-    pub(super) fn into_second(self) -> Self {
-        Self {
-            first_chunk: SECOND_TABLE,
-            ..self
-        }
+    pub(super) fn into_second(mut self) -> Self {
+        self.first_chunk = SECOND_TABLE;
+        self
     }
 
     /// Returns a view of the table for scans that need only the keys.
-    pub(super) fn without_long_values(self) -> Self {
-        Self {
-            skips_long_values: true,
-            ..self
-        }
+    pub(super) fn without_long_values(mut self) -> Self {
+        self.skips_long_values = true;
+        self
     }
 
     /// Removes the buckets of an empty table.
@@ -107,22 +103,16 @@ impl Table {
             overflows: decoder.u8().ok_or(Corrupt)? != 0,
             skips_long_values: false,
         };
-        (1..=MAX_BUCKETS)
-            .contains(&table.buckets)
-            .then_some(table)
-            .ok_or(Corrupt)
+        let is_valid = (1..=MAX_BUCKETS).contains(&table.buckets);
+        is_valid.then_some(table).ok_or(Corrupt)
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.salt.to_le_bytes());
-        for number in [
-            self.len,
-            self.buckets,
-            self.bucket_bytes,
-            self.max_bucket_len,
-        ] {
-            put_varint(out, number);
-        }
+        put_varint(out, self.len);
+        put_varint(out, self.buckets);
+        put_varint(out, self.bucket_bytes);
+        put_varint(out, self.max_bucket_len);
         out.push(self.overflows.into());
     }
 
@@ -195,9 +185,19 @@ impl Table {
     ) -> Result<Option<Bytes>, Abort> {
         let (hash, run) = self.lookup(chunks, buffer, key)?;
         let found = find(chunks, buffer, &run, key, hash)?;
-        found
-            .map(|entry| buffer.content(chunks, &run, entry.value))
-            .transpose()
+        let value = found.map(|entry| buffer.content(chunks, &run, entry.value));
+        value.transpose()
+    }
+
+    /// Prefetches the buckets of `keys`, but not their overflow chunks.
+    pub(super) fn prefetch_keys(
+        &self,
+        chunks: &dyn Chunks,
+        buffer: &Buffer,
+        keys: &[Bytes],
+    ) -> Result<(), Abort> {
+        let buckets = keys.iter().map(|key| self.bucket(self.hash(key)));
+        self.prefetch_buckets(chunks, buffer, buckets)
     }
 
     /// Prefetches the buckets of `keys`, and then their overflow chunks.
@@ -209,20 +209,6 @@ impl Table {
     ) -> Result<(), Abort> {
         let hashes: Vec<_> = keys.map(|key| self.hash(key.as_ref())).collect();
         self.prefetch_hashes(chunks, buffer, &hashes)
-    }
-
-    /// Prefetches the buckets of `keys`, but not their overflow chunks.
-    pub(super) fn prefetch_keys(
-        &self,
-        chunks: &dyn Chunks,
-        buffer: &Buffer,
-        keys: &[Bytes],
-    ) -> Result<(), Abort> {
-        self.prefetch_buckets(
-            chunks,
-            buffer,
-            keys.iter().map(|key| self.bucket(self.hash(key))),
-        )
     }
 
     fn prefetch_hashes(
@@ -256,9 +242,8 @@ impl Table {
         key: &[u8],
         value: &[u8],
     ) -> Result<bool, Abort> {
-        Ok(self
-            .replace(chunks, buffer, key, value, |_, _, _| Ok(()))?
-            .is_none())
+        let old = self.replace(chunks, buffer, key, value, |_, _, _| Ok(()))?;
+        Ok(old.is_none())
     }
 
     /// Sets the value of `key`. If the key existed, returns the result of calling `read` on the old value.
@@ -275,12 +260,9 @@ impl Table {
         let before = old.map(|old| read(buffer, &run, old.value)).transpose()?;
         let max_inline = buffer.limits().chunk_bytes / 4;
         let new_value = buffer.new_part(value, max_inline, &[]);
+        let is_inline = value.len() <= max_inline;
         let changed = match old {
-            Some(old)
-                if !old.value.overflows
-                    && old.value.bytes == value
-                    && value.len() <= max_inline =>
-            {
+            Some(old) if is_inline && !old.value.overflows && old.value.bytes == value => {
                 return Ok(before);
             }
             Some(old) => {
@@ -312,12 +294,8 @@ impl Table {
         };
         buffer.free_entries(&run, old.span)?;
         self.len = self.len.checked_sub(1).ok_or(Corrupt)?;
-        self.write(
-            buffer,
-            self.bucket(hash),
-            run.size(),
-            run.splice(old.span, &[]),
-        );
+        let changed = run.splice(old.span, &[]);
+        self.write(buffer, self.bucket(hash), run.size(), changed);
         self.resize(chunks, buffer)?;
         Ok(true)
     }

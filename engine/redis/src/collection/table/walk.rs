@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Table, find};
 use crate::collection::buffer::Buffer;
 use crate::collection::overflow::Contents;
-use crate::collection::{Chunks, Corrupt, End, Pager, Sampling};
+use crate::collection::{Chunks, Corrupt, End, Pager, Pairs, Sampling};
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
@@ -37,7 +37,7 @@ impl Table {
         buffer: &Buffer,
         mut cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Abort> {
+    ) -> Result<(u64, Pairs), Abort> {
         let mut buckets = Vec::new();
         for _ in 0..self.buckets_for(count as u64) {
             buckets.push(self.bucket(cursor));
@@ -58,13 +58,12 @@ impl Table {
         buffer: &Buffer,
         pager: &mut Pager,
         len: u64,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    ) -> Result<Pairs, Abort> {
         let mut contents = Contents::for_len(chunks, 0)?;
         let mut next = pager.bucket;
         while next < self.buckets && (contents.len() as u64) < len {
-            let end = self
-                .buckets
-                .min(next + self.buckets_for(len - contents.len() as u64));
+            let count = self.buckets_for(len - contents.len() as u64);
+            let end = self.buckets.min(next + count);
             self.collect(chunks, buffer, next..end, &mut contents)?;
             next = end;
         }
@@ -75,16 +74,10 @@ impl Table {
         if let Some(offset) = pager.offset {
             // The same buckets are read again until all their entries have been returned.
             let total = contents.len();
-            contents = contents
-                .retain_range(offset.min(total)..total)
-                .page(buffer, End::Front);
+            let unread = contents.retain_range(offset.min(total)..total);
+            contents = unread.page(buffer, End::Front);
             match offset + contents.len() {
-                offset if offset < total => {
-                    after = Pager {
-                        offset: Some(offset),
-                        ..*pager
-                    }
-                }
+                end if end < total => (after.bucket, after.offset) = (pager.bucket, Some(end)),
                 _ => after.offset = Some(0),
             }
         }
@@ -102,7 +95,7 @@ impl Table {
         random: &mut Random,
         count: usize,
         sampling: Sampling,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    ) -> Result<Pairs, Abort> {
         if count as u64 > self.len / 3 {
             let all = self.page(chunks, buffer, &mut Pager::default(), u64::MAX)?;
             return sampling.sample(chunks, all, random, count);
@@ -112,17 +105,12 @@ impl Table {
         let mut empty_rounds = 0;
         while contents.len() < count {
             let missing = (count - contents.len()) as u64;
-            let draws: Vec<_> = (0..self.buckets_for(missing.saturating_mul(self.max_bucket_len)))
-                .map(|_| {
-                    (
-                        random.below(self.buckets),
-                        random.below(self.max_bucket_len),
-                    )
-                })
-                .collect();
-            self.prefetch_buckets(chunks, buffer, draws.iter().map(|&(bucket, _)| bucket))?;
+            let round = 0..self.buckets_for(missing.saturating_mul(self.max_bucket_len));
+            let draw = |_| [self.buckets, self.max_bucket_len].map(|bound| random.below(bound));
+            let draws: Vec<_> = round.map(draw).collect();
+            self.prefetch_buckets(chunks, buffer, draws.iter().map(|&[bucket, _]| bucket))?;
             empty_rounds += 1;
-            for (bucket, index) in draws {
+            for [bucket, index] in draws {
                 let run = self.read(chunks, buffer, bucket)?;
                 if index < run.len() as u64
                     && (sampling == Sampling::Repeating || seen.insert((bucket, index)))
@@ -162,7 +150,7 @@ impl Table {
         chunks: &dyn Chunks,
         buffer: &Buffer,
         contents: Contents,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    ) -> Result<Pairs, Abort> {
         match self.skips_long_values {
             true => contents.without_long_values().finish(chunks, buffer),
             false => contents.finish(chunks, buffer),

@@ -25,10 +25,8 @@ fn assert_survives_corruption<C: Collection + Clone, T>(
             let mut key = intact.clone();
             let at = random.index(key.disk.chunks.len() * 3 / 2);
             let chunk = key.disk.chunks.values_mut().nth(at);
-            corrupt(
-                chunk.unwrap_or(&mut key.record.as_mut().unwrap().bytes),
-                &mut random,
-            );
+            let bytes = chunk.unwrap_or(&mut key.record.as_mut().unwrap().bytes);
+            corrupt(bytes, &mut random);
             let outcome = key.open().and_then(|mut handle| {
                 for _ in 0..6 {
                     add(&mut handle, &key.disk, random.below(60))?;

@@ -8,6 +8,14 @@ fn name(number: u64) -> Vec<u8> {
     format!("element:{number:012}").into()
 }
 
+fn score(number: u64) -> f64 {
+    Random::new(number).below(1 << 30) as f64
+}
+
+fn zadd(set: &mut SortedSet, disk: &dyn Chunks, number: u64) -> Result<Option<f64>, Abort> {
+    set.insert(disk, &name(number), score(number))
+}
+
 /// Asserts upper bounds on the mean bytes and records that a command writes.
 fn assert_writes<C: Collection, T>(
     label: &str,
@@ -19,47 +27,23 @@ fn assert_writes<C: Collection, T>(
     for number in LEN..LEN + 2000 {
         key.run(|handle, chunks| command(handle, chunks, number));
     }
-    let (bytes, records) = (
-        key.written_bytes / 2000,
-        key.written_records as f64 / 2000.0,
-    );
+    let bytes = key.written_bytes / 2000;
+    let records = key.written_records as f64 / 2000.0;
     println!("{label}: {bytes} bytes in {records:.2} records");
     assert!(bytes <= max_bytes && records <= max_records, "{label}");
 }
 
 #[test]
 fn a_write_changes_few_bytes() {
-    let set =
-        |hash: &mut Hash, disk: &dyn Chunks, number| hash.insert(disk, &name(number), b"value");
-    assert_writes(
-        "HSET",
-        &mut filled(Limits::default(), LEN, set),
-        (450, 2.3),
-        set,
-    );
-    let add = |set: &mut SortedSet, disk: &dyn Chunks, number| {
-        set.insert(
-            disk,
-            &name(number),
-            Random::new(number).below(1 << 30) as f64,
-        )
-    };
-    assert_writes(
-        "ZADD",
-        &mut filled(Limits::default(), LEN, add),
-        (1700, 6.5),
-        add,
-    );
+    let hset = |hash: &mut Hash, disk: &dyn Chunks, at| hash.insert(disk, &name(at), b"value");
+    let limits = Limits::default();
+    assert_writes("HSET", &mut filled(limits, LEN, hset), (450, 2.3), hset);
+    assert_writes("ZADD", &mut filled(limits, LEN, zadd), (1700, 6.5), zadd);
 }
 
 #[test]
 fn a_score_update_rewrites_no_chunk_above_the_common_ancestor() {
-    let score = |number| Random::new(number).below(1 << 30) as f64;
-    let mut key = filled(
-        Limits::default(),
-        LEN,
-        |set: &mut SortedSet, disk, number| set.insert(disk, &name(number), score(number)),
-    );
+    let mut key = filled(Limits::default(), LEN, zadd);
     // The header, a bucket and a leaf.
     assert_writes("ZINCRBY", &mut key, (1000, 3.05), |set, disk, number| {
         set.insert(disk, &name(number - LEN), score(number - LEN) + 1.0)
@@ -80,20 +64,14 @@ fn queue_write_cost_stays_bounded_over_time() {
         let job = vec![b'j'; job_bytes];
         let mut key = TestKey::<List>::new(Limits::default());
         key.context.is_legacy = is_legacy;
-        key.run(|list, disk| {
-            (0..len).try_for_each(|_| list.push(disk, End::Front, &job).map(drop))
-        });
+        key.run_each(0..len, |list, disk, _| list.push(disk, End::Front, &job));
         let chunks = key.disk.chunks.len();
+        let label = format!("{len} jobs of {job_bytes}");
         for _ in 0..8 {
-            assert_writes(
-                &format!("{len} jobs of {job_bytes}"),
-                &mut key,
-                max_cost,
-                |list, disk, number| match number % 2 {
-                    0 => list.push(disk, End::Front, &job),
-                    _ => list.pop(disk, End::Back, 1).map(drop),
-                },
-            );
+            assert_writes(&label, &mut key, max_cost, |list, disk, at| match at % 2 {
+                0 => list.push(disk, End::Front, &job),
+                _ => list.pop(disk, End::Back, 1).map(drop),
+            });
         }
         assert!(key.disk.chunks.len() <= chunks + 4);
     }
@@ -102,9 +80,7 @@ fn queue_write_cost_stays_bounded_over_time() {
 #[test]
 fn a_hash_that_has_shrunk_has_few_buckets() {
     let mut key = filled(Limits::default(), 5000, add_field);
-    key.run(|hash, disk| {
-        (1..5000).try_for_each(|number| hash.remove(disk, &element(number)).map(drop))
-    });
+    key.run_each(1..5000, |hash, disk, at| hash.remove(disk, &element(at)));
     assert_eq!(key.disk.chunks.len(), 1);
 }
 
@@ -113,14 +89,10 @@ fn large_commands_on_uncached_chunks_have_few_cache_misses() {
     let mut key = filled(Limits::default(), LEN, add_scored);
     key.evict();
     key.run(|set, disk| {
-        let writes = (0..300).map(|number| (name(number), number as f64 * 3000.5));
-        set.prefetch_writes(
-            disk,
-            writes.clone().map(|(member, score)| (member, Some(score))),
-        )?;
-        writes
-            .into_iter()
-            .try_for_each(|(member, score)| set.insert(disk, &member, score).map(drop))
+        let mut writes = (0..300).map(|number| (name(number), number as f64 * 3000.5));
+        let updates = writes.clone().map(|(member, score)| (member, Some(score)));
+        set.prefetch_writes(disk, updates)?;
+        writes.try_for_each(|(member, score)| set.insert(disk, &member, score).map(drop))
     });
     assert!(key.cache_misses < 15, "{}", key.cache_misses);
     key.evict();
@@ -148,11 +120,9 @@ fn run_unpruned<T>(
 
 #[test]
 fn long_members_are_pruned_incrementally_and_small_pops_add_no_backlog() {
-    let mut key = filled(
-        Limits::default(),
-        11,
-        |set: &mut SortedSet, disk, number| set.insert(disk, &long_element(number), number as f64),
-    );
+    let mut key = filled(Limits::default(), 11, |set: &mut SortedSet, disk, at| {
+        set.insert(disk, &long_element(at), at as f64)
+    });
     run_unpruned(&mut key, |set, disk| set.remove_range(disk, 0..10));
     let bytes = |key: &TestKey<SortedSet>| key.open().unwrap().bytes();
     let before = bytes(&key);
@@ -171,18 +141,10 @@ fn long_members_are_pruned_incrementally_and_small_pops_add_no_backlog() {
 
 #[test]
 fn a_trim_does_not_rewrite_the_long_elements_that_it_keeps() {
-    let element = |number| {
-        if number < 2 {
-            long_element(number)
-        } else {
-            name(number)
-        }
-    };
-    let mut set = filled(
-        Limits::default(),
-        2000,
-        |set: &mut SortedSet, disk, number| set.insert(disk, &element(number), number as f64),
-    );
+    let element = |at| if at < 2 { long_element(at) } else { name(at) };
+    let mut set = filled(Limits::default(), 2000, |set: &mut SortedSet, disk, at| {
+        set.insert(disk, &element(at), at as f64)
+    });
     let mut list = filled(Limits::default(), 2000, |list: &mut List, disk, number| {
         list.push(disk, End::Back, &element(number))
     });

@@ -7,6 +7,7 @@ mod reads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
+use std::ops::Range;
 
 use super::buffer::Buffer;
 use super::*;
@@ -36,11 +37,7 @@ impl Chunks for Disk {
         let mut keys = Vec::new();
         for key in requested {
             self.chunks.get(&key.chunk).ok_or(Corrupt)?;
-            if self
-                .loaded
-                .as_ref()
-                .is_some_and(|loaded| !loaded.contains(&key.chunk))
-            {
+            if matches!(&self.loaded, Some(loaded) if !loaded.contains(&key.chunk)) {
                 keys.push(Bytes::copy_from_slice(&key.chunk.to_le_bytes()));
             }
         }
@@ -113,6 +110,19 @@ impl<C: Collection> TestKey<C> {
         }
     }
 
+    /// Runs `command` for each of `numbers`, all within one command.
+    fn run_each<T>(
+        &mut self,
+        numbers: Range<u64>,
+        command: impl Fn(&mut C, &dyn Chunks, u64) -> Result<T, Abort>,
+    ) {
+        self.run(|handle, disk| {
+            numbers
+                .clone()
+                .try_for_each(|number| command(handle, disk, number).map(drop))
+        });
+    }
+
     fn load(&mut self, abort: Abort) {
         let Abort::CacheMiss(miss) = abort else {
             panic!("{abort:?}")
@@ -146,9 +156,8 @@ impl<C: Collection> TestKey<C> {
     }
 
     fn store(&mut self, saved: SavedChanges) {
-        if saved.record.as_ref().and_then(StoredValue::id)
-            != self.record.as_ref().and_then(StoredValue::id)
-        {
+        let id = |record: &Option<StoredValue>| record.as_ref().and_then(StoredValue::id);
+        if id(&saved.record) != id(&self.record) {
             self.disk.chunks.clear();
         }
         self.record = saved.record;
@@ -171,10 +180,8 @@ impl<C: Collection> TestKey<C> {
         while self.prune() {}
         if let Some(header) = self.record.as_ref().filter(|record| record.is_large) {
             let (buffer, _) = Buffer::open(self.context.clone(), &header.bytes).unwrap();
-            assert_eq!(
-                buffer.chunk_bytes() as usize,
-                self.disk.chunks.values().map(Bytes::len).sum::<usize>()
-            );
+            let stored: usize = self.disk.chunks.values().map(Bytes::len).sum();
+            assert_eq!(buffer.chunk_bytes() as usize, stored);
         }
         let mut handle = self.open().unwrap();
         while !handle.is_empty() {
@@ -203,7 +210,7 @@ fn filled<C: Collection, T>(
     add: impl Fn(&mut C, &dyn Chunks, u64) -> Result<T, Abort>,
 ) -> TestKey<C> {
     let mut key = TestKey::new(limits);
-    key.run(|handle, chunks| (0..len).try_for_each(|number| add(handle, chunks, number).map(drop)));
+    key.run_each(0..len, add);
     key
 }
 
@@ -216,11 +223,8 @@ fn add_member(set: &mut Set, chunks: &dyn Chunks, number: u64) -> Result<bool, A
 }
 
 fn add_scored(set: &mut SortedSet, chunks: &dyn Chunks, number: u64) -> Result<Option<f64>, Abort> {
-    set.insert(
-        chunks,
-        &element(number),
-        Random::new(number).below(1 << 20) as f64,
-    )
+    let score = Random::new(number).below(1 << 20) as f64;
+    set.insert(chunks, &element(number), score)
 }
 
 fn push_back(list: &mut List, chunks: &dyn Chunks, number: u64) -> Result<(), Abort> {

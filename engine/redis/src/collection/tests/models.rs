@@ -1,7 +1,5 @@
 //! Model tests: random operations compared with the standard library's collections, with cache misses and changing limits.
 
-use std::ops::Range;
-
 use super::*;
 use crate::collection::deque::Deque;
 use crate::collection::tree::Tree;
@@ -13,21 +11,14 @@ fn run_model<C: Collection, M: Default>(
     operation: fn(&mut TestKey<C>, &mut M, &mut Random, bool),
     check: fn(&mut TestKey<C>, &M),
 ) {
-    let limits = [
-        TINY,
-        Limits::default(),
-        Limits {
-            packed_bytes: 500,
-            chunk_bytes: 200,
-        },
-        Limits {
-            packed_bytes: 0,
-            chunk_bytes: 0,
-        },
-    ];
+    let custom = |packed_bytes, chunk_bytes| Limits {
+        packed_bytes,
+        chunk_bytes,
+    };
+    let limits = [TINY, Limits::default(), custom(500, 200), custom(0, 0)];
     for seed in 0..6 {
-        let (mut key, mut model, mut random) =
-            (TestKey::new(TINY), M::default(), Random::new(seed as u64));
+        let (mut key, mut model) = (TestKey::new(TINY), M::default());
+        let mut random = Random::new(seed as u64);
         for number in 0..OPERATIONS {
             key.context.limits = *limits.get(seed).unwrap_or(&limits[random.index(4)]);
             key.context.seed = random.next();
@@ -53,12 +44,10 @@ fn random_ranks(random: &mut Random, len: usize, max_len: u64) -> (Range<u64>, R
 }
 
 fn pop<T>(model: &mut Vec<T>, end: End, count: usize) -> Vec<T> {
+    let count = count.min(model.len());
     match end {
-        End::Front => model.drain(..count.min(model.len())).collect(),
-        End::Back => model
-            .drain(model.len().saturating_sub(count)..)
-            .rev()
-            .collect(),
+        End::Front => model.drain(..count).collect(),
+        End::Back => model.drain(model.len() - count..).rev().collect(),
     }
 }
 
@@ -67,20 +56,14 @@ fn a_hash_matches_a_map_model() {
     run_model::<Hash, BTreeMap<Bytes, Bytes>>(
         |key, model, random, grows| {
             let (field, value) = (element(random.below(400)), element(random.below(20)));
-            assert_eq!(
-                key.run(|hash, disk| hash.get(disk, &field)).as_ref(),
-                model.get(&field)
-            );
+            let found = key.run(|hash, disk| hash.get(disk, &field));
+            assert_eq!(found.as_ref(), model.get(&field));
             if grows == (random.below(10) > 0) {
-                assert_eq!(
-                    key.run(|hash, disk| hash.insert(disk, &field, &value)),
-                    model.insert(field, value).is_none()
-                );
+                let is_new = key.run(|hash, disk| hash.insert(disk, &field, &value));
+                assert_eq!(is_new, model.insert(field, value).is_none());
             } else {
-                assert_eq!(
-                    key.run(|hash, disk| hash.remove(disk, &field)),
-                    model.remove(&field).is_some()
-                );
+                let existed = key.run(|hash, disk| hash.remove(disk, &field));
+                assert_eq!(existed, model.remove(&field).is_some());
             }
             assert_eq!(key.open().unwrap().len(), model.len() as u64);
         },
@@ -89,9 +72,9 @@ fn a_hash_matches_a_map_model() {
             all.sort();
             assert_eq!(all, Vec::from_iter(model.clone()));
             key.assert_no_leak(|hash, disk| {
-                model
-                    .keys()
-                    .for_each(|field| assert!(hash.remove(disk, field).unwrap()))
+                for field in model.keys() {
+                    assert!(hash.remove(disk, field).unwrap());
+                }
             });
         },
     );
@@ -102,26 +85,19 @@ fn a_set_matches_a_set_model() {
     run_model::<Set, BTreeSet<Bytes>>(
         |key, model, random, grows| {
             let member = element(random.below(150));
-            assert_eq!(
-                key.run(|set, disk| set.contains(disk, &member)),
-                model.contains(&member)
-            );
-            match grows == (random.below(10) > 0) {
-                true => assert_eq!(
-                    key.run(|set, disk| set.insert(disk, &member)),
-                    model.insert(member)
-                ),
-                false => assert_eq!(
-                    key.run(|set, disk| set.remove(disk, &member)),
-                    model.remove(&member)
-                ),
+            let exists = key.run(|set, disk| set.contains(disk, &member));
+            assert_eq!(exists, model.contains(&member));
+            if grows == (random.below(10) > 0) {
+                let is_new = key.run(|set, disk| set.insert(disk, &member));
+                assert_eq!(is_new, model.insert(member));
+            } else {
+                let existed = key.run(|set, disk| set.remove(disk, &member));
+                assert_eq!(existed, model.remove(&member));
             }
         },
         |key, model| {
-            assert_eq!(
-                BTreeSet::from_iter(key.run(|set, disk| set.all(disk))),
-                *model
-            )
+            let all = key.run(|set, disk| set.all(disk));
+            assert_eq!(BTreeSet::from_iter(all), *model);
         },
     );
 }
@@ -135,10 +111,8 @@ fn list_operation(
     let (new, old) = (element(random.below(60)), element(random.below(60)));
     let (end, count, len) = (random_end(random), random.index(4), model.len());
     let (requested, clamped) = random_ranks(random, len, 30);
-    assert_eq!(
-        key.run(|list, disk| list.range(disk, requested.clone())),
-        model[clamped.clone()]
-    );
+    let found = key.run(|list, disk| list.range(disk, requested.clone()));
+    assert_eq!(found, model[clamped.clone()]);
     match random.below(if grows { 16 } else { 8 }) {
         0 => assert_eq!(
             key.run(|list, disk| list.pop(disk, end, count as u64)),
@@ -146,31 +120,22 @@ fn list_operation(
         ),
         1 => {
             let is_set = key.run(|list, disk| list.set(disk, requested.start, &new));
-            assert_eq!(
-                is_set,
-                model.get_mut(clamped.start).map(|old| *old = new).is_some()
-            );
+            let replaced = model.get_mut(clamped.start).map(|old| *old = new);
+            assert_eq!(is_set, replaced.is_some());
         }
         2 => {
             let pivot = model.iter().position(|element| *element == old);
-            assert_eq!(
-                key.run(|list, disk| list.insert(disk, &old, end, &new)),
-                pivot.is_some()
-            );
+            let is_inserted = key.run(|list, disk| list.insert(disk, &old, end, &new));
+            assert_eq!(is_inserted, pivot.is_some());
             if let Some(pivot) = pivot {
                 model.insert(pivot + usize::from(end == End::Back), new);
             }
         }
         3 => {
-            let mut found = pop(
-                &mut (0..len).filter(|&at| model[at] == old).collect(),
-                end,
-                count,
-            );
-            assert_eq!(
-                key.run(|list, disk| list.remove(disk, &old, end, count as u64)),
-                found.len() as u64
-            );
+            let mut matches = (0..len).filter(|&at| model[at] == old).collect();
+            let mut found = pop(&mut matches, end, count);
+            let removed = key.run(|list, disk| list.remove(disk, &old, end, count as u64));
+            assert_eq!(removed, found.len() as u64);
             found.sort_unstable();
             found.iter().rev().for_each(|&at| drop(model.remove(at)));
         }
@@ -205,26 +170,16 @@ fn sorted_set_operation(
     grows: bool,
 ) {
     let member = element(random.below(700));
-    let scores = [
-        f64::NEG_INFINITY,
-        -0.0,
-        0.0,
-        5e-324,
-        f64::INFINITY,
-        random.below(99) as f64 / 3.0 - 16.0,
-    ];
+    let fraction = random.below(99) as f64 / 3.0 - 16.0;
+    let scores = [-f64::INFINITY, -0.0, 0.0, 5e-324, f64::INFINITY, fraction];
     let score = scores[random.index(12).min(5)];
     let (end, count, or_equal) = (random_end(random), random.index(3), random.coin_flip());
     let rank = model.iter().position(|(other, _)| *other == member);
-    assert_eq!(
-        key.run(|set, disk| set.rank(disk, &member)),
-        rank.map(|rank| rank as u64)
-    );
+    let found = key.run(|set, disk| set.rank(disk, &member));
+    assert_eq!(found, rank.map(|rank| rank as u64));
     let below = model.partition_point(|&(_, other)| other < score || (or_equal && other == score));
-    assert_eq!(
-        key.run(|set, disk| set.count_below_score(disk, score, or_equal)),
-        below as u64
-    );
+    let counted = key.run(|set, disk| set.count_below_score(disk, score, or_equal));
+    assert_eq!(counted, below as u64);
     match random.below(if grows { 16 } else { 6 }) {
         0 => assert_eq!(
             key.run(|set, disk| set.pop(disk, end, count as u64)),
@@ -235,22 +190,15 @@ fn sorted_set_operation(
             rank.map(|rank| model.remove(rank)).is_some()
         ),
         2 => {
-            let max_len = if !grows && random.below(20) == 0 {
-                500
-            } else {
-                5
-            };
+            let is_long = !grows && random.below(20) == 0;
+            let max_len = if is_long { 500 } else { 5 };
             let (requested, clamped) = random_ranks(random, model.len(), max_len);
-            assert_eq!(
-                key.run(|set, disk| set.remove_range(disk, requested.clone())),
-                model.drain(clamped).len() as u64
-            );
+            let removed = key.run(|set, disk| set.remove_range(disk, requested.clone()));
+            assert_eq!(removed, model.drain(clamped).len() as u64);
         }
         _ => {
-            assert_eq!(
-                key.run(|set, disk| set.insert(disk, &member, score)),
-                rank.map(|rank| model.remove(rank).1)
-            );
+            let old = key.run(|set, disk| set.insert(disk, &member, score));
+            assert_eq!(old, rank.map(|rank| model.remove(rank).1));
             let rank = model.partition_point(|other| (other.1, &other.0) < (score, &member));
             model.insert(rank, (member, score));
         }
@@ -262,9 +210,9 @@ fn a_sorted_set_matches_a_sorted_vector_model() {
     run_model(sorted_set_operation, |key, model| {
         assert_eq!(key.run(|set, disk| set.range(disk, 0..u64::MAX)), *model);
         key.assert_no_leak(|set, disk| {
-            model
-                .iter()
-                .for_each(|(member, _)| assert!(set.remove(disk, member).unwrap()))
+            for (member, _) in model {
+                assert!(set.remove(disk, member).unwrap());
+            }
         });
     });
 }
@@ -297,42 +245,30 @@ fn ranks_stay_correct_as_scores_change_and_counts_cross_multiples_of_128() {
 
 #[test]
 fn a_deep_tree_and_a_deque_share_a_buffer() {
-    let (chunks, buffer) = (
-        &NoChunks,
-        &mut Buffer::new(TestKey::<List>::new(TINY).context),
-    );
+    let chunks = &NoChunks;
+    let buffer = &mut Buffer::new(TestKey::<List>::new(TINY).context);
     let (mut tree, mut deque, mut model) = (Tree::default(), Deque::default(), Vec::new());
     let mut random = Random::new(1);
     for number in 0..OPERATIONS {
         let (key, value) = (Bytes::from(format!("{number:08}")), element(number));
-        assert!(
-            tree.insert(chunks, buffer, &key, &element(number + 1))
-                .unwrap()
-        );
+        let first_value = element(number + 1);
+        assert!(tree.insert(chunks, buffer, &key, &first_value).unwrap());
         assert!(!tree.insert(chunks, buffer, &key, &value).unwrap());
         deque.push(chunks, buffer, End::Back, &key, &value).unwrap();
         model.push((key, value));
         if random.below(8) == 0 {
-            let (requested, clamped) = random_ranks(&mut random, model.len(), 8);
-            tree.remove_range(chunks, buffer, requested.clone())
-                .unwrap();
-            deque.remove_range(chunks, buffer, requested).unwrap();
+            let (ranks, clamped) = random_ranks(&mut random, model.len(), 8);
+            tree.remove_range(chunks, buffer, ranks.clone()).unwrap();
+            deque.remove_range(chunks, buffer, ranks).unwrap();
             model.drain(clamped);
         }
         let key = Bytes::from(format!("{:08}", random.below(number + 2)));
         let found = model.binary_search_by_key(&&key, |(key, _)| key);
         let rank = (found.unwrap_or_else(|rank| rank) as u64, found.is_ok());
-        assert_eq!(
-            [
-                tree.rank(chunks, buffer, &key).unwrap(),
-                deque.rank(chunks, buffer, &key).unwrap()
-            ],
-            [rank; 2]
-        );
-        assert_eq!(
-            tree.get(chunks, buffer, &key).unwrap().as_ref(),
-            found.ok().map(|rank| &model[rank].1)
-        );
+        assert_eq!(tree.rank(chunks, buffer, &key).unwrap(), rank);
+        assert_eq!(deque.rank(chunks, buffer, &key).unwrap(), rank);
+        let value = found.ok().map(|rank| &model[rank].1);
+        assert_eq!(tree.get(chunks, buffer, &key).unwrap().as_ref(), value);
     }
     let mut descriptor = Vec::new();
     tree.encode(&mut descriptor);

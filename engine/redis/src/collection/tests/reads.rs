@@ -15,12 +15,8 @@ fn a_scan_misses_nothing_while_the_table_grows_and_shrinks() {
             break;
         }
         let new_len = 100 + random.below(2) * random.below(900);
-        key.run(|set, disk| {
-            (len..new_len).try_for_each(|number| add_member(set, disk, number).map(drop))
-        });
-        key.run(|set, disk| {
-            (new_len..len).try_for_each(|number| set.remove(disk, &element(number)).map(drop))
-        });
+        key.run_each(len..new_len, add_member);
+        key.run_each(new_len..len, |set, disk, at| set.remove(disk, &element(at)));
         len = new_len;
     }
     assert!((0..100).all(|number| seen.contains(&element(number))));
@@ -31,18 +27,15 @@ fn paging_returns_each_element_once_despite_cache_misses() {
     let mut key = filled(TINY, 2500, add_member);
     key.evict();
     let mut pager = Pager::default();
-    let pages: Vec<_> = (0..4)
-        .map(|_| key.run(|set, disk| set.page(disk, &mut pager)))
-        .collect();
+    let pages = [(); 4].map(|()| key.run(|set, disk| set.page(disk, &mut pager)));
     assert!(pages[0].len() < 1200 && pages[3].is_empty());
     assert_eq!(pages.concat().len(), 2500);
     assert_eq!(BTreeSet::from_iter(pages.concat()).len(), 2500);
 
     let mut key = filled(TINY, 2500, push_back);
     key.evict();
-    let mut remaining = 7..u64::MAX;
-    let pages =
-        (0..4).flat_map(|_| key.run(|list, disk| list.page(disk, &mut remaining, End::Back)));
+    let mut ranks = 7..u64::MAX;
+    let pages = (0..4).flat_map(|_| key.run(|list, disk| list.page(disk, &mut ranks, End::Back)));
     assert!(pages.eq((7..2500).rev().map(element)));
 }
 
@@ -61,18 +54,14 @@ fn random_sampling_is_uniform() {
             let picked = key.run(|set, disk| set.random(disk, &mut random, count, sampling));
             assert_eq!(picked.len(), count);
             assert!(sampling == Sampling::Repeating || BTreeSet::from_iter(&picked).len() == count);
-            picked
-                .into_iter()
-                .for_each(|member| *counts.entry(member).or_default() += 1.0);
+            for member in picked {
+                *counts.entry(member).or_default() += 1.0;
+            }
         }
-        let chi_squared: f64 = counts
-            .values()
-            .map(|observed| (observed - 200.0).powi(2) / 200.0)
-            .sum();
-        assert!(
-            counts.len() == 50 && chi_squared < 86.0,
-            "{count}: {chi_squared}"
-        );
+        let term = |observed: &f64| (observed - 200.0).powi(2) / 200.0;
+        let chi_squared: f64 = counts.values().map(term).sum();
+        assert_eq!(counts.len(), 50, "{count}");
+        assert!(chi_squared < 86.0, "{count}: {chi_squared}");
     }
 }
 
@@ -83,10 +72,8 @@ fn small_collections_are_ordered_as_in_redis() {
         let mut key = filled(limits, 6, |set: &mut Set, disk, at| {
             set.insert(disk, numbers[at as usize].as_bytes())
         });
-        assert_eq!(
-            key.run(|set, disk| set.all(disk)),
-            ["-20", "-3", "0", "9", "10"]
-        );
+        let members = key.run(|set, disk| set.all(disk));
+        assert_eq!(members, ["-20", "-3", "0", "9", "10"]);
         let mut key = filled(limits, 6, |set: &mut SortedSet, disk, at| {
             set.insert(disk, numbers[at as usize].as_bytes(), 1.0)
         });
@@ -96,21 +83,16 @@ fn small_collections_are_ordered_as_in_redis() {
             ("10", false, 3),
             ("10", true, 4),
         ] {
-            assert_eq!(
-                key.run(|set, disk| set.count_below_member(disk, bound.as_bytes(), or_equal)),
-                below
-            );
+            let count =
+                key.run(|set, disk| set.count_below_member(disk, bound.as_bytes(), or_equal));
+            assert_eq!(count, below);
         }
     }
     let mut key = filled(Limits::default(), 6, |hash: &mut Hash, disk, at| {
         hash.insert(disk, numbers[at as usize].as_bytes(), b"")
     });
-    assert!(
-        key.run(|hash, disk| hash.all(disk))
-            .iter()
-            .map(|(field, _)| field)
-            .eq(&numbers[..5])
-    );
+    let pairs = key.run(|hash, disk| hash.all(disk));
+    assert!(pairs.iter().map(|(field, _)| field).eq(&numbers[..5]));
 }
 
 #[test]

@@ -35,9 +35,8 @@ impl Tree {
             let (key, value) = (new_key(buffer, key), value(index));
             let value = buffer.new_part(&value, max_inline_bytes(buffer), &[]);
             let (key, value) = (key.part(), value.part());
-            if !leaf.is_empty()
-                && leaf.size() + key.size() + value.size() >= buffer.limits().chunk_bytes
-            {
+            let size = leaf.size() + key.size() + value.size();
+            if !leaf.is_empty() && size >= buffer.limits().chunk_bytes {
                 self.push_leaf(chunks, buffer, End::Back, std::mem::take(&mut leaf))?;
             }
             leaf = leaf.splice(leaf.end(End::Back), &[(key, value)]);

@@ -14,7 +14,7 @@ use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
 
 use super::write::ChildUpdate;
-use super::{Child, LoadedChunk, Path, Target, Tree, choose_child};
+use super::{Child, LoadedChunk, Target, Tree, choose_child};
 use crate::collection::buffer::Buffer;
 use crate::collection::run::{Run, Span};
 use crate::collection::{Chunks, Corrupt};
@@ -57,9 +57,8 @@ impl Tree {
         buffer: &mut Buffer,
         ranks: &Range<u64>,
     ) -> Result<Range<u64>, Abort> {
-        if ranks.end - ranks.start <= buffer.limits().chunk_bytes.max(16) as u64 / 2
-            || buffer.is_legacy()
-        {
+        let max_removed_directly = buffer.limits().chunk_bytes.max(16) as u64 / 2;
+        if ranks.end - ranks.start <= max_removed_directly || buffer.is_legacy() {
             return Ok(0..0);
         }
         self.detach_leaves(chunks, buffer, ranks)
@@ -75,21 +74,17 @@ impl Tree {
         let mut remaining = ranks.end - ranks.start;
         let mut trees = Vec::new();
         while remaining > 0 {
-            let Path {
-                inner,
-                leaf,
-                before,
-                ..
-            } = self.descend(chunks, buffer, Target::Rank(ranks.start))?;
-            let span = leaf.run.span(ranks.start - before, remaining)?;
+            let path = self.descend(chunks, buffer, Target::Rank(ranks.start))?;
+            let leaf = path.leaf;
+            let span = leaf.run.span(ranks.start - path.before, remaining)?;
             if span.len == 0 {
                 return Err(Corrupt.into());
             }
             let (len, kept) = (span.len as u64, leaf.run.splice(span, &[]));
             trees.push(Self::from_leaf(buffer, leaf.run.slice(span)));
             let kept_len = kept.len() as u64;
-            let outcome = leaf.rewrite(buffer, kept, kept_len);
-            self.propagate(chunks, buffer, inner, outcome, -(len as i64), None)?;
+            let update = leaf.rewrite(buffer, kept, kept_len);
+            self.propagate(chunks, buffer, path.inner, update, -(len as i64), None)?;
             remaining -= len;
         }
         let next = buffer.detached;
@@ -111,32 +106,21 @@ impl Tree {
         };
         let (mut end, mut trees) = (start, Vec::new());
         while end < ranks.end {
-            let mut path = Vec::new();
-            let Some(tree @ Self { root, .. }) =
-                self.subtree_at(chunks, buffer, start, ranks.end - end, &mut path)?
-            else {
+            let (mut path, max_len) = (Vec::new(), ranks.end - end);
+            let Some(tree) = self.subtree_at(chunks, buffer, start, max_len, &mut path)? else {
                 break;
             };
             trees.push(tree);
-            self.propagate(
-                chunks,
-                buffer,
-                path,
-                ChildUpdate::Removed,
-                -(root.len as i64),
-                None,
-            )?;
-            end += root.len;
+            let delta = -(tree.len() as i64);
+            self.propagate(chunks, buffer, path, ChildUpdate::Removed, delta, None)?;
+            end += tree.len();
         }
-        DetachedList {
-            next: buffer.detached,
-            trees,
-        }
-        .push(buffer);
+        let next = buffer.detached;
+        DetachedList { next, trees }.push(buffer);
         Ok(start..end)
     }
 
-    fn from_leaf(buffer: &mut Buffer, run: Run) -> Self {
+    pub(super) fn from_leaf(buffer: &mut Buffer, run: Run) -> Self {
         let root = Child {
             len: run.len() as u64,
             chunk: buffer.add(run.into_bytes()),
@@ -175,10 +159,8 @@ impl Tree {
         buffer.is_pruning = true;
         let mut detached = DetachedList::pop(chunks, buffer)?;
         let (mut keys, mut key_bytes) = (Vec::new(), 0);
-        let (max_chunks, max_bytes) = (
-            4 + buffer.limits().chunk_bytes / 16,
-            buffer.limits().increment_bytes(),
-        );
+        let max_chunks = 4 + buffer.limits().chunk_bytes / 16;
+        let max_bytes = buffer.limits().increment_bytes();
         for remaining in (1..=max_chunks).rev() {
             // Continue with the next list in the chain; otherwise frequent small removals would outrun the pruning.
             if detached.trees.is_empty() && detached.next != 0 {
@@ -200,9 +182,8 @@ impl Tree {
                         height: height - 1,
                     });
                 } else if key_bytes > max_bytes {
-                    detached
-                        .trees
-                        .push(Self::from_leaf(buffer, run.split(entry.span).1));
+                    let (_, rest) = run.split(entry.span);
+                    detached.trees.push(Self::from_leaf(buffer, rest));
                     break;
                 } else {
                     let key = buffer.content(chunks, &run, entry.key)?;

@@ -23,7 +23,7 @@ use super::buffer::{Buffer, read_count};
 use super::overflow::Contents;
 use super::paging::relative_range;
 use super::run::{Entry, Part, Run, Span, Visitor, compare_keys};
-use super::{Chunks, Corrupt, End};
+use super::{Chunks, Corrupt, End, Pairs};
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
 
@@ -122,10 +122,8 @@ impl Tree {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Corrupt> {
         let root = Child::decode(decoder)?;
         let height = decoder.varint().filter(|&height| height <= MAX_HEIGHT);
-        Ok(Self {
-            root,
-            height: height.ok_or(Corrupt)?,
-        })
+        let height = height.ok_or(Corrupt)?;
+        Ok(Self { root, height })
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -294,7 +292,7 @@ impl Tree {
         chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
-    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    ) -> Result<Pairs, Abort> {
         self.contents(chunks, buffer, ranks)?.finish(chunks, buffer)
     }
 

@@ -123,21 +123,16 @@ impl RekeyPlan<'_> {
         let (chunks, buffer) = (self.chunks, self.buffer);
         buffer.hint(chunks, [from.child.chunk, to.child.chunk]);
         let source = from.child.read_leaf(chunks, buffer)?;
-        let target_leaf =
-            (from.child.chunk != to.child.chunk).then(|| to.child.read_leaf(chunks, buffer));
-        let target_leaf = target_leaf.transpose()?;
+        let is_other_leaf = from.child.chunk != to.child.chunk;
+        let target = is_other_leaf.then(|| to.child.read_leaf(chunks, buffer));
+        let target = target.transpose()?;
         let old = search(chunks, buffer, &source, from.key)?;
-        let new = search(
-            chunks,
-            buffer,
-            target_leaf.as_ref().unwrap_or(&source),
-            to.key,
-        )?;
+        let new = search(chunks, buffer, target.as_ref().unwrap_or(&source), to.key)?;
         if (old.len, new.len) != (1, 0) || source.entry_at(old)?.key.overflows {
             return Ok(false);
         }
         let pair = (Part::inline(to.key), Part::EMPTY);
-        let changed = match target_leaf {
+        let changed = match target {
             None => source.relocate(old, new, pair),
             Some(target) => {
                 let grown = target.splice(new, &[pair]);

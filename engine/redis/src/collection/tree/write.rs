@@ -116,10 +116,8 @@ impl Tree {
         }
         while !remaining.is_empty() {
             let path = self.descend(chunks, buffer, Target::Rank(remaining.start))?;
-            let span = path.leaf.run.span(
-                remaining.start - path.before,
-                remaining.end - remaining.start,
-            )?;
+            let len = remaining.end - remaining.start;
+            let span = path.leaf.run.span(remaining.start - path.before, len)?;
             if span.len == 0 {
                 return Err(Corrupt.into());
             }
@@ -137,17 +135,12 @@ impl Tree {
         end: End,
         run: Run,
     ) -> Result<(), Abort> {
-        let child = Child {
-            len: run.len() as u64,
-            chunk: buffer.add(run.bytes().clone()),
-        };
+        let leaf = Self::from_leaf(buffer, run.clone());
         if self.is_empty() {
-            *self = Self {
-                root: child,
-                height: 0,
-            };
+            *self = leaf;
             return Ok(());
         }
+        let child = leaf.root;
         let path = self.descend(chunks, buffer, end_target(end))?;
         let (left, right) = match end {
             End::Front => (LoadedChunk { child, run }, path.leaf),
@@ -155,14 +148,8 @@ impl Tree {
         };
         let separator = separator(chunks, buffer, &left.run, &right.run)?;
         let update = ChildUpdate::Split(left.child, separator, right.child);
-        self.propagate(
-            chunks,
-            buffer,
-            path.inner,
-            update,
-            child.len as i64,
-            Some(end),
-        )
+        let delta = child.len as i64;
+        self.propagate(chunks, buffer, path.inner, update, delta, Some(end))
     }
 
     /// Removes and returns the leaf at one end, without freeing its overflow chunks. The tree must not be empty.
@@ -174,14 +161,8 @@ impl Tree {
     ) -> Result<Run, Abort> {
         let Path { inner, leaf, .. } = self.descend(chunks, buffer, end_target(end))?;
         let update = leaf.rewrite(buffer, Run::default(), 0);
-        self.propagate(
-            chunks,
-            buffer,
-            inner,
-            update,
-            -(leaf.child.len as i64),
-            None,
-        )?;
+        let delta = -(leaf.child.len as i64);
+        self.propagate(chunks, buffer, inner, update, delta, None)?;
         Ok(leaf.run)
     }
 
@@ -203,12 +184,8 @@ impl Tree {
             let (left, right) = split(&run, grows_at)?;
             let separator = separator(chunks, buffer, &left, &right)?;
             let right_len = right.len() as u64;
-            leaf.rewrite_split(
-                buffer,
-                (left, len - right_len),
-                separator,
-                (right, right_len),
-            )
+            let left_len = len - right_len;
+            leaf.rewrite_split(buffer, (left, left_len), separator, (right, right_len))
         } else {
             leaf.rewrite(buffer, run, len)
         };
@@ -292,13 +269,8 @@ impl ChildUpdate {
                 let middle = scratch.len();
                 right.encode(scratch);
                 let (left, right) = scratch.split_at(middle);
-                parent.splice(
-                    span,
-                    &[
-                        (key, Part::inline(left)),
-                        (separator.part(), Part::inline(right)),
-                    ],
-                )
+                let (left, right) = (Part::inline(left), Part::inline(right));
+                parent.splice(span, &[(key, left), (separator.part(), right)])
             }
         }
     }
@@ -346,9 +318,8 @@ impl LoadedChunk {
         let (left, right) = split(&run, grows_at)?;
         let mut left_len = len;
         for entry in right.entries() {
-            left_len = left_len
-                .checked_sub(Child::decode_len(&entry?)?)
-                .ok_or(Corrupt)?;
+            let moved = Child::decode_len(&entry?)?;
+            left_len = left_len.checked_sub(moved).ok_or(Corrupt)?;
         }
         let first = right.entry(0)?;
         let separator = NewPart::adopt(first.key);

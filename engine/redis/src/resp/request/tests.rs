@@ -22,14 +22,8 @@ fn read(pieces: &[&[u8]]) -> (Vec<Vec<Vec<u8>>>, Option<String>) {
 }
 
 fn text(requests: &[Vec<Vec<u8>>]) -> Vec<String> {
-    let join_args = |request: &Vec<Vec<u8>>| {
-        request
-            .iter()
-            .map(|arg| String::from_utf8_lossy(arg))
-            .collect::<Vec<_>>()
-            .join("|")
-    };
-    requests.iter().map(join_args).collect()
+    let join = |args: &Vec<Vec<u8>>| String::from_utf8_lossy(&args.join(&b'|')).into();
+    requests.iter().map(join).collect()
 }
 
 fn error_of(input: &[u8]) -> String {
@@ -41,10 +35,8 @@ const MIXED: &[u8] = b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\nPING\r\n\r\n*0\r\n*-1\r\n*1
 #[test]
 fn requests_are_read_in_order() {
     let (requests, error) = read(&[MIXED]);
-    assert_eq!(
-        text(&requests),
-        ["GET|k", "PING", "", "set|k|a bA\n|it's", "ECHO|\r\n\r\n"]
-    );
+    let expected = ["GET|k", "PING", "", "set|k|a bA\n|it's", "ECHO|\r\n\r\n"];
+    assert_eq!(text(&requests), expected);
     assert_eq!(error, None);
 }
 
@@ -120,55 +112,26 @@ fn requests_are_limited_by_size_not_argument_count() {
 
 #[test]
 fn malformed_requests_get_redis_error_messages() {
-    assert_eq!(
-        error_of(b"*x\r\n"),
-        "Protocol error: invalid multibulk length"
-    );
-    assert_eq!(
-        error_of(b"*16777217\r\n"),
-        "Protocol error: invalid multibulk length"
-    );
-    assert_eq!(
-        error_of(b"*\r\n"),
-        "Protocol error: invalid multibulk length"
-    );
-    assert_eq!(
-        error_of(b"*1\r\n:1\r\n"),
-        "Protocol error: expected '$', got ':'"
-    );
-    assert_eq!(
-        error_of(b"*1\r\n$-1\r\n"),
-        "Protocol error: invalid bulk length"
-    );
-    assert_eq!(
-        error_of(b"*1\r\n$536870913\r\n"),
-        "Protocol error: invalid bulk length"
-    );
-    assert_eq!(
-        error_of(b"*1\r\n$1x\r\n"),
-        "Protocol error: invalid bulk length"
-    );
-    assert_eq!(
-        error_of(b"get \"a\r\n"),
-        "Protocol error: unbalanced quotes in request"
-    );
-    assert_eq!(
-        error_of(b"get \"a\"b\r\n"),
-        "Protocol error: unbalanced quotes in request"
-    );
-    assert_eq!(
-        error_of(&[b'a'; MAX_LINE_BYTES + 1]),
-        "Protocol error: too big inline request"
-    );
-    let mut long = b"*".to_vec();
-    long.resize(MAX_LINE_BYTES + 2, b'1');
-    assert_eq!(
-        error_of(&long),
-        "Protocol error: too big mbulk count string"
-    );
-    let mut long = b"*1\r\n$".to_vec();
-    long.resize(MAX_LINE_BYTES + 10, b'1');
-    assert_eq!(error_of(&long), "Protocol error: too big bulk count string");
+    let mut long_count = b"*".to_vec();
+    long_count.resize(MAX_LINE_BYTES + 2, b'1');
+    let mut long_length = b"*1\r\n$".to_vec();
+    long_length.resize(MAX_LINE_BYTES + 10, b'1');
+    for (input, reason) in [
+        (&b"*x\r\n"[..], "invalid multibulk length"),
+        (b"*16777217\r\n", "invalid multibulk length"),
+        (b"*\r\n", "invalid multibulk length"),
+        (b"*1\r\n:1\r\n", "expected '$', got ':'"),
+        (b"*1\r\n$-1\r\n", "invalid bulk length"),
+        (b"*1\r\n$536870913\r\n", "invalid bulk length"),
+        (b"*1\r\n$1x\r\n", "invalid bulk length"),
+        (b"get \"a\r\n", "unbalanced quotes in request"),
+        (b"get \"a\"b\r\n", "unbalanced quotes in request"),
+        (&[b'a'; MAX_LINE_BYTES + 1], "too big inline request"),
+        (&long_count, "too big mbulk count string"),
+        (&long_length, "too big bulk count string"),
+    ] {
+        assert_eq!(error_of(input), format!("Protocol error: {reason}"));
+    }
 }
 
 #[test]

@@ -57,10 +57,8 @@ fn old_bases_with_unknown_or_missing_incrementals_are_skipped() {
 #[test]
 fn a_missing_file_in_the_newest_chain_is_an_error() {
     let text = "file x.1.base.rdb seq 1 type b\nfile x.3.incr.aof seq 3 type i\nfile x.5.incr.aof seq 5 type i\n";
-    let error = Manifest::decode(text.as_bytes())
-        .unwrap()
-        .chains()
-        .unwrap_err();
+    let manifest = Manifest::decode(text.as_bytes()).unwrap();
+    let error = manifest.chains().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Missing);
     assert!(error.to_string().contains("incremental file 4"), "{error}");
 }
@@ -68,13 +66,8 @@ fn a_missing_file_in_the_newest_chain_is_an_error() {
 #[test]
 fn adjacent_and_overlapping_time_spans_are_merged() {
     let span = |from, to| TimeSpan { from, to };
-    let merged = TimeSpan::merged(vec![
-        span(20, 30),
-        span(5, 9),
-        span(10, 12),
-        span(25, 40),
-        span(9, 3),
-    ]);
+    let spans = [(20, 30), (5, 9), (10, 12), (25, 40), (9, 3)];
+    let merged = TimeSpan::merged(spans.map(|(from, to)| span(from, to)).into());
     assert_eq!(merged, [span(5, 12), span(20, 40)]);
     assert!(merged[0].contains(12) && !merged[0].contains(13));
 }

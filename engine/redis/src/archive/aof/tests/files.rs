@@ -9,6 +9,13 @@ fn scan(bytes: &[u8], until: Option<u64>) -> Scan {
     block_on(scanner.run(|_| {})).unwrap()
 }
 
+fn ending(valid_len: usize, torn_tail: Option<TornTailKind>) -> EndState {
+    EndState {
+        valid_len: valid_len as u64,
+        torn_tail,
+    }
+}
+
 /// Returns a sample AOF and the offsets of its item boundaries, including 0 and the end.
 fn sample() -> (Vec<u8>, Vec<usize>) {
     let mut out = Vec::new();
@@ -50,28 +57,13 @@ fn items_round_trip_in_order() {
         })
         .collect();
     assert_eq!(offsets, ends[..ends.len() - 1]);
-    assert!(matches!(
-        &items[1],
-        Item::Annotation {
-            kind: AnnotationKind::Timestamp(1_700_000_000),
-            ..
-        }
-    ));
-    assert!(matches!(
-        &items[6],
-        Item::Annotation {
-            kind: AnnotationKind::Gap(1_700_000_001),
-            ..
-        }
-    ));
-    let valid_len = bytes.len() as u64;
-    assert_eq!(
-        end_state,
-        EndState {
-            valid_len,
-            torn_tail: None
-        }
-    );
+    let kind = |item: &Item| match item {
+        Item::Annotation { kind, .. } => *kind,
+        Item::Command(_) => panic!("{item:?}"),
+    };
+    assert_eq!(kind(&items[1]), AnnotationKind::Timestamp(1_700_000_000));
+    assert_eq!(kind(&items[6]), AnnotationKind::Gap(1_700_000_001));
+    assert_eq!(end_state, ending(bytes.len(), None));
 }
 
 #[test]
@@ -81,15 +73,7 @@ fn a_truncated_file_is_valid_up_to_its_last_complete_item() {
         let (_, end_state) = read(&bytes[..cut]).unwrap();
         let valid_len = *ends.iter().rfind(|&&end| end <= cut).unwrap();
         let torn_tail = (cut != valid_len).then_some(TornTailKind::Command);
-        let valid_len = valid_len as u64;
-        assert_eq!(
-            end_state,
-            EndState {
-                valid_len,
-                torn_tail
-            },
-            "cut at {cut}"
-        );
+        assert_eq!(end_state, ending(valid_len, torn_tail), "cut at {cut}");
     }
 }
 
@@ -109,11 +93,7 @@ fn an_unterminated_transaction_is_entirely_in_the_torn_tail() {
     }
     let (_, end_state) = read(&bytes[..exec_offset]).unwrap();
     assert_eq!(end_state.torn_tail, Some(TornTailKind::Transaction));
-    let (_, end_state) = read(&bytes).unwrap();
-    assert_eq!(
-        (end_state.valid_len, end_state.torn_tail),
-        (bytes.len() as u64, None)
-    );
+    assert_eq!(read(&bytes).unwrap().1, ending(bytes.len(), None));
 }
 
 #[test]
@@ -187,10 +167,7 @@ fn a_length_beyond_eof_is_a_torn_tail_and_is_not_allocated() {
     ] {
         let (items, end_state) = read(text.as_bytes()).unwrap();
         assert_eq!(items, []);
-        assert_eq!(
-            (end_state.valid_len, end_state.torn_tail),
-            (0, Some(TornTailKind::Command))
-        );
+        assert_eq!(end_state, ending(0, Some(TornTailKind::Command)));
     }
 }
 
@@ -205,20 +182,14 @@ fn commands_of_any_size_are_read_across_windows() {
             13 => 262_144,
             _ => random.below(3000) as usize,
         };
-        let mut value = vec![0; length];
-        value
-            .iter_mut()
-            .for_each(|byte| *byte = random.below(256) as u8);
+        let value: Vec<u8> = (0..length).map(|_| random.below(256) as u8).collect();
         encode::set(&mut bytes, b"k", &value, 0);
         written.push(value);
     }
     let many_args: Vec<String> = (0..100_000).map(|number| number.to_string()).collect();
     encode::command(&mut bytes, &many_args);
     let (items, end_state) = read(&bytes).unwrap();
-    assert_eq!(
-        (end_state.valid_len, end_state.torn_tail),
-        (bytes.len() as u64, None)
-    );
+    assert_eq!(end_state, ending(bytes.len(), None));
     for (item, value) in items.iter().zip(&written) {
         let Item::Command(command) = item else {
             panic!("{item:?}")
@@ -234,17 +205,9 @@ fn commands_of_any_size_are_read_across_windows() {
 #[test]
 fn reader_respects_start_and_end_offsets() {
     let (bytes, ends) = sample();
-    let bounded = reader(&bytes)
-        .start_at(ends[2] as u64)
-        .end_at(ends[4] as u64);
-    let items = block_on(async {
-        let (mut bounded, mut items) = (bounded, Vec::new());
-        while let Some(item) = bounded.next().await.unwrap() {
-            items.push(item);
-        }
-        assert_eq!(bounded.end_state().torn_tail, None);
-        items
-    });
+    let (start, end) = (ends[2] as u64, ends[4] as u64);
+    let (items, end_state) = read_from(reader(&bytes).start_at(start).end_at(end)).unwrap();
+    assert_eq!(end_state.torn_tail, None);
     assert_eq!(items.len(), 2);
 }
 
@@ -261,17 +224,11 @@ fn a_scan_reports_timestamps_gaps_positions_and_cutoff() {
     }
     let gap = bytes.len() as u64;
     encode::gap(&mut bytes, 16);
-    let full_scan = scan(&bytes, None);
-    assert_eq!(
-        (full_scan.commands, full_scan.time_span),
-        (3, Some((10, 15)))
-    );
-    assert_eq!(full_scan.valid_len, bytes.len() as u64);
-    assert_eq!(
-        (full_scan.gaps[0].offset, full_scan.gaps[0].seconds),
-        (gap, 16)
-    );
-    assert_eq!(full_scan.positions.get(3), Some(15));
+    let full = scan(&bytes, None);
+    assert_eq!((full.commands, full.time_span), (3, Some((10, 15))));
+    assert_eq!(full.valid_len, bytes.len() as u64);
+    assert_eq!((full.gaps[0].offset, full.gaps[0].seconds), (gap, 16));
+    assert_eq!(full.positions.get(3), Some(15));
     for (until, cutoff) in [
         (9, Some(starts[0])),
         (10, Some(starts[1])),

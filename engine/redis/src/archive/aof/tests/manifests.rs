@@ -17,10 +17,8 @@ fn a_redis_manifest_is_parsed() {
          file appendonly.aof.3.incr.aof seq 3 type i\n",
     );
     let base = manifest.base.as_ref().unwrap();
-    assert_eq!(
-        (base.name.as_str(), base.seq),
-        ("appendonly.aof.2.base.rdb", 2)
-    );
+    assert_eq!(base.name, "appendonly.aof.2.base.rdb");
+    assert_eq!(base.seq, 2);
     assert!(base.is_base() && base.is_rdb());
     assert_eq!(manifest.history.len(), 2);
     assert!(manifest.history[0].is_base() && !manifest.history[1].is_base());
@@ -41,21 +39,18 @@ fn quotes_comments_and_unknown_keys_are_accepted() {
 
 #[test]
 fn unusual_names_and_metadata_round_trip() {
-    let mut manifest = Manifest {
+    let manifest = Manifest {
         base: Some(File {
             time: Some(u64::MAX),
             first_incremental: Some(8),
             ..File::new("with blanks, \"quotes\" and ümlauts", 3, Kind::Base)
         }),
-        ..Manifest::default()
+        history: vec![File {
+            until: Some(1_700_000_000),
+            ..File::new("old.base.rdb", 2, Kind::History)
+        }],
+        incrementals: vec![File::new("x", 8, Kind::Incremental)],
     };
-    manifest.history.push(File {
-        until: Some(1_700_000_000),
-        ..File::new("old.base.rdb", 2, Kind::History)
-    });
-    manifest
-        .incrementals
-        .push(File::new("x", 8, Kind::Incremental));
     assert_eq!(Manifest::decode(&manifest.encode()).unwrap(), manifest);
 }
 
@@ -83,12 +78,8 @@ fn malformed_metadata_is_ignored() {
         "# of",
         "#",
     ] {
-        let manifest = decode(&format!("{comment}\nfile a seq 1 type b\n"));
-        assert_eq!(
-            manifest.base.unwrap(),
-            File::new("a", 1, Kind::Base),
-            "{comment}"
-        );
+        let base = decode(&format!("{comment}\nfile a seq 1 type b\n")).base;
+        assert_eq!(base, Some(File::new("a", 1, Kind::Base)), "{comment}");
     }
 }
 

@@ -15,22 +15,21 @@ fn object() -> Object {
 }
 
 fn reader(bytes: &[u8]) -> Reader<MemoryReader> {
-    Reader::new(memory_reader(bytes), object())
-}
-
-fn memory_reader(bytes: &[u8]) -> MemoryReader {
     block_on(async {
         let storage = MemoryStorage::new();
         let mut writer = storage.create(object()).await.unwrap();
         writer.append(bytes).unwrap();
-        storage.open(object()).await.unwrap()
+        Reader::new(storage.open(object()).await.unwrap(), object())
     })
 }
 
 /// Reads all items, and returns them with the file's end state.
 fn read(bytes: &[u8]) -> Result<(Vec<Item>, EndState)> {
+    read_from(reader(bytes))
+}
+
+fn read_from(mut reader: Reader<MemoryReader>) -> Result<(Vec<Item>, EndState)> {
     block_on(async {
-        let mut reader = reader(bytes);
         let mut items = Vec::new();
         while let Some(item) = reader.next().await? {
             items.push(item);
@@ -41,18 +40,11 @@ fn read(bytes: &[u8]) -> Result<(Vec<Item>, EndState)> {
 
 /// Formats each command as its space-separated arguments.
 fn command_lines(items: &[Item]) -> Vec<String> {
-    let commands = items.iter().filter_map(|item| match item {
-        Item::Command(command) => Some(command),
+    let line = |item: &Item| match item {
+        Item::Command(command) => Some(String::from_utf8_lossy(&command.args.join(&b' ')).into()),
         Item::Annotation { .. } => None,
-    });
-    let text = |args: &[bytes::Bytes]| {
-        let parts: Vec<_> = args
-            .iter()
-            .map(|arg| String::from_utf8_lossy(arg))
-            .collect();
-        parts.join(" ")
     };
-    commands.map(|command| text(&command.args)).collect()
+    items.iter().filter_map(line).collect()
 }
 
 fn assert_corrupt_at(bytes: &[u8], offset: u64) {

@@ -10,7 +10,7 @@ use super::decode::{MISSING_TEMPLATE, Templates};
 use super::item::{FileEnd, Item};
 use super::kind::{self, Layout};
 use super::long_string::LongString;
-use super::scan::{EncodedString, ParseError, Scan};
+use super::scan::{ParseError, RawString, Scan};
 use super::version::{Dialect, HeaderError, read_header};
 use super::window::{READ_BYTES, Window};
 use super::{
@@ -62,24 +62,13 @@ struct ParsedItem {
 }
 
 enum ItemBody {
-    Aux {
-        name: EncodedString,
-        value: EncodedString,
-    },
+    Aux { name: RawString, value: RawString },
     Select,
     KeyCounts(KeyCounts),
-    Entry {
-        key: EncodedString,
-        value: EncodedString,
-    },
-    LongString {
-        key: EncodedString,
-    },
-    Value {
-        key: EncodedString,
-        kind: ValueKind,
-    },
-    Library(EncodedString),
+    Entry { key: RawString, value: RawString },
+    LongString { key: RawString },
+    Value { key: RawString, kind: ValueKind },
+    Library(RawString),
     LegacyFunctions,
     Module([u8; 9]),
     Other(&'static str),
@@ -191,10 +180,8 @@ impl<R: storage::Reader> Reader<R> {
             return Ok(None);
         }
         if self.is_within_value {
-            return Err(self.window.error(
-                ErrorKind::Invalid,
-                "the previous collection was not fully read",
-            ));
+            let detail = "the previous collection was not fully read";
+            return Err(self.window.error(ErrorKind::Invalid, detail));
         }
         self.collection = None;
         while self.long_string.is_some() {
@@ -216,22 +203,19 @@ impl<R: storage::Reader> Reader<R> {
             };
             self.window.consume(len);
             match outcome {
-                // Such an item may appear between a key and its preceding metadata, which must be kept.
-                ParseOutcome::Item(ItemBody::Other(description)) => {
-                    return Ok(Some(ParsedItem {
-                        body: ItemBody::Other(description),
+                ParseOutcome::Item(body) => {
+                    let mut item = ParsedItem {
+                        body,
                         offset,
                         len,
                         deadline_ms: 0,
-                    }));
-                }
-                ParseOutcome::Item(body) => {
-                    return Ok(Some(ParsedItem {
-                        body,
-                        offset: self.item_start.take().unwrap_or(offset),
-                        len,
-                        deadline_ms: std::mem::take(&mut self.deadline_ms),
-                    }));
+                    };
+                    // An `Other` item may appear between a key and its preceding metadata, which must be kept.
+                    if !matches!(item.body, ItemBody::Other(_)) {
+                        item.offset = self.item_start.take().unwrap_or(offset);
+                        item.deadline_ms = std::mem::take(&mut self.deadline_ms);
+                    }
+                    return Ok(Some(item));
                 }
                 ParseOutcome::Continue => _ = self.item_start.get_or_insert(offset),
                 ParseOutcome::End => {
@@ -252,23 +236,19 @@ impl<R: storage::Reader> Reader<R> {
         if type_byte != 0 {
             return self.parse_non_string(type_byte);
         }
-        let key = scan.encoded_string()?;
+        let key = scan.raw_string()?;
         key.decode(bytes, &mut self.key)?;
-        if !self.reads_whole_strings
+        let body = if !self.reads_whole_strings
             && let Some(string) = scan.long_string(LongString::is_long_value)?
         {
             self.long_string = Some(string);
-            return Ok((
-                ParseOutcome::Item(ItemBody::LongString { key }),
-                scan.offset(),
-            ));
-        }
-        let value = scan.encoded_string()?;
-        value.decode(bytes, &mut self.value)?;
-        Ok((
-            ParseOutcome::Item(ItemBody::Entry { key, value }),
-            scan.offset(),
-        ))
+            ItemBody::LongString { key }
+        } else {
+            let value = scan.raw_string()?;
+            value.decode(bytes, &mut self.value)?;
+            ItemBody::Entry { key, value }
+        };
+        Ok((ParseOutcome::Item(body), scan.offset()))
     }
 
     /// Parses any item other than a string key.
@@ -278,7 +258,7 @@ impl<R: storage::Reader> Reader<R> {
         scan.byte()?;
         let outcome = match type_byte {
             opcode::AUX => {
-                let (name, value) = (scan.encoded_string()?, scan.encoded_string()?);
+                let (name, value) = (scan.raw_string()?, scan.raw_string()?);
                 name.decode(bytes, &mut self.key)?;
                 value.decode(bytes, &mut self.value)?;
                 ParseOutcome::Item(ItemBody::Aux { name, value })
@@ -287,13 +267,10 @@ impl<R: storage::Reader> Reader<R> {
                 self.database = scan.number()?;
                 ParseOutcome::Item(ItemBody::Select)
             }
-            opcode::RESIZE_DB => {
-                let (keys, keys_with_deadline) = (scan.number()?, scan.number()?);
-                ParseOutcome::Item(ItemBody::KeyCounts(KeyCounts {
-                    keys,
-                    keys_with_deadline,
-                }))
-            }
+            opcode::RESIZE_DB => ParseOutcome::Item(ItemBody::KeyCounts(KeyCounts {
+                keys: scan.number()?,
+                keys_with_deadline: scan.number()?,
+            })),
             opcode::DEADLINE_MS => {
                 self.deadline_ms = to_deadline(i64::from_le_bytes(scan.array()?));
                 ParseOutcome::Continue
@@ -303,11 +280,7 @@ impl<R: storage::Reader> Reader<R> {
                 self.deadline_ms = to_deadline(seconds * 1000);
                 ParseOutcome::Continue
             }
-            opcode::IDLE => {
-                scan.number()?;
-                ParseOutcome::Continue
-            }
-            opcode::ENTERPRISE_LAST_ACCESS | opcode::ENTERPRISE_SLOT => {
+            opcode::IDLE | opcode::ENTERPRISE_LAST_ACCESS | opcode::ENTERPRISE_SLOT => {
                 scan.number()?;
                 ParseOutcome::Continue
             }
@@ -323,7 +296,7 @@ impl<R: storage::Reader> Reader<R> {
                 ParseOutcome::Continue
             }
             opcode::FUNCTIONS => {
-                let code = scan.encoded_string()?;
+                let code = scan.raw_string()?;
                 code.decode(bytes, &mut self.value)?;
                 ParseOutcome::Item(ItemBody::Library(code))
             }
@@ -352,9 +325,8 @@ impl<R: storage::Reader> Reader<R> {
             (Dialect::Redis, opcode::NO_EVICT) => ParseOutcome::Continue,
             (Dialect::Redis, opcode::TEMPLATE) => {
                 let (template, fields) = (scan.number()?, scan.number()?);
-                let fields = (0..fields).map(|_| scan.string());
-                self.templates
-                    .insert(template, fields.collect::<Result<_, _>>()?);
+                let fields: Result<_, _> = (0..fields).map(|_| scan.string()).collect();
+                self.templates.insert(template, fields?);
                 ParseOutcome::Continue
             }
             (Dialect::Redis, opcode::KEY_META) => {
@@ -368,7 +340,7 @@ impl<R: storage::Reader> Reader<R> {
             _ => {
                 let (mut kind, mut layout) = kind::layout_of(type_byte, self.dialect)
                     .ok_or(ParseError::UnknownType(type_byte))?;
-                let key = scan.encoded_string()?;
+                let key = scan.raw_string()?;
                 key.decode(bytes, &mut self.key)?;
                 if layout == Layout::Module {
                     kind = ValueKind::Module(kind::module_name(scan.number()?));
@@ -451,9 +423,8 @@ impl<R: storage::Reader> Reader<R> {
             has_checksum = stored != 0;
             self.window.consume(CHECKSUM_BYTES);
         }
-        let offset = self.window.offset();
         self.file_end = Some(FileEnd {
-            offset,
+            offset: self.window.offset(),
             has_checksum,
         });
         Ok(())

@@ -1,6 +1,7 @@
 //! Reads the elements of a collection from a file. A program that never requests them does not link the decoders.
 
 use super::super::decode::Decoder;
+use super::super::scan::Scan;
 use super::super::{ElementDeadline, Piece, PieceSize, skip, stream};
 use super::Reader;
 use trilith_store::{Result, storage};
@@ -16,11 +17,8 @@ impl<R: storage::Reader> Reader<R> {
     pub fn pieces(&mut self) -> Pieces<'_, R> {
         let kind = self.collection.take();
         let decoder = kind.and_then(|kind| {
-            Some(Decoder::new(
-                kind,
-                self.unread_value.take()?,
-                PieceSize::Bounded,
-            ))
+            let layout = self.unread_value.take()?;
+            Some(Decoder::new(kind, layout, PieceSize::Bounded))
         });
         self.is_within_value |= decoder.is_some();
         Pieces {
@@ -58,20 +56,16 @@ impl<R: storage::Reader> Pieces<'_, R> {
         let Some(decoder) = &mut self.decoder else {
             return Ok(None);
         };
-        let Reader {
-            window,
-            templates,
-            first_error,
-            ..
-        } = &mut *self.file;
+        let file = &mut *self.file;
         while !decoder.is_done() {
-            let result =
-                skip::parse_with_refill(window, |scan| decoder.step(scan, templates)).await;
-            if let Some(piece) = result.inspect_err(|error| *first_error = Some(error.clone()))? {
-                return Ok(Some(piece));
+            let step = |scan: &mut Scan<'_>| decoder.step(scan, &file.templates);
+            let piece = skip::parse_with_refill(&mut file.window, step).await;
+            let piece = piece.inspect_err(|error| file.first_error = Some(error.clone()))?;
+            if piece.is_some() {
+                return Ok(piece);
             }
         }
-        self.file.is_within_value = false;
+        file.is_within_value = false;
         Ok(None)
     }
 

@@ -12,16 +12,14 @@ impl Piece {
     /// consumer's seen and active times, so they become the load time.
     pub(crate) fn commands(&self, key: &Bytes) -> Vec<Argv> {
         match self {
-            Self::Entries(entries) => entries
-                .iter()
-                .map(|entry| add(key, entry.id, &entry.fields))
-                .collect(),
+            Self::Entries(entries) => Vec::from_iter(
+                entries
+                    .iter()
+                    .map(|entry| add(key, entry.id, &entry.fields)),
+            ),
             Self::Counters { counters, is_empty } => {
-                let create = is_empty.then(|| create_empty(key));
-                create
-                    .into_iter()
-                    .chain(set_counters(key, *counters))
-                    .collect()
+                let create = is_empty.then(|| create_empty(key)).into_iter();
+                create.chain(set_counters(key, *counters)).collect()
             }
             Self::Group { name, position } => vec![create_group(key, name, *position)],
             Self::Consumer {
@@ -31,9 +29,8 @@ impl Piece {
                 ..
             } => {
                 let create = xgroup("CREATECONSUMER", key, group, [name.clone()]);
-                std::iter::once(create)
-                    .chain(claims(key, group, name, pending))
-                    .collect()
+                let claims = claims(key, group, name, pending);
+                std::iter::once(create).chain(claims).collect()
             }
             Self::Delete { ids, counters } => {
                 let delete = command("XDEL", key, ids.iter().map(|id| id.text()));
@@ -46,40 +43,34 @@ impl Piece {
     }
 }
 
-/// `name key arguments...`
+/// `name key args...`
 pub(crate) fn command(
     name: &'static str,
     key: &Bytes,
-    arguments: impl IntoIterator<Item = Bytes>,
+    args: impl IntoIterator<Item = Bytes>,
 ) -> Argv {
-    [name.into(), key.clone()]
-        .into_iter()
-        .chain(arguments)
-        .collect()
+    [name.into(), key.clone()].into_iter().chain(args).collect()
 }
 
-/// `XGROUP subcommand key group arguments...`
+/// `XGROUP subcommand key group args...`
 pub(crate) fn xgroup(
     subcommand: &'static str,
     key: &Bytes,
     group: &Bytes,
-    arguments: impl IntoIterator<Item = Bytes>,
+    args: impl IntoIterator<Item = Bytes>,
 ) -> Argv {
-    let prefix = [
+    let head = [
         "XGROUP".into(),
         subcommand.into(),
         key.clone(),
         group.clone(),
     ];
-    prefix.into_iter().chain(arguments).collect()
+    head.into_iter().chain(args).collect()
 }
 
 pub(crate) fn add(key: &Bytes, id: Id, fields: &[Bytes]) -> Argv {
-    command(
-        "XADD",
-        key,
-        std::iter::once(id.text()).chain(fields.iter().cloned()),
-    )
+    let args = std::iter::once(id.text()).chain(fields.iter().cloned());
+    command("XADD", key, args)
 }
 
 pub(crate) fn trim(key: &Bytes, len: u64) -> Argv {
@@ -88,11 +79,8 @@ pub(crate) fn trim(key: &Bytes, len: u64) -> Argv {
 
 /// Creates an empty stream by adding an entry that is trimmed immediately. The counters must be set afterwards.
 pub(crate) fn create_empty(key: &Bytes) -> Argv {
-    command(
-        "XADD",
-        key,
-        ["MAXLEN", "0", "0-1", "f", "v"].map(Bytes::from),
-    )
+    let args = ["MAXLEN", "0", "0-1", "f", "v"];
+    command("XADD", key, args.map(Bytes::from))
 }
 
 /// XSETID options that have no effect in Redis. They make Trilith accept a last ID below the highest deleted ID, as Redis
@@ -112,24 +100,18 @@ pub(crate) fn reset_max_deleted_id(key: &Bytes, counters: Counters) -> Vec<Argv>
 
 /// Sets a stream's counters. XSETID rejects a last ID below its MAXDELETEDID argument, but a second XSETID may lower it.
 pub(crate) fn set_counters(key: &Bytes, counters: Counters) -> Vec<Argv> {
-    let Counters {
-        last_id,
-        max_deleted_id,
-        entries_added,
-    } = counters;
-    let arguments = [
+    let (last_id, max_deleted_id) = (counters.last_id, counters.max_deleted_id);
+    let args = [
         last_id.max(max_deleted_id).text(),
         "ENTRIESADDED".into(),
-        number(entries_added),
+        number(counters.entries_added),
         "MAXDELETEDID".into(),
         max_deleted_id.text(),
     ];
-    let mut commands = vec![command("XSETID", key, arguments)];
+    let mut commands = vec![command("XSETID", key, args)];
     if last_id < max_deleted_id {
-        let arguments = [last_id.text()]
-            .into_iter()
-            .chain(SKIP_CHECK_OPTIONS.map(Bytes::from));
-        commands.push(command("XSETID", key, arguments));
+        let args = std::iter::once(last_id.text()).chain(SKIP_CHECK_OPTIONS.map(Bytes::from));
+        commands.push(command("XSETID", key, args));
     }
     commands
 }
@@ -157,12 +139,8 @@ pub(crate) fn claims(
     let claim = |run: &[Delivery]| {
         let mut args = command("XCLAIM", key, [group.clone(), consumer.clone(), "0".into()]);
         args.extend(run.iter().map(|delivery| delivery.id.text()));
-        args.extend([
-            "TIME".into(),
-            number(run[0].time_ms),
-            "RETRYCOUNT".into(),
-            number(run[0].count),
-        ]);
+        args.extend(["TIME".into(), number(run[0].time_ms)]);
+        args.extend(["RETRYCOUNT".into(), number(run[0].count)]);
         args.extend(["JUSTID", "FORCE", "FORCE"].map(Bytes::from));
         args
     };
@@ -171,8 +149,8 @@ pub(crate) fn claims(
 }
 
 /// Returns the IDs in an XCLAIM that restores pending entries, or an empty slice for any other XCLAIM.
-pub fn restored_ids(arguments: &[Bytes]) -> &[Bytes] {
-    match arguments {
+pub fn restored_ids(args: &[Bytes]) -> &[Bytes] {
+    match args {
         [_, _, _, _, ids @ .., time, _, _, _, _, force, second_force]
             if time == "TIME" && force == "FORCE" && second_force == "FORCE" =>
         {

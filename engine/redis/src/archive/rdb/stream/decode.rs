@@ -122,10 +122,8 @@ impl Decoder {
             State::Listpacks(0) => self.read_counters(scan)?,
             State::Listpacks(left) => {
                 let piece = self.read_entries(scan)?;
-                (
-                    State::Listpacks(left - u64::from(self.block.is_none())),
-                    piece,
-                )
+                let left = left - u64::from(self.block.is_none());
+                (State::Listpacks(left), piece)
             }
             State::Group => self.read_group(scan)?,
             State::Pending(left) => (self.read_pending(scan, left)?, None),
@@ -180,10 +178,8 @@ impl Decoder {
         }
         self.max_id = entry.id;
         self.len += 1;
-        let bytes = entry
-            .fields
-            .iter()
-            .map(|field| size_of::<Bytes>() + field.len());
+        let size = |field: &Bytes| size_of::<Bytes>() + field.len();
+        let bytes = entry.fields.iter().map(size);
         self.entry_bytes = self.entry_bytes.saturating_add(bytes.sum());
         self.entries.push(entry);
         Ok(())
@@ -197,9 +193,8 @@ impl Decoder {
         };
         self.groups_left = scan.number()?;
         if len != self.len || last_id < self.max_id || added < len {
-            return Err(ParseError::Corrupt(
-                "stream counters do not match the entries",
-            ));
+            let reason = "stream counters do not match the entries";
+            return Err(ParseError::Corrupt(reason));
         }
         let counters = Counters {
             last_id,
@@ -282,13 +277,12 @@ impl Decoder {
         let ids = (0..count).map(|_| scan.array().map(Id::from_bytes));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
         let pending: Option<Vec<_>> = ids.iter().map(|&id| self.pending.remove(id)).collect();
+        let not_pending = ParseError::Corrupt("a consumer owns an entry that is not pending");
         let piece = Piece::Consumer {
             group: self.group.clone(),
             name: self.consumer.clone(),
             activity: self.activity,
-            pending: pending.ok_or(ParseError::Corrupt(
-                "a consumer owns an entry that is not pending",
-            ))?,
+            pending: pending.ok_or(not_pending)?,
         };
         Ok((left - count, piece))
     }

@@ -33,18 +33,14 @@ pub(crate) fn block_len(fields: &[Bytes]) -> u64 {
     // The listpack's header and terminator, and four small integers.
     const BLOCK_OVERHEAD: u64 = 15;
     const ENTRY_OVERHEAD: u64 = 8;
-    let [names, values] = [0, 1].map(|first| {
-        let strings = fields.iter().skip(first).step_by(2);
-        strings
-            .map(|string| listpack::string_bytes(string.len()) as u64)
-            .sum::<u64>()
-    });
+    let size = |string: &Bytes| listpack::string_bytes(string.len()) as u64;
+    let names: u64 = fields.iter().step_by(2).map(size).sum();
+    let values: u64 = fields.iter().skip(1).step_by(2).map(size).sum();
     // Redis tests whether the next entry fits by its unencoded size.
     let unencoded: u64 = fields.iter().map(|string| string.len() as u64).sum();
     let available = MAX_BLOCK_BYTES.saturating_sub(BLOCK_OVERHEAD + names + unencoded);
-    available
-        .div_ceil(ENTRY_OVERHEAD + values)
-        .clamp(1, MAX_BLOCK_ENTRIES)
+    let len = available.div_ceil(ENTRY_OVERHEAD + values);
+    len.clamp(1, MAX_BLOCK_ENTRIES)
 }
 
 /// Encodes `entries` as a listpack. `first` supplies the base ID and the shared fields.
@@ -133,12 +129,10 @@ impl Block {
 
     fn read_header(&mut self, scan: &mut Scan<'_>) -> Result<Header, ParseError> {
         self.buffer_elements(scan, PREFIX_ELEMENTS)?;
-        let (live_left, deleted_left) = (self.count(0)?, self.count(1)?);
-        let shared_fields = self.take_strings(scan, PREFIX_ELEMENTS, self.count(2)?)?;
         Ok(Header {
-            live_left,
-            deleted_left,
-            shared_fields,
+            live_left: self.count(0)?,
+            deleted_left: self.count(1)?,
+            shared_fields: self.take_strings(scan, PREFIX_ELEMENTS, self.count(2)?)?,
         })
     }
 
@@ -208,9 +202,7 @@ impl Block {
 
     /// Parses the element at `index` as a count, which cannot exceed the maximum length of a listpack.
     fn count(&self, index: usize) -> Result<usize, ParseError> {
-        let count = usize::try_from(self.integer(index)?).ok();
-        count
-            .filter(|&count| count <= MAX_VALUE_BYTES)
-            .ok_or(MALFORMED)
+        let count = usize::try_from(self.integer(index)?).map_err(|_| MALFORMED)?;
+        (count <= MAX_VALUE_BYTES).then_some(count).ok_or(MALFORMED)
     }
 }

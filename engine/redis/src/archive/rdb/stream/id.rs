@@ -45,9 +45,8 @@ impl Id {
     /// Formats the ID as `ms-sequence`, as in commands and replies.
     pub fn text(self) -> Bytes {
         let (mut ms, mut sequence) = (itoa::Buffer::new(), itoa::Buffer::new());
-        [ms.format(self.ms), "-", sequence.format(self.sequence)]
-            .concat()
-            .into()
+        let parts = [ms.format(self.ms), "-", sequence.format(self.sequence)];
+        parts.concat().into()
     }
 
     fn to_u128(self) -> u128 {

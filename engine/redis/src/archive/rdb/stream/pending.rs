@@ -81,10 +81,8 @@ impl UnownedEntries {
 
     /// Looks up an encoded entry. Returns its block's index, its position in the block, and the entry.
     fn find(&self, id: Id) -> Option<(usize, usize, Delivery)> {
-        let index = self
-            .blocks
-            .partition_point(|block| block.first <= id)
-            .checked_sub(1)?;
+        let end = self.blocks.partition_point(|block| block.first <= id);
+        let index = end.checked_sub(1)?;
         let block = &self.blocks[index];
         let mut decoder = Decoder::new(&self.encoded[block.offset..]);
         let (mut ms, mut time_ms) = (block.first.ms, block.first_time_ms);

@@ -60,8 +60,8 @@ impl StandIns {
 
     /// Returns the next piece to write, if one is ready.
     pub fn pop(&mut self) -> Option<Piece> {
-        let entries =
-            Vec::from_iter(std::iter::from_fn(|| self.next_entry()).take(MAX_PIECE_ELEMENTS));
+        let entries = std::iter::from_fn(|| self.next_entry());
+        let entries = Vec::from_iter(entries.take(MAX_PIECE_ELEMENTS));
         if !entries.is_empty() {
             return Some(Piece::Entries(entries));
         }
@@ -107,10 +107,9 @@ impl StandIns {
     fn next_removal(&mut self) -> Option<Piece> {
         let counters = self.counters?;
         if !self.to_delete.is_empty() {
+            let kept = self.to_delete.len().saturating_sub(MAX_PIECE_ELEMENTS);
             return Some(Piece::Delete {
-                ids: self
-                    .to_delete
-                    .split_off(self.to_delete.len().saturating_sub(MAX_PIECE_ELEMENTS)),
+                ids: self.to_delete.split_off(kept),
                 counters: self.with_stand_ins(counters),
             });
         }

@@ -42,17 +42,14 @@ fn decode(version: u8, value: &[u8]) -> Result<Vec<String>, ParseError> {
         return Err(ParseError::Corrupt("bytes are left"));
     }
     let commands = pieces.iter().flat_map(|piece| piece.commands(&"s".into()));
-    Ok(commands
-        .map(|args| args.join(&b' ').escape_ascii().to_string())
-        .collect())
+    let text = |args: Vec<Bytes>| args.join(&b' ').escape_ascii().to_string();
+    Ok(commands.map(text).collect())
 }
 
 /// [`VALUE`] with the only occurrence of `old` replaced.
 fn replaced(old: &[u8], new: &[u8]) -> Vec<u8> {
-    let at = VALUE
-        .windows(old.len())
-        .position(|bytes| bytes == old)
-        .unwrap();
+    let mut windows = VALUE.windows(old.len());
+    let at = windows.position(|bytes| bytes == old).unwrap();
     [&VALUE[..at], new, &VALUE[at + old.len()..]].concat()
 }
 
@@ -63,11 +60,8 @@ fn a_redis_value_decodes_to_commands_that_rebuild_it() {
 
 #[test]
 fn counters_missing_from_version_1_are_derived() {
-    let value = replaced(
-        b"\x01\x05\x02\x00\x03\x01\x01g\x03\x00\x03",
-        b"\x01\x01g\x03\x00",
-    );
-    let commands = decode(1, &value).unwrap();
+    let version_2 = b"\x01\x05\x02\x00\x03\x01\x01g\x03\x00\x03";
+    let commands = decode(1, &replaced(version_2, b"\x01\x01g\x03\x00")).unwrap();
     assert_eq!(commands[2], "XSETID s 3-0 ENTRIESADDED 2 MAXDELETEDID 0-0");
     assert_eq!(commands[3], "XGROUP CREATE s g 3-0 ENTRIESREAD 2 MKSTREAM");
 }
@@ -77,10 +71,8 @@ fn fields_added_in_later_versions_are_decoded() {
     let version_3 = replaced(b"\x01\x01c", b"\x01\x01c\0\0\0\0\0\0\0\0");
     assert_eq!(decode(3, &version_3).unwrap(), COMMANDS);
     let producers = b"\x09\x09\x01\x01p\x01\x01m\x03\x00\x01\x00";
-    assert_eq!(
-        decode(4, &[&version_3[..], producers].concat()).unwrap(),
-        COMMANDS
-    );
+    let version_4 = [&version_3[..], producers].concat();
+    assert_eq!(decode(4, &version_4).unwrap(), COMMANDS);
     let (front, owned) = version_3.split_at(version_3.len() - 33);
     let unowned = decode(5, &[front, b"\0", owned, producers].concat()).unwrap();
     assert_eq!(unowned[6], COMMANDS[5].replace(" c ", "  "));
@@ -96,10 +88,8 @@ fn inconsistent_values_are_rejected() {
         ([front, &owned[..17], &owned[1..17]].concat(), "not pending"),
     ] {
         let result = decode(2, &value);
-        assert!(
-            matches!(result, Err(ParseError::Corrupt(text)) if text.contains(reason)),
-            "{result:?}"
-        );
+        let has_reason = matches!(result, Err(ParseError::Corrupt(text)) if text.contains(reason));
+        assert!(has_reason, "{result:?}");
     }
 }
 

@@ -1,8 +1,8 @@
 //! Decoding and rejection of collections in every encoding, with inputs built from the format specifications.
 
+use super::super::Piece;
 use super::super::listpack::Builder;
 use super::*;
-use trilith_store::ErrorKind;
 
 /// Returns the commands that rebuild a file's collections, with `!` after a set whose members have TTLs.
 fn decode_to_commands(file: &[u8], read_bytes: usize) -> Result<String> {
@@ -22,16 +22,13 @@ fn decode_to_commands(file: &[u8], read_bytes: usize) -> Result<String> {
 
 /// Builds a file with one value, preceded by a hash template with the fields `f` and `g`.
 fn file_with(type_byte: u8, value: &[u8]) -> Vec<u8> {
-    raw_file(
-        17,
-        &[b"\xf2\x03\x02\x01f\x01g", &[type_byte, 1, b'k'][..], value].concat(),
-    )
+    let template = b"\xf2\x03\x02\x01f\x01g";
+    raw_file(17, &[template, &[type_byte, 1, b'k'][..], value].concat())
 }
 
-fn string(bytes: &[u8]) -> Vec<u8> {
-    let mut out = Vec::new();
-    super::super::put_string(&mut out, bytes);
-    out
+/// Builds a Valkey file with one hash that has field TTLs.
+fn valkey_file_with(hash: &[u8]) -> Vec<u8> {
+    [b"VALKEY080\x16\x01k", hash, b"\xff", &[0; 8]].concat()
 }
 
 fn listpack(elements: &str) -> Vec<u8> {
@@ -96,24 +93,15 @@ fn values() -> Vec<(u8, Vec<u8>, &'static str)> {
 fn every_encoding_is_decoded_at_any_read_size() {
     for (type_byte, value, expected) in values() {
         for read_bytes in [1, 7, READ_BYTES] {
-            assert_eq!(
-                decode_to_commands(&file_with(type_byte, &value), read_bytes).unwrap(),
-                expected,
-                "{type_byte}"
-            );
+            let commands = decode_to_commands(&file_with(type_byte, &value), read_bytes).unwrap();
+            assert_eq!(commands, expected, "{type_byte}");
         }
     }
     for (deadline, expected) in [
         ([0xff; 8], "HSET k f v"),
         ([1; 8], "HSET k f v HPEXPIREAT k 70368744177663 FIELDS 1 f"),
     ] {
-        let file = [
-            b"VALKEY080\x16\x01k\x01\x01f\x01v",
-            &deadline[..],
-            b"\xff",
-            &[0; 8],
-        ]
-        .concat();
+        let file = valkey_file_with(&[b"\x01\x01f\x01v", &deadline[..]].concat());
         assert_eq!(decode_to_commands(&file, 1).unwrap(), expected);
     }
 }
@@ -155,10 +143,7 @@ fn a_long_collection_is_split_into_pieces_that_must_all_be_read() {
         let mut file = open(&file, READ_BYTES).await.unwrap();
         file.next().await.unwrap();
         let first = file.pieces().next().await.unwrap();
-        assert_eq!(
-            first,
-            Some(super::super::Piece::List(vec!["a".into(); 512]))
-        );
+        assert_eq!(first, Some(Piece::List(vec!["a".into(); 512])));
         assert_eq!(file.next().await.unwrap_err().kind(), ErrorKind::Invalid);
     });
 }
@@ -166,58 +151,33 @@ fn a_long_collection_is_split_into_pieces_that_must_all_be_read() {
 #[test]
 fn expired_elements_are_removed_in_every_encoding() {
     let earliest = |value: &[u8]| [&50u64.to_le_bytes(), value].concat();
-    let valkey =
-        |field: u8, deadline: i64| [&[1, field, 1, b'v'], &deadline.to_le_bytes()[..]].concat();
-    let valkey = [
-        vec![3],
-        valkey(b'a', 50),
-        valkey(b'b', 51),
-        valkey(b'c', -1),
-    ]
-    .concat();
-    let (packed, hash, set) = (
-        listpack("a v 50 b v 51 c v 0"),
-        "HSET k b v c v HPEXPIREAT k 51 FIELDS 1 b",
-        "SADD k b c",
-    );
+    let field =
+        |name: u8, deadline: i64| [&[1, name, 1, b'v'], &deadline.to_le_bytes()[..]].concat();
+    let valkey = [vec![3], field(b'a', 50), field(b'b', 51), field(b'c', -1)].concat();
+    let packed = listpack("a v 50 b v 51 c v 0");
+    let absolute = b"\x03\x32\x01a\x01v\x33\x01b\x01v\0\x01c\x01v";
+    let relative = b"\x03\x01\x01a\x01v\x02\x01b\x01v\0\x01c\x01v";
+    let members = b"\x03\x01\x01a\x02\x01b\0\x01c";
+    let (hash, set) = ("HSET k b v c v HPEXPIREAT k 51 FIELDS 1 b", "SADD k b c");
     for (file, expected) in [
-        (
-            file_with(22, b"\x03\x32\x01a\x01v\x33\x01b\x01v\0\x01c\x01v"),
-            hash,
-        ),
+        (file_with(22, absolute), hash),
         (file_with(23, &packed), hash),
-        (
-            file_with(
-                24,
-                &earliest(b"\x03\x01\x01a\x01v\x02\x01b\x01v\0\x01c\x01v"),
-            ),
-            hash,
-        ),
+        (file_with(24, &earliest(relative)), hash),
         (file_with(25, &earliest(&packed)), hash),
         (file_with(34, &earliest(&listpack("a 50 b 51 c 0"))), set),
-        (
-            file_with(35, &earliest(b"\x03\x01\x01a\x02\x01b\0\x01c")),
-            set,
-        ),
-        (
-            [b"VALKEY080\x16\x01k", &valkey[..], b"\xff", &[0; 8]].concat(),
-            hash,
-        ),
+        (file_with(35, &earliest(members)), set),
+        (valkey_file_with(&valkey), hash),
     ] {
         block_on(async {
             let mut file = open(&file, 1).await.unwrap();
             file.next().await.unwrap();
             let mut pieces = file.pieces();
             let mut piece = pieces.next().await.unwrap().unwrap();
-            assert_eq!(
-                pieces.deadlines().len(),
-                if expected == set { 2 } else { 0 }
-            );
+            let member_ttls = if expected == set { 2 } else { 0 };
+            assert_eq!(pieces.deadlines().len(), member_ttls);
             piece.remove_expired(pieces.deadlines(), 50);
-            assert_eq!(
-                piece.commands(&"k".into()).concat().join(&b' '),
-                expected.as_bytes()
-            );
+            let commands = piece.commands(&"k".into()).concat();
+            assert_eq!(commands.join(&b' '), expected.as_bytes());
         });
     }
 }

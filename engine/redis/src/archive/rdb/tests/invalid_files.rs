@@ -3,27 +3,19 @@
 use proptest::prelude::*;
 
 use super::*;
-use trilith_store::ErrorKind;
 use trilith_store::record::MAX_VALUE_BYTES;
 
 fn sample() -> Vec<u8> {
-    let entries: Vec<Entry> = (0..20u32)
-        .map(|i| {
-            let value = vec![b'a' + i as u8; 3 * i as usize];
-            (i.to_string().into(), value, u64::from(i % 3))
-        })
-        .collect();
+    let value = |i: u8| vec![b'a' + i; 3 * usize::from(i)];
+    let entries =
+        Vec::from_iter((0..20u8).map(|i| (i.to_string().into(), value(i), u64::from(i % 3))));
     encoded(EncodeOptions::default(), &entries)
 }
 
 #[test]
 fn the_encoder_rejects_unsupported_versions() {
     for version in [0, 8, 13, u16::MAX] {
-        let options = EncodeOptions {
-            version,
-            compress: true,
-        };
-        let error = Encoder::new(options).err().unwrap();
+        let error = Encoder::new(options(version, true)).err().unwrap();
         assert_eq!(error.kind(), ErrorKind::Invalid);
     }
 }
@@ -31,10 +23,7 @@ fn the_encoder_rejects_unsupported_versions() {
 #[test]
 fn newer_versions_are_rejected_as_newer_and_bad_headers_as_corrupt() {
     for version in [18, 80, 9999] {
-        assert_eq!(
-            expect_rejected(&raw_file(version, &[])).kind(),
-            ErrorKind::Newer
-        );
+        assert_rejected(&raw_file(version, &[]), ErrorKind::Newer);
     }
     for header in ["VALKEY082", "VALKEY999"] {
         let error = expect_rejected(format!("{header}\u{ff}").as_bytes());
@@ -117,12 +106,8 @@ fn lengths_beyond_the_file_are_rejected_without_allocating() {
         // Declares an uncompressed length that is impossible for so few bytes.
         b"\xc3\x02\x80\x1f\xff\xff\xff\x00a",
     ] {
-        let mut items = b"\x00\x01k".to_vec();
-        items.extend_from_slice(string);
-        assert_eq!(
-            expect_rejected(&raw_file(9, &items)).kind(),
-            ErrorKind::Corrupt
-        );
+        let items = [b"\x00\x01k", string].concat();
+        assert_rejected(&raw_file(9, &items), ErrorKind::Corrupt);
         // The same string as the key of various types, and inside non-string values.
         for prefix in [
             &b"\x00"[..],
@@ -130,9 +115,7 @@ fn lengths_beyond_the_file_are_rejected_without_allocating() {
             b"\x02\x01k\x02\x01a",
             b"\x0f\x01k\x01",
         ] {
-            let mut items = prefix.to_vec();
-            items.extend_from_slice(string);
-            let content = read(&raw_file(9, &items));
+            let content = read(&raw_file(9, &[prefix, string].concat()));
             if string[0] != 0xc3 || content.is_err() {
                 assert_eq!(content.unwrap_err().kind(), ErrorKind::Corrupt);
             }
@@ -145,8 +128,7 @@ fn a_string_over_the_value_size_limit_is_rejected_as_invalid() {
     let mut items = b"\x00\x01k\xc3\x02\x80".to_vec();
     items.extend((MAX_VALUE_BYTES as u32 + 1).to_be_bytes());
     items.extend(b"\x00a");
-    let error = expect_rejected(&raw_file(9, &items));
-    assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");
+    assert_rejected(&raw_file(9, &items), ErrorKind::Invalid);
 }
 
 #[test]
@@ -159,8 +141,7 @@ fn zero_or_negative_expiry_times_are_not_read_as_no_ttl() {
         (b"\xfc\xff\xff\xff\xff\xff\xff\xff\xff", 1),
         (b"\xfc\x02\x00\x00\x00\x00\x00\x00\x00", 2),
     ] {
-        let mut items = bytes.to_vec();
-        items.extend(b"\x00\x01k\x01v\x00\x01l\x01v");
+        let items = [bytes, b"\x00\x01k\x01v\x00\x01l\x01v"].concat();
         let content = read(&raw_file(9, &items)).unwrap();
         let deadlines: Vec<u64> = content.entries.iter().map(|entry| entry.2).collect();
         assert_eq!(deadlines, [deadline_ms, 0]);

@@ -1,7 +1,6 @@
 //! Values that are far longer than the reader's buffer.
 
 use bytes::Bytes;
-use trilith_store::ErrorKind;
 use trilith_store::random::Random;
 
 use super::super::listpack::Builder;
@@ -42,18 +41,11 @@ fn parts(file: &[u8], read_bytes: usize) -> Result<Vec<Bytes>> {
 fn a_long_string_is_read_in_parts() {
     let value = text((1 << 20) + 1000);
     for compress in [true, false] {
-        let options = EncodeOptions {
-            compress,
-            ..EncodeOptions::default()
-        };
-        let file = encoded(options, &[(b"k".into(), value.clone(), 0)]);
+        let file = encoded(options(9, compress), &[(b"k".into(), value.clone(), 0)]);
         for read_bytes in [READ_BYTES, 1000] {
             let parts = parts(&file, read_bytes).unwrap();
-            assert!(
-                parts[..16]
-                    .iter()
-                    .all(|part| part.len() == STRING_PART_BYTES)
-            );
+            let is_full = |part: &Bytes| part.len() == STRING_PART_BYTES;
+            assert!(parts[..16].iter().all(is_full));
             assert!(parts.concat() == value);
         }
     }
@@ -77,7 +69,7 @@ fn a_long_string_with_a_wrong_declared_length_is_corrupt_even_if_skipped() {
 }
 
 /// Reads the pieces of a value, and asserts that each is small.
-fn pieces(type_byte: u8, value: &[u8]) -> Vec<Piece> {
+fn pieces(type_byte: u8, value: &[u8]) -> std::vec::IntoIter<Piece> {
     let file = raw_file(12, &[&[type_byte, 1, b'k'], value].concat());
     block_on(async {
         let (mut file, mut all) = (open(&file, 1000).await.unwrap(), Vec::new());
@@ -88,7 +80,7 @@ fn pieces(type_byte: u8, value: &[u8]) -> Vec<Piece> {
             all.push(piece);
         }
         assert_eq!(file.next().await.unwrap(), None);
-        all
+        all.into_iter()
     })
 }
 
@@ -104,31 +96,20 @@ fn a_long_packed_string_is_read_in_pieces() {
     for compress in [true, false] {
         let mut value = Vec::new();
         StringEncoder::new(compress).put(&mut value, &listpack);
-        let commands = pieces(16, &value)
-            .into_iter()
-            .flat_map(|piece| piece.commands(&"k".into()));
-        assert!(
-            commands
-                .flat_map(|command| command[2..].to_vec())
-                .eq(elements.iter().cloned())
-        );
+        let commands = pieces(16, &value).flat_map(|piece| piece.commands(&"k".into()));
+        let args = commands.flat_map(|command| command[2..].to_vec());
+        assert!(args.eq(elements.iter().cloned()));
     }
 }
 
 #[test]
 fn a_long_intset_is_read_in_pieces() {
     let len = 100 * MAX_PIECE_ELEMENTS as u32;
-    let intset = Vec::from_iter(
-        [4, len]
-            .into_iter()
-            .chain(0..len)
-            .flat_map(u32::to_le_bytes),
-    );
+    let words = [4, len].into_iter().chain(0..len);
+    let intset = Vec::from_iter(words.flat_map(u32::to_le_bytes));
     let mut value = Vec::new();
     StringEncoder::new(true).put(&mut value, &intset);
-    let members = pieces(11, &value)
-        .into_iter()
-        .flat_map(|piece| Page::Elements(piece).into_members());
+    let members = pieces(11, &value).flat_map(|piece| Page::Elements(piece).into_members());
     assert!(members.eq((0..len).map(|n| n.to_string())));
 }
 
@@ -143,11 +124,9 @@ fn entries_that_share_a_long_field_name_are_read_in_pieces() {
     stream::encode::listpack(&mut value, &entries, BackLength::Shortest);
     // The length, the last ID, and no groups.
     value.extend_from_slice(b"\x40\x64\x40\x64\0\0");
-    let read = pieces(15, &value)
-        .into_iter()
-        .flat_map(|piece| match piece {
-            Piece::Stream(stream::Piece::Entries(entries)) => entries,
-            _ => Vec::new(),
-        });
+    let read = pieces(15, &value).flat_map(|piece| match piece {
+        Piece::Stream(stream::Piece::Entries(entries)) => entries,
+        _ => Vec::new(),
+    });
     assert!(read.eq(entries));
 }

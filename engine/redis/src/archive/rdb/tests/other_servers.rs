@@ -2,15 +2,10 @@
 
 use super::*;
 use crate::archive::crc64;
-use trilith_store::ErrorKind;
 
 /// Builds a file with the given header and items, without a checksum.
 fn file(header: &str, items: &[u8]) -> Vec<u8> {
     [header.as_bytes(), items, b"\xff", &[0; 8]].concat()
-}
-
-fn entry(key: &str, value: &str, deadline_ms: u64) -> Entry {
-    (key.into(), value.into(), deadline_ms)
 }
 
 #[test]
@@ -51,10 +46,8 @@ fn key_metadata_does_not_affect_the_key_or_its_deadline() {
         let content = read(&file("REDIS0017", &items)).unwrap();
         assert_eq!(content.entries, [entry("k", "v", 7), entry("l", "w", 0)]);
         assert_eq!(content.items.len(), 2 + extra_items);
-        assert!(
-            content.items[extra_items].contains("offset: 9,"),
-            "{content:?}"
-        );
+        let item = &content.items[extra_items];
+        assert!(item.contains("offset: 9,"), "{content:?}");
     }
 }
 
@@ -67,8 +60,7 @@ fn template_encoded_hashes_are_skipped() {
     assert_eq!(content.entries, [entry("k", "v", 0)]);
     assert!(content.items[0].contains("kind: Hash"), "{content:?}");
     let without_template = [hash.as_slice(), b"\0\x01k\x01v"].concat();
-    let error = expect_rejected(&file("REDIS0015", &without_template));
-    assert_eq!(error.kind(), ErrorKind::Corrupt);
+    assert_rejected(&file("REDIS0015", &without_template), ErrorKind::Corrupt);
 }
 
 #[test]
@@ -98,7 +90,7 @@ fn an_unknown_item_type_is_corruption_unless_the_checksum_is_valid() {
     assert!(error.to_string().contains("type 100"), "{error}");
     let end = file.len();
     file[end - 1] ^= 1;
-    assert_eq!(expect_rejected(&file).kind(), ErrorKind::Corrupt);
+    assert_rejected(&file, ErrorKind::Corrupt);
     file[end - 8..].fill(0);
-    assert_eq!(expect_rejected(&file).kind(), ErrorKind::Corrupt);
+    assert_rejected(&file, ErrorKind::Corrupt);
 }

@@ -1,18 +1,11 @@
 //! Non-string values are reported by type, and skipped regardless of their content unless their pieces are requested.
 
+use super::super::ValueKind::{self, Array, Bitmap, Hash, List, Module, Set, SortedSet, Stream};
 use super::*;
-use trilith_store::ErrorKind;
 
-/// Encodes a short RDB string.
-fn string(bytes: &[u8]) -> Vec<u8> {
-    let mut out = vec![bytes.len() as u8];
-    out.extend_from_slice(bytes);
-    out
-}
-
-/// One value of every type: the type byte, the name that TYPE returns, and the encoded value. Built from the format
-/// specification, with strings in every encoding.
-fn values() -> Vec<(u8, &'static str, Vec<u8>)> {
+/// One value of every type: the type byte, the kind, and the encoded value. Built from the format specification, with
+/// strings in every encoding.
+fn values() -> Vec<(u8, ValueKind, Vec<u8>)> {
     // Plain; integers of one, two and four bytes; compressed.
     let strings = [
         &b"\x02ab"[..],
@@ -32,46 +25,39 @@ fn values() -> Vec<(u8, &'static str, Vec<u8>)> {
     }
     with_scores_as_text.extend(b"\x01d\xfe");
     let fields = b"\x02\x00\x01f\x01v\x81\x00\x00\x01\x00\x00\x00\x00\x00\x01g\xc0\x01".to_vec();
+    let members = b"\x02\x00\x01a\x07\x01b".to_vec();
     let packed = string(b"some listpack");
     vec![
-        (1, "list", [vec![6], strings.clone()].concat()),
-        (2, "set", [vec![6], strings.clone()].concat()),
-        (3, "zset", with_scores_as_text),
-        (4, "hash", [vec![3], strings.clone()].concat()),
-        (5, "zset", with_scores),
-        (7, "ReJSON-RL", module()),
-        (9, "hash", packed.clone()),
-        (10, "list", packed.clone()),
-        (11, "set", packed.clone()),
-        (12, "zset", packed.clone()),
-        (13, "hash", packed.clone()),
-        (14, "list", [vec![6], strings].concat()),
-        (15, "stream", stream(1)),
-        (16, "hash", packed.clone()),
-        (17, "zset", packed.clone()),
-        (18, "list", b"\x02\x01\x03big\x02\x04pack".to_vec()),
-        (19, "stream", stream(2)),
-        (20, "set", packed.clone()),
-        (21, "stream", stream(3)),
-        (22, "hash", fields.clone()),
-        (23, "hash", packed.clone()),
-        (24, "hash", [raw(8), fields].concat()),
-        (25, "hash", [raw(8), packed.clone()].concat()),
-        (26, "stream", stream(4)),
-        (27, "stream", stream(5)),
-        (28, "array", array()),
-        (30, "hash", packed.clone()),
-        (
-            33,
-            "bitmap",
-            [b"\x40\xff".to_vec(), packed.clone()].concat(),
-        ),
-        (34, "set", [raw(8), packed].concat()),
-        (
-            35,
-            "set",
-            [raw(8), b"\x02\x00\x01a\x07\x01b".to_vec()].concat(),
-        ),
+        (1, List, [vec![6], strings.clone()].concat()),
+        (2, Set, [vec![6], strings.clone()].concat()),
+        (3, SortedSet, with_scores_as_text),
+        (4, Hash, [vec![3], strings.clone()].concat()),
+        (5, SortedSet, with_scores),
+        (7, Module(*b"ReJSON-RL"), module()),
+        (9, Hash, packed.clone()),
+        (10, List, packed.clone()),
+        (11, Set, packed.clone()),
+        (12, SortedSet, packed.clone()),
+        (13, Hash, packed.clone()),
+        (14, List, [vec![6], strings].concat()),
+        (15, Stream, stream(1)),
+        (16, Hash, packed.clone()),
+        (17, SortedSet, packed.clone()),
+        (18, List, b"\x02\x01\x03big\x02\x04pack".to_vec()),
+        (19, Stream, stream(2)),
+        (20, Set, packed.clone()),
+        (21, Stream, stream(3)),
+        (22, Hash, fields.clone()),
+        (23, Hash, packed.clone()),
+        (24, Hash, [raw(8), fields].concat()),
+        (25, Hash, [raw(8), packed.clone()].concat()),
+        (26, Stream, stream(4)),
+        (27, Stream, stream(5)),
+        (28, Array, array()),
+        (30, Hash, packed.clone()),
+        (33, Bitmap, [b"\x40\xff".to_vec(), packed.clone()].concat()),
+        (34, Set, [raw(8), packed].concat()),
+        (35, Set, [raw(8), members].concat()),
     ]
 }
 
@@ -90,16 +76,11 @@ fn module() -> Vec<u8> {
     for letter in [17, 30, 9, 18, 14, 13, 62, 17, 11] {
         id = id << 6 | letter;
     }
-    let mut out = vec![0x81];
-    out.extend((id << 10 | 3).to_be_bytes());
-    out.extend(module_data());
-    out
+    [&[0x81], &(id << 10 | 3).to_be_bytes()[..], MODULE_DATA].concat()
 }
 
-fn module_data() -> Vec<u8> {
-    b"\x01\x05\x02\x40\x80\x03\xff\xff\xff\xff\x04\xff\xff\xff\xff\xff\xff\xff\xff\x05\x03abc\x00"
-        .to_vec()
-}
+const MODULE_DATA: &[u8] =
+    b"\x01\x05\x02\x40\x80\x03\xff\xff\xff\xff\x04\xff\xff\xff\xff\xff\xff\xff\xff\x05\x03abc\x00";
 
 fn stream(version: u8) -> Vec<u8> {
     let mut out = vec![2];
@@ -139,7 +120,7 @@ fn stream(version: u8) -> Vec<u8> {
 
 #[test]
 fn a_value_of_every_type_is_reported_and_skipped() {
-    for (type_byte, name, value) in values() {
+    for (type_byte, kind, value) in values() {
         let mut items = b"\x00\x01a\x011\xfc\x05\x00\x00\x00\x00\x00\x00\x00\xf9\x07".to_vec();
         items.push(type_byte);
         items.extend(string(b"other"));
@@ -147,26 +128,11 @@ fn a_value_of_every_type_is_reported_and_skipped() {
         items.extend(b"\xf8\x40\xff\x00\x01z\x011");
         let content =
             read(&raw_file(17, &items)).unwrap_or_else(|error| panic!("{type_byte}: {error}"));
-        let entry = |key: &[u8]| (key.to_vec(), b"1".to_vec(), 0);
-        assert_eq!(content.entries, [entry(b"a"), entry(b"z")], "{type_byte}");
+        let expected = [entry("a", "1", 0), entry("z", "1", 0)];
+        assert_eq!(content.entries, expected, "{type_byte}");
         assert_eq!(content.items.len(), 3);
-        let kind = super::super::ValueKind::Module(*b"ReJSON-RL");
-        let expected = if type_byte == 7 {
-            format!("{kind:?}")
-        } else {
-            let kinds = [
-                ("list", "List"),
-                ("set", "Set"),
-                ("zset", "SortedSet"),
-                ("hash", "Hash"),
-                ("stream", "Stream"),
-                ("array", "Array"),
-                ("bitmap", "Bitmap"),
-            ];
-            kinds.iter().find(|kind| kind.0 == name).unwrap().1.into()
-        };
         let item = &content.items[1];
-        assert!(item.ends_with(&format!("kind: {expected} }}")), "{item}");
+        assert!(item.ends_with(&format!("kind: {kind:?} }}")), "{item}");
         // The item starts at its expiry opcode.
         assert!(item.contains("offset: 14,"), "{item}");
     }
@@ -175,16 +141,16 @@ fn a_value_of_every_type_is_reported_and_skipped() {
 #[test]
 fn a_truncated_value_of_any_type_is_corrupt() {
     for (type_byte, _, value) in values() {
-        let mut file = b"REDIS0017".to_vec();
-        file.push(type_byte);
-        file.extend(string(b"other"));
-        file.extend(&value);
+        let file = [
+            b"REDIS0017".into(),
+            vec![type_byte],
+            string(b"other"),
+            value,
+        ]
+        .concat();
         for len in 10..file.len() {
-            assert_eq!(
-                expect_rejected(&file[..len]).kind(),
-                ErrorKind::Corrupt,
-                "{type_byte} cut at {len}"
-            );
+            let kind = expect_rejected(&file[..len]).kind();
+            assert_eq!(kind, ErrorKind::Corrupt, "{type_byte} cut at {len}");
         }
     }
 }
@@ -199,10 +165,7 @@ fn a_huge_element_count_fails_at_the_end_of_the_file() {
         }
         items.extend(b"\x81\xff\xff\xff\xff\xff\xff\xff\xff");
         items.extend([1; 100]);
-        assert_eq!(
-            expect_rejected(&raw_file(12, &items)).kind(),
-            ErrorKind::Corrupt
-        );
+        assert_rejected(&raw_file(12, &items), ErrorKind::Corrupt);
     }
 }
 
@@ -213,35 +176,24 @@ fn libraries_are_read_and_module_data_and_slot_info_are_skipped() {
     items.push(247);
     items.extend(&module()[..9]);
     items.extend(b"\x02\x02");
-    items.extend(module_data());
+    items.extend(MODULE_DATA);
     items.extend(b"\xfe\x03\xf4\x01\x02\x03\x00\x01k\x01v");
     let content = read(&raw_file(12, &items)).unwrap();
-    assert_eq!(
-        content.items[..3],
-        [
-            format!("Library {{ code: {:?} }}", b"#!lua name=mylib"),
-            format!("Module {{ offset: 27, name: {:?} }}", b"ReJSON-RL"),
-            "Select(3)".to_owned()
-        ]
-    );
+    let library = format!("Library {{ code: {:?} }}", b"#!lua name=mylib");
+    let module = format!("Module {{ offset: 27, name: {:?} }}", b"ReJSON-RL");
+    assert_eq!(content.items[..3], [library, module, "Select(3)".into()]);
     assert!(content.items[3].contains("database: 3"), "{content:?}");
     assert_eq!(content.items.len(), 4);
 }
 
 #[test]
 fn unskippable_items_are_rejected() {
-    let error = expect_rejected(&raw_file(8, b"\x06\x01k"));
-    assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");
+    assert_rejected(&raw_file(8, b"\x06\x01k"), ErrorKind::Invalid);
     for type_byte in [8, 36, 100, 240] {
-        let error = expect_rejected(&raw_file(12, &[type_byte, 1, b'k', 1, b'v']));
-        assert_eq!(error.kind(), ErrorKind::Corrupt, "{error}");
+        let file = raw_file(12, &[type_byte, 1, b'k', 1, b'v']);
+        assert_rejected(&file, ErrorKind::Corrupt);
     }
     // Module data with an unknown opcode.
-    let mut items = b"\x07\x01k".to_vec();
-    items.extend(&module()[..9]);
-    items.push(6);
-    assert_eq!(
-        expect_rejected(&raw_file(12, &items)).kind(),
-        ErrorKind::Corrupt
-    );
+    let items = [b"\x07\x01k", &module()[..9], &[6]].concat();
+    assert_rejected(&raw_file(12, &items), ErrorKind::Corrupt);
 }

@@ -4,13 +4,6 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn uncompressed(version: u16) -> EncodeOptions {
-    EncodeOptions {
-        version,
-        compress: false,
-    }
-}
-
 #[test]
 fn output_matches_the_documented_format_byte_for_byte() {
     let mut encoder = Encoder::new(EncodeOptions::default()).unwrap();
@@ -40,8 +33,8 @@ fn output_matches_the_documented_format_byte_for_byte() {
 
 #[test]
 fn versions_9_to_11_have_the_same_content() {
-    let entries = vec![(b"key".to_vec(), b"value".to_vec(), 5)];
-    let files = [9, 10, 11].map(|version| encoded(uncompressed(version), &entries));
+    let entries = vec![entry("key", "value", 5)];
+    let files = [9, 10, 11].map(|version| encoded(options(version, false), &entries));
     for (file, version) in files.iter().zip([9, 10, 11]) {
         assert_eq!(file[..9], *format!("REDIS{version:04}").as_bytes());
         assert_eq!(file[9..file.len() - 8], files[0][9..files[0].len() - 8]);
@@ -76,9 +69,9 @@ fn only_canonical_integers_use_the_integer_encoding() {
         (" 1", 3),
         ("", 1),
     ] {
-        let entries = vec![(b"key".to_vec(), text.into(), 0)];
-        let file = encoded(uncompressed(9), &entries);
-        let empty_file = encoded(uncompressed(9), &[]);
+        let entries = vec![entry("key", text, 0)];
+        let file = encoded(options(9, false), &entries);
+        let empty_file = encoded(options(9, false), &[]);
         assert_eq!(file.len() - empty_file.len(), 5 + stored, "{text:?}");
         assert_eq!(read(&file).unwrap().entries, entries, "{text:?}");
     }
@@ -86,29 +79,16 @@ fn only_canonical_integers_use_the_integer_encoding() {
 
 #[test]
 fn every_length_encoding_round_trips() {
-    for len in [
-        0,
-        1,
-        63,
-        64,
-        16_383,
-        16_384,
-        70_000,
-        READ_BYTES,
-        READ_BYTES + 1,
-    ] {
+    let boundaries = [0, 1, 63, 64, 16_383, 16_384, 70_000];
+    for len in boundaries.into_iter().chain([READ_BYTES, READ_BYTES + 1]) {
         let value: Vec<u8> = (0..len as u64).map(|i| ((i * i) >> 3) as u8).collect();
         let entries = vec![
-            (b"before".to_vec(), b"b".to_vec(), 0),
+            entry("before", "b", 0),
             (vec![b'k'; len.min(65_000)], value, 7),
-            (b"after".to_vec(), b"a".to_vec(), 0),
+            entry("after", "a", 0),
         ];
         for compress in [false, true] {
-            let options = EncodeOptions {
-                compress,
-                ..EncodeOptions::default()
-            };
-            let file = encoded(options, &entries);
+            let file = encoded(options(9, compress), &entries);
             assert_eq!(read_with_size(&file, READ_BYTES).unwrap().entries, entries);
             assert_eq!(read_with_size(&file, 1000).unwrap().entries, entries);
         }
@@ -117,14 +97,13 @@ fn every_length_encoding_round_trips() {
 
 #[test]
 fn a_deadline_above_i64_max_is_clamped() {
-    let entries = [(b"k".to_vec(), b"v".to_vec(), u64::MAX)];
-    let content = read(&encoded(uncompressed(9), &entries)).unwrap();
+    let content = read(&encoded(options(9, false), &[entry("k", "v", u64::MAX)])).unwrap();
     assert_eq!(content.entries[0].2, i64::MAX as u64);
 }
 
 #[test]
 fn items_are_returned_in_file_order_with_offsets() {
-    let mut encoder = Encoder::new(uncompressed(10)).unwrap();
+    let mut encoder = Encoder::new(options(10, false)).unwrap();
     let mut file = Vec::new();
     let counts = KeyCounts {
         keys: 70,
@@ -137,46 +116,30 @@ fn items_are_returned_in_file_order_with_offsets() {
     encoder.entry(&mut file, b"b", b"2", 0);
     encoder.end(&mut file);
     let content = read(&file).unwrap();
+    let aux = |name, value| Item::Aux { name, value };
+    let string = |offset, key, value, deadline_ms| Item::Entry {
+        offset,
+        database: 0,
+        key,
+        value,
+        deadline_ms,
+    };
     let expected = [
-        Item::Aux {
-            name: b"redis-ver",
-            value: b"7.0.15",
-        },
-        Item::Aux {
-            name: b"n",
-            value: b"5",
-        },
+        aux(b"redis-ver", b"7.0.15"),
+        aux(b"n", b"5"),
         Item::Select(0),
         Item::KeyCounts(counts),
-        Item::Entry {
-            offset: first,
-            database: 0,
-            key: b"a",
-            value: b"1",
-            deadline_ms: 9,
-        },
-        Item::Entry {
-            offset: second,
-            database: 0,
-            key: b"b",
-            value: b"2",
-            deadline_ms: 0,
-        },
+        string(first, b"a", b"1", 9),
+        string(second, b"b", b"2", 0),
     ];
     assert_eq!(content.items, expected.map(|item| format!("{item:?}")));
-    let offset = file.len() as u64;
-    assert_eq!(
-        content.file_end,
-        FileEnd {
-            offset,
-            has_checksum: true
-        }
-    );
+    assert_eq!(content.file_end.offset, file.len() as u64);
+    assert!(content.file_end.has_checksum);
 }
 
 #[test]
 fn trailing_data_is_ignored() {
-    let mut file = encoded(uncompressed(9), &[(b"k".to_vec(), b"v".to_vec(), 0)]);
+    let mut file = encoded(options(9, false), &[entry("k", "v", 0)]);
     let offset = file.len() as u64;
     file.extend(b"*1\r\n$4\r\nPING\r\n");
     assert_eq!(read(&file).unwrap().file_end.offset, offset);

@@ -2,7 +2,6 @@
 
 use super::super::Writer;
 use super::*;
-use trilith_store::ErrorKind;
 use trilith_store::storage::FaultyStorage;
 use trilith_store::storage::faulty::{CrashMode, OpKind, Plan};
 
@@ -15,7 +14,7 @@ fn value(generation: u8, number: usize) -> Vec<u8> {
 }
 
 async fn write<S: Storage>(storage: &S, generation: u8, keys: usize) -> Result<()> {
-    let mut file = create_writer(storage).await?;
+    let mut file = create_writer(storage, options(10, false)).await?;
     for number in 0..keys {
         let key = number.to_string();
         let value = value(generation, number);
@@ -29,19 +28,9 @@ async fn write<S: Storage>(storage: &S, generation: u8, keys: usize) -> Result<(
     Ok(())
 }
 
-async fn create_writer<S: Storage>(storage: &S) -> Result<Writer<S>> {
-    let options = EncodeOptions {
-        version: 10,
-        compress: false,
-    };
-    Writer::create(
-        storage.clone(),
-        "dump.rdb",
-        options,
-        &[],
-        KeyCounts::default(),
-    )
-    .await
+async fn create_writer<S: Storage>(storage: &S, options: EncodeOptions) -> Result<Writer<S>> {
+    let counts = KeyCounts::default();
+    Writer::create(storage.clone(), "dump.rdb", options, &[], counts).await
 }
 
 /// Verifies a file's entries, and returns their generation and count.
@@ -70,8 +59,8 @@ fn after_a_crash_at_any_operation_the_file_is_the_old_one_or_the_new_one() {
     for point in Plan::every_crash(fault_free.operations()) {
         let storage = FaultyStorage::with_plan(point.plan());
         block_on(write_both(storage.clone())).unwrap_err();
-        let old_file_exists = storage
-            .log()
+        let log = storage.log();
+        let old_file_exists = log
             .iter()
             .any(|op| op.kind == OpKind::Replace && op.failed.is_none());
         for mode in CrashMode::all(0..4) {
@@ -105,37 +94,21 @@ fn an_abandoned_file_leaves_no_draft() {
     let storage = FaultyStorage::new();
     block_on(async {
         write(&storage, 1, 2).await?;
-        let mut file = create_writer(&storage).await?;
+        let mut file = create_writer(&storage, options(10, false)).await?;
         file.entry(b"0", &[2], 0).await?;
         file.abandon().await
     })
     .unwrap();
-    let names: Vec<Object> = storage
-        .objects()
-        .into_iter()
-        .map(|(name, _)| name)
-        .collect();
+    let names = Vec::from_iter(storage.objects().into_iter().map(|(name, _)| name));
     assert_eq!(names, [dump_object()]);
-    assert_eq!(
-        generation_of(&storage.bytes_of(&dump_object()).unwrap()),
-        (1, 2)
-    );
+    let bytes = storage.bytes_of(&dump_object()).unwrap();
+    assert_eq!(generation_of(&bytes), (1, 2));
 }
 
 #[test]
 fn an_unsupported_version_fails_before_any_io() {
     let storage = FaultyStorage::new();
-    let options = EncodeOptions {
-        version: 13,
-        compress: true,
-    };
-    let writer = Writer::create(
-        storage.clone(),
-        "dump.rdb",
-        options,
-        &[],
-        KeyCounts::default(),
-    );
+    let writer = create_writer(&storage, options(13, true));
     let error = block_on(writer).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Invalid);
     assert_eq!(storage.operations(), 0);
