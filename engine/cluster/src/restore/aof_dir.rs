@@ -56,11 +56,11 @@ impl<S: Storage> AofDir<S> {
             "" => String::new(),
             directory => format!("{directory}/"),
         };
-        let decoded = Manifest::decode(&text).map_err(|error| error.on(manifest.clone()))?;
+        let manifest = Manifest::decode(&text).map_err(|error| error.on(manifest))?;
         Ok(Self {
             storage,
             directory,
-            manifest: decoded,
+            manifest,
         })
     }
 
@@ -89,17 +89,7 @@ impl<S: Storage> AofDir<S> {
             ScanDepth::Newest => self.manifest.chains()?.into_iter().take(1).collect(),
             ScanDepth::Times | ScanDepth::Full => self.manifest.chains()?,
         };
-        let mut inventory = Inventory {
-            files: Vec::new(),
-            chains,
-            until,
-        };
-        let newest: Vec<&File> = inventory
-            .chains
-            .iter()
-            .take(1)
-            .flat_map(Chain::files)
-            .collect();
+        let newest: Vec<&File> = chains.iter().take(1).flat_map(Chain::files).collect();
         let is_wanted = |file: &&File| depth != ScanDepth::Newest || newest.contains(file);
         let files: Vec<File> = self.manifest.files().filter(is_wanted).cloned().collect();
         let mut readers = Vec::new();
@@ -112,6 +102,11 @@ impl<S: Storage> AofDir<S> {
             ..Progress::default()
         };
         let mut completed_bytes = 0;
+        let mut inventory = Inventory {
+            files: Vec::new(),
+            chains,
+            until,
+        };
         for (file, reader) in files.into_iter().zip(readers) {
             let bytes = length(&reader);
             let summary: Result<FileSummary> = match reader {
@@ -122,15 +117,8 @@ impl<S: Storage> AofDir<S> {
                         status.bytes = completed_bytes + offset;
                         progress(status);
                     };
-                    summarise(
-                        reader,
-                        object,
-                        file.is_rdb(),
-                        until,
-                        depth == ScanDepth::Full,
-                        on_offset,
-                    )
-                    .await
+                    let read_all = depth == ScanDepth::Full;
+                    summarise(reader, object, file.is_rdb(), until, read_all, on_offset).await
                 }
             };
             completed_bytes += bytes;
@@ -183,24 +171,18 @@ impl<S: Storage> AofDir<S> {
         if let Some(error) = inventory.chain_error(chain, OPERATION) {
             return Err(error);
         }
-        let total_bytes = chain.files().filter_map(|file| inventory.file(&file.name));
-        let total_bytes = total_bytes.map(|scanned| scanned.bytes).sum();
-        let mut loader = Loader::new(options, sink, total_bytes, progress);
+        let mut loader = Loader::new(options, sink, inventory.chain_bytes(chain), progress);
         loader.report.covered = inventory.covered();
         let scans: Vec<&Scan> = chain
             .files()
-            .filter_map(|file| scan_of(inventory, file))
+            .filter_map(|file| inventory.scan(file))
             .collect();
         loader.prepare(&scans);
         for file in chain.files() {
             let object = self.object(file);
             let reader = self.storage.open(object.clone()).await?;
             let mut start = 0;
-            let summary = inventory.file(&file.name).map(|scanned| &scanned.summary);
-            let Some(Ok(summary)) = summary else {
-                let detail = format!("{object} was not scanned");
-                return Err(Error::new(ErrorKind::Invalid, OPERATION, detail));
-            };
+            let summary = summary_of(inventory, file, &object)?;
             if summary.snapshot.is_some() {
                 start = loader.load_rdb(reader.clone(), object.clone()).await?;
             }
@@ -225,9 +207,7 @@ impl<S: Storage> AofDir<S> {
         }
         loader.finish().await
     }
-}
 
-impl<S: Storage> AofDir<S> {
     /// Loads the ranges in `filter` from a chain, into a sink that may contain other ranges. Without a filter, loads all
     /// keys into an empty sink.
     ///
@@ -243,18 +223,12 @@ impl<S: Storage> AofDir<S> {
         progress: impl FnMut(Progress) + MaybeSend,
     ) -> Result<Report> {
         let (first_file, first_offset) = coverage.last_flushall.unwrap_or((0, 0));
-        let total_bytes = chain.files().filter_map(|file| inventory.file(&file.name));
-        let total_bytes = total_bytes.map(|scanned| scanned.bytes).sum();
-        let mut loader = Loader::new(options, sink, total_bytes, progress);
+        let mut loader = Loader::new(options, sink, inventory.chain_bytes(chain), progress);
         loader.filter = filter;
         for (index, file) in chain.files().enumerate().skip(first_file) {
             let object = self.object(file);
             let reader = self.storage.open(object.clone()).await?;
-            let summary = inventory.file(&file.name).map(|scanned| &scanned.summary);
-            let Some(Ok(summary)) = summary else {
-                let detail = format!("{object} was not scanned");
-                return Err(Error::new(ErrorKind::Invalid, OPERATION, detail));
-            };
+            let summary = summary_of(inventory, file, &object)?;
             let mut start = if index == first_file { first_offset } else { 0 };
             if summary.snapshot.is_some() && start == 0 {
                 start = loader.load_rdb(reader.clone(), object.clone()).await?;
@@ -284,7 +258,7 @@ impl<S: Storage> AofDir<S> {
         for file in chain.files() {
             let object = self.object(file);
             let reader = self.storage.open(object.clone()).await?;
-            let Some(scan) = scan_of(inventory, file) else {
+            let Some(scan) = inventory.scan(file) else {
                 let mut base = rdb::Reader::open(reader, object).await?;
                 // Libraries come before the first key.
                 while let Some(item) = base.next().await?
@@ -320,15 +294,16 @@ impl<S: Storage> AofDir<S> {
     }
 }
 
-/// Returns the scan of a file's commands, if it has any.
-fn scan_of<'a>(inventory: &'a Inventory, file: &File) -> Option<&'a Scan> {
-    inventory
-        .file(&file.name)?
-        .summary
-        .as_ref()
-        .ok()?
-        .commands
-        .as_ref()
+fn summary_of<'a>(
+    inventory: &'a Inventory,
+    file: &File,
+    object: &Object,
+) -> Result<&'a FileSummary> {
+    let not_scanned = || {
+        let detail = format!("{object} was not scanned");
+        Error::new(ErrorKind::Invalid, OPERATION, detail)
+    };
+    inventory.summary(file).ok_or_else(not_scanned)
 }
 
 fn not_covered_error(to: Option<u64>, covered: &[TimeSpan]) -> Error {
@@ -346,9 +321,6 @@ fn format_intervals(covered: &[TimeSpan]) -> String {
     if covered.is_empty() {
         return "none".to_owned();
     }
-    let intervals = covered.iter();
-    let intervals: Vec<String> = intervals
-        .map(|covered| format!("{} to {}", covered.from, covered.to))
-        .collect();
-    intervals.join(" and ")
+    let format = |span: &TimeSpan| format!("{} to {}", span.from, span.to);
+    Vec::from_iter(covered.iter().map(format)).join(" and ")
 }

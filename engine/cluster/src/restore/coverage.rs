@@ -4,7 +4,7 @@
 //! replicas differ only in length. A range is complete unless it was added or removed since the base file by something
 //! other than commands (`#GAP`).
 
-use super::inventory::Inventory;
+use super::inventory::{Inventory, ScannedFile};
 use trilith_redis::Mode;
 use trilith_redis::archive::aof::{Chain, Positions, Scan, TimeSpan};
 use trilith_redis::slot::RANGE_COUNT;
@@ -43,7 +43,7 @@ impl Inventory {
         let mut positions = Positions::default();
         let mut missing = SortedSet::new();
         for (index, file) in chain.files().enumerate() {
-            let summary = self.file(&file.name)?.summary.as_ref().ok()?;
+            let summary = self.summary(file)?;
             coverage.is_current |= summary.last_timestamp() >= restore_point;
             if let Some(snapshot) = &summary.snapshot {
                 positions = snapshot.positions.clone()?;
@@ -76,11 +76,8 @@ impl Inventory {
 
     /// Returns the last timestamp in any file.
     pub fn last_timestamp(&self) -> Option<u64> {
-        let summary = self
-            .files
-            .iter()
-            .filter_map(|file| file.summary.as_ref().ok());
-        summary.filter_map(|summary| summary.last_timestamp()).max()
+        let last = |file: &ScannedFile| file.summary.as_ref().ok()?.last_timestamp();
+        self.files.iter().filter_map(last).max()
     }
 
     /// Returns the time intervals in which each range is complete, assuming that its final state holds until `last`.
@@ -91,16 +88,12 @@ impl Inventory {
                 continue;
             };
             for (range, to) in self.end_by_range(chain, last) {
-                by_range
-                    .entry(range)
-                    .or_default()
-                    .push(TimeSpan { from, to });
+                let spans = by_range.entry(range).or_default();
+                spans.push(TimeSpan { from, to });
             }
         }
-        let merged = by_range.into_iter();
-        merged
-            .map(|(range, covered)| (range, TimeSpan::merged(covered)))
-            .collect()
+        let merge = |(range, spans)| (range, TimeSpan::merged(spans));
+        by_range.into_iter().map(merge).collect()
     }
 
     /// Returns the last second in which each of a chain's initial ranges is complete.
@@ -108,36 +101,30 @@ impl Inventory {
         let mut ends = SortedMap::new();
         let mut limit = last;
         for file in chain.files() {
-            let Some(Ok(summary)) = self.file(&file.name).map(|scanned| &scanned.summary) else {
+            let Some(summary) = self.summary(file) else {
                 break;
             };
-            let snapshot_positions = summary
-                .snapshot
-                .as_ref()
-                .and_then(|snapshot| snapshot.positions.as_ref());
+            let snapshot = summary.snapshot.as_ref();
             let scan = summary.commands.as_ref();
-            let initial = snapshot_positions
-                .or(scan.map(|scan| &scan.positions))
-                .into_iter();
-            for (range, index) in initial.flat_map(Positions::iter) {
+            let initial = snapshot.and_then(|snapshot| snapshot.positions.as_ref());
+            let initial = initial.or(scan.map(|scan| &scan.positions));
+            for (range, index) in initial.into_iter().flat_map(Positions::iter) {
                 if index > 0 {
                     ends.entry(range).or_insert(last);
                 }
             }
             for gap in scan.iter().flat_map(|scan| &scan.gaps) {
                 let until = gap.seconds.saturating_sub(1);
+                let ranges = gap.ranges.as_ref();
                 for (range, end) in &mut ends {
-                    if gap
-                        .ranges
-                        .as_ref()
-                        .is_none_or(|ranges| ranges.contains(range))
-                    {
+                    if ranges.is_none_or(|ranges| ranges.contains(range)) {
                         *end = until.min(*end);
                     }
                 }
             }
             let is_last = chain.incrementals.last() == Some(file);
-            if let Some((scan, _)) = scan.and_then(|scan| Some((scan, scan.torn_tail?)))
+            if let Some(scan) = scan
+                && scan.torn_tail.is_some()
                 && !is_last
             {
                 limit = scan.time_span.map_or(0, |(_, last)| last.saturating_sub(1));
@@ -162,11 +149,8 @@ fn ranges_with_gaps(scan: &Scan) -> SortedSet<u32> {
 
 /// Returns the time intervals in which every range is complete in at least one of the archives.
 pub fn covered_by_all(inventories: &[&Inventory], mode: Mode) -> Vec<TimeSpan> {
-    let Some(last) = inventories
-        .iter()
-        .filter_map(|inventory| inventory.last_timestamp())
-        .max()
-    else {
+    let last_timestamp = |inventory: &&Inventory| inventory.last_timestamp();
+    let Some(last) = inventories.iter().filter_map(last_timestamp).max() else {
         return Vec::new();
     };
     let mut by_range: SortedMap<u32, Vec<TimeSpan>> = SortedMap::new();

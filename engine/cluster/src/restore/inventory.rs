@@ -123,6 +123,21 @@ impl Inventory {
         self.files.iter().find(|scanned| scanned.file.name == name)
     }
 
+    /// Returns a file's summary, unless the file was not scanned or is unreadable.
+    pub(super) fn summary(&self, file: &File) -> Option<&FileSummary> {
+        self.file(&file.name)?.summary.as_ref().ok()
+    }
+
+    /// Returns the scan of a file's commands, if it has any.
+    pub(super) fn scan(&self, file: &File) -> Option<&Scan> {
+        self.summary(file)?.commands.as_ref()
+    }
+
+    pub(super) fn chain_bytes(&self, chain: &Chain) -> u64 {
+        let files = chain.files().filter_map(|file| self.file(&file.name));
+        files.map(|scanned| scanned.bytes).sum()
+    }
+
     /// Returns the time intervals that can be restored.
     pub fn covered(&self) -> Vec<TimeSpan> {
         let chains = self.chains.iter();
@@ -146,15 +161,14 @@ impl Inventory {
     pub(super) fn covered_by(&self, chain: &Chain) -> Option<TimeSpan> {
         let mut from = None;
         if let Some(base) = &chain.base {
-            let summary = self.file(&base.name)?.summary.as_ref().ok()?;
+            let summary = self.summary(base)?;
             from = base.time.or(summary.last_timestamp());
         }
         let mut to = from;
         for (index, file) in chain.incrementals.iter().enumerate() {
-            let Some(Ok(summary)) = self.file(&file.name).map(|scanned| &scanned.summary) else {
+            let Some(scan) = self.scan(file) else {
                 break;
             };
-            let Some(scan) = &summary.commands else { break };
             if let Some((first, mut last)) = scan.time_span {
                 let is_last = index + 1 == chain.incrementals.len();
                 if scan.torn_tail.is_some() && !is_last {
@@ -259,9 +273,7 @@ pub(super) async fn summarise_rdb<R: storage::Reader>(
         match item {
             rdb::Item::Aux { name, value } => {
                 if name == b"ctime" {
-                    summary.seconds = std::str::from_utf8(value)
-                        .ok()
-                        .and_then(|text| text.parse().ok());
+                    summary.seconds = parse_seconds(value);
                 } else if name == POSITIONS_FIELD.as_bytes() {
                     summary.positions = Positions::parse(value);
                 }
@@ -282,4 +294,18 @@ pub(super) async fn summarise_rdb<R: storage::Reader>(
     }
     summary.counts = Some(counts);
     Ok(summary)
+}
+
+/// Parses the value of an RDB file's `ctime` field.
+pub(super) fn parse_seconds(value: &[u8]) -> Option<u64> {
+    std::str::from_utf8(value).ok()?.parse().ok()
+}
+
+/// Returns the offset of an AOF's first command: after the RDB preamble, if there is one.
+pub(super) async fn commands_start<R: storage::Reader>(reader: &R, object: &Object) -> Result<u64> {
+    if !begins_with_rdb(reader).await? {
+        return Ok(0);
+    }
+    let snapshot = summarise_rdb(reader.clone(), object.clone(), true).await?;
+    Ok(snapshot.counts.map_or(0, |counts| counts.end))
 }

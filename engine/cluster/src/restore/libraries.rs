@@ -18,11 +18,8 @@ pub struct Libraries {
 impl Libraries {
     /// Copies the libraries from a cluster map.
     pub fn from_map(map: &ClusterMap) -> Self {
-        let codes = map.libraries.iter();
         Self {
-            codes: codes
-                .map(|(name, code)| (name.clone(), code.clone()))
-                .collect(),
+            codes: map.libraries.clone().into_iter().collect(),
             is_recorded: true,
         }
     }
@@ -95,10 +92,8 @@ impl Libraries {
 
 /// Parses the library name from a first line such as `#!lua name=locks`.
 fn parse_name(code: &[u8]) -> Option<String> {
-    let line = code
-        .strip_prefix(b"#!")?
-        .split(|&byte| byte == b'\n')
-        .next()?;
+    let mut lines = code.strip_prefix(b"#!")?.split(|&byte| byte == b'\n');
+    let line = lines.next()?;
     let line = std::str::from_utf8(line).ok()?.replace(['"', '\''], "");
     let mut fields = line
         .split_whitespace()

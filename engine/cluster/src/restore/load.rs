@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::interpret::{Databases, Deferral, Interpreter, Key};
-use super::inventory::{ELEMENT_DEADLINES, summarise_rdb};
+use super::inventory::{ELEMENT_DEADLINES, commands_start, parse_seconds};
 use super::ranges::RangeFilter;
 use super::report::{FileFormat, FileReport, Progress, Report, TornTail};
 use super::sink::Sink;
@@ -58,16 +58,10 @@ pub async fn load_aof<R: storage::Reader, K: Sink>(
     progress: impl FnMut(Progress) + MaybeSend,
 ) -> Result<Report> {
     let mut loader = Loader::new(options, sink, 2 * reader.len(), progress);
-    let mut start = 0;
-    if begins_with_rdb(&reader).await? {
-        let snapshot = summarise_rdb(reader.clone(), object.clone(), true).await?;
-        start = snapshot.counts.map_or(0, |counts| counts.end);
-    }
+    let start = commands_start(&reader, &object).await?;
     let commands = Reader::new(reader.clone(), object.clone()).start_at(start);
-    let scan = Scanner::new(commands)
-        .until(options.until)
-        .run(|_| {})
-        .await?;
+    let scanner = Scanner::new(commands).until(options.until);
+    let scan = scanner.run(|_| {}).await?;
     loader.prepare(&[&scan]);
     if start > 0 {
         loader.load_rdb(reader.clone(), object.clone()).await?;
@@ -111,7 +105,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
 
     /// Sets the database mapping and deadline deferral from the AOF scans. Call it before loading any file.
     pub(super) fn prepare(&mut self, scans: &[&Scan]) {
-        self.interpreter.databases = Databases::from_scans(scans.iter().copied());
+        self.interpreter.databases = Databases::from_scans(scans);
         // Only Trilith's AOFs record log positions.
         if scans.iter().any(|scan| !scan.positions.is_complete()) {
             self.interpreter.deferral = Deferral::Everything;
@@ -129,10 +123,8 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
 
     /// Returns the key of the RDB item at `offset` if it passes the range filter and is within Trilith's limits.
     fn admit(&mut self, offset: u64, name: &[u8]) -> Result<Option<Key>> {
-        if self
-            .filter
-            .as_ref()
-            .is_some_and(|filter| !filter.matches(name))
+        if let Some(filter) = &self.filter
+            && !filter.matches(name)
         {
             return Ok(None);
         }
@@ -190,11 +182,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                 rdb::Item::Aux {
                     name: b"ctime",
                     value,
-                } => {
-                    seconds = std::str::from_utf8(value)
-                        .ok()
-                        .and_then(|text| text.parse().ok());
-                }
+                } => seconds = parse_seconds(value),
                 rdb::Item::Aux { name, value } if name == POSITIONS_FIELD.as_bytes() => {
                     self.report.positions = Positions::parse(value);
                 }
@@ -304,10 +292,8 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                 interpreter.count_skipped("library of functions")
             }
             rdb::Item::Module { name, .. } => {
-                interpreter.count_skipped(&format!(
-                    "data of module {}",
-                    String::from_utf8_lossy(&name)
-                ));
+                let name = String::from_utf8_lossy(&name);
+                interpreter.count_skipped(&format!("data of module {name}"));
             }
             rdb::Item::Other { description, .. } => interpreter.count_skipped(description),
             _ => {}
@@ -386,7 +372,6 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         self.report.last_timestamp = self.report.last_timestamp.max(seconds);
     }
 
-    /// Completes the load and returns its report.
     pub(super) async fn finish(mut self) -> Result<Report> {
         self.interpreter.finish(&mut self.report).await?;
         self.status.bytes = self.status.total_bytes;

@@ -46,12 +46,8 @@ impl<S: Storage, R: Runtime> NewNode<S, R> {
     pub fn new(node: Driver<S, R>) -> Self {
         let context = node.store().ranges().context();
         let memory_share = context.options().memory_bytes as u64 / 8;
-        let sorter = || {
-            Sorter::new(
-                Arc::clone(context),
-                memory_share.min(MAX_RUN_BYTES) as usize,
-            )
-        };
+        let run_bytes = memory_share.min(MAX_RUN_BYTES) as usize;
+        let sorter = || Sorter::new(Arc::clone(context), run_bytes);
         let bulk_load = BulkLoad {
             encoder: BulkEncoder::new(node.mode(), context.runtime().seed()),
             records: sorter(),
@@ -84,19 +80,13 @@ impl<S: Storage, R: Runtime> NewNode<S, R> {
         for (range, payload) in bulk_load.encoder.into_payloads() {
             check_reply(self.node.log_payload(range, payload).await)?;
         }
-        let live_collections: BTreeSet<_> = bulk_load
-            .overflowed
-            .values()
-            .map(|number| number.to_be_bytes())
-            .collect();
+        let numbers = bulk_load.overflowed.values();
+        let live: BTreeSet<_> = numbers.map(|number| number.to_be_bytes()).collect();
         let mut commands = bulk_load.commands.sorted().await?;
         while let Some((number, command)) = commands.peek().await? {
-            if live_collections.contains(number) {
-                self.node
-                    .run(vec![Command::decode(command)?])
-                    .await?
-                    .into_iter()
-                    .try_for_each(check_reply)?;
+            if live.contains(number) {
+                let replies = self.node.run(vec![Command::decode(command)?]).await?;
+                replies.into_iter().try_for_each(check_reply)?;
             }
             commands.consume();
         }
@@ -108,11 +98,8 @@ impl<S: Storage, R: Runtime> Sink for NewNode<S, R> {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
         if let Some(bulk_load) = self.bulk_load.as_mut().filter(|_| batch.is_empty()) {
             bulk_load.records.spill_if_full().await?;
-            return bulk_load
-                .commands
-                .spill_if_full()
-                .await
-                .map(|()| Vec::new());
+            bulk_load.commands.spill_if_full().await?;
+            return Ok(Vec::new());
         }
         Box::pin(self.finish()).await?;
         self.node.run(batch).await
@@ -150,13 +137,11 @@ impl<S: Storage, R: Runtime> BulkSink for BulkLoad<S, R> {
 
     fn add_piece(&mut self, (database, name): (u8, &Bytes), piece: Piece) -> Result<()> {
         if self.overflows {
-            return piece
-                .commands(name)
-                .into_iter()
-                .try_for_each(|args| self.defer(database, args));
+            let mut commands = piece.commands(name).into_iter();
+            return commands.try_for_each(|args| self.defer(database, args));
         }
-        self.overflows =
-            self.encoder.add_piece(piece).map_err(Abort::into_error)? > self.max_collection_bytes;
+        let bytes = self.encoder.add_piece(piece).map_err(Abort::into_error)?;
+        self.overflows = bytes > self.max_collection_bytes;
         Ok(())
     }
 
@@ -167,19 +152,14 @@ impl<S: Storage, R: Runtime> BulkSink for BulkLoad<S, R> {
                 .insert((database, name.clone()), self.collection_number);
             // Defer the deadline, so that the collection cannot expire before its last piece is added.
             if let at_ms @ 1.. = std::mem::take(&mut deadline_ms) {
-                self.defer(
-                    database,
-                    vec!["PEXPIREAT".into(), name.clone(), at_ms.to_string().into()],
-                )?;
+                let args = vec!["PEXPIREAT".into(), name.clone(), at_ms.to_string().into()];
+                self.defer(database, args)?;
             }
         }
         self.collection_number += 1;
+        let mut emit = emit_to(&mut self.records);
         self.encoder
-            .end_value(
-                (database, name),
-                deadline_ms,
-                &mut emit_to(&mut self.records),
-            )
+            .end_value((database, name), deadline_ms, &mut emit)
             .map_err(Abort::into_error)
     }
 
@@ -191,10 +171,8 @@ impl<S: Storage, R: Runtime> BulkSink for BulkLoad<S, R> {
 impl<S: Storage, R: Runtime> BulkLoad<S, R> {
     fn defer(&mut self, database: u8, mut args: Vec<Bytes>) -> Result<()> {
         let Ok(Parsed::Store(command)) = parse(&mut args) else {
-            return Err(Error::corrupt(
-                "loading a snapshot",
-                "cannot convert a value to commands",
-            ));
+            let detail = "cannot convert a value to commands";
+            return Err(Error::corrupt("loading a snapshot", detail));
         };
         let mut encoded = Vec::new();
         command.in_database(database).encode(&mut encoded);
@@ -226,14 +204,9 @@ impl<S: Storage, R: Runtime> BulkLoad<S, R> {
 
 fn emit_to<S: Storage, R: Runtime>(records: &mut Sorter<S, R>) -> impl FnMut(&[u8], &[u8], Meta) {
     |key, value, meta| {
-        records.push(
-            &[key],
-            &[
-                &[meta.value_type.number()],
-                &meta.deadline_ms.to_le_bytes(),
-                value,
-            ],
-        )
+        let value_type = [meta.value_type.number()];
+        let deadline = meta.deadline_ms.to_le_bytes();
+        records.push(&[key], &[&value_type, &deadline, value])
     }
 }
 

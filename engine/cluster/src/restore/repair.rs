@@ -1,7 +1,6 @@
 //! Truncates the torn or corrupt tail of a file, and saves the tail in a separate file.
 
-use super::inventory::summarise_rdb;
-use super::load::begins_with_rdb;
+use super::inventory::commands_start;
 use trilith_redis::archive::aof::{self, Scanner, names};
 use trilith_redis::archive::draft_of;
 use trilith_store::storage::{Durability, Object, Reader, Writer};
@@ -27,11 +26,7 @@ pub struct Truncation {
 /// # Errors
 /// `Corrupt` if the RDB preamble is corrupt; storage errors.
 pub async fn valid_len<R: Reader>(reader: R, object: Object) -> Result<u64> {
-    let mut start = 0;
-    if begins_with_rdb(&reader).await? {
-        let snapshot = summarise_rdb(reader.clone(), object.clone(), true).await?;
-        start = snapshot.counts.map_or(0, |counts| counts.end);
-    }
+    let start = commands_start(&reader, &object).await?;
     let mut scanner = Scanner::new(aof::Reader::new(reader, object).start_at(start));
     loop {
         match scanner.step().await {

@@ -26,22 +26,17 @@ impl RangeSources {
             ..Self::default()
         };
         for range in mode.ranges() {
-            let max_index = archives
-                .iter()
-                .filter_map(|archive| archive.last_index.get(&range))
-                .max();
+            let last_index = |i: usize| archives[i].last_index.get(&range).copied();
+            let max_index = (0..archives.len()).filter_map(last_index).max();
             let best = (0..archives.len())
                 .filter(|&i| archives[i].complete.contains(&range))
                 // On a tie, prefer an archive that was still being written, then the first, to minimise the files read.
-                .max_by_key(|&i| {
-                    let index = archives[i].last_index.get(&range);
-                    (index, archives[i].is_current, std::cmp::Reverse(i))
-                });
-            let (Some(&max_index), Some(best)) = (max_index, best) else {
+                .max_by_key(|&i| (last_index(i), archives[i].is_current, std::cmp::Reverse(i)));
+            let (Some(max_index), Some(best)) = (max_index, best) else {
                 this.missing.insert(range);
                 continue;
             };
-            let lag = max_index - archives[best].last_index.get(&range).copied().unwrap_or(0);
+            let lag = max_index - last_index(best).unwrap_or(0);
             if lag > 0 && !archives[best].is_current {
                 this.missing.insert(range);
                 continue;
@@ -67,9 +62,8 @@ mod tests {
         incomplete: &[u32],
         is_current: bool,
     ) -> RangeCoverage {
-        let mut last_index: SortedMap<u32, u64> = (0..u32::from(RANGE_COUNT))
-            .map(|range| (range, index))
-            .collect();
+        let ranges = 0..u32::from(RANGE_COUNT);
+        let mut last_index: SortedMap<u32, u64> = ranges.map(|range| (range, index)).collect();
         last_index.extend(overrides.iter().copied());
         last_index.retain(|_, index| *index > 0);
         let ranges = last_index.keys().copied();
@@ -110,18 +104,10 @@ mod tests {
             archive(5, &[(7, 900)], &[7], true),
             archive(0, &[(7, 8)], &[], false),
         ];
-        assert_eq!(
-            RangeSources::select(&archives, Mode::Cluster).missing,
-            SortedSet::from([7])
-        );
+        let missing = |archives| RangeSources::select(archives, Mode::Cluster).missing;
+        assert_eq!(missing(&archives[..]), SortedSet::from([7]));
         let without_range = [archive(5, &[(9, 0)], &[], true)];
-        assert_eq!(
-            RangeSources::select(&without_range, Mode::Cluster).missing,
-            SortedSet::from([9])
-        );
-        assert_eq!(
-            RangeSources::select(&[], Mode::Cluster).missing.len(),
-            usize::from(RANGE_COUNT)
-        );
+        assert_eq!(missing(&without_range), SortedSet::from([9]));
+        assert_eq!(missing(&[]).len(), usize::from(RANGE_COUNT));
     }
 }

@@ -6,7 +6,7 @@ use futures_lite::future::block_on;
 
 use super::aof_dir::{AofDir, ScanDepth};
 use super::{Options, Report, Sink};
-use trilith_redis::archive::aof::{Manifest, names};
+use trilith_redis::archive::aof::{Manifest, encode, names};
 use trilith_redis::command::testing::Store;
 use trilith_redis::command::{Command, Reply, Type, is_alive};
 use trilith_store::storage::{MemoryStorage, Object, Storage, Writer};
@@ -45,16 +45,21 @@ impl MapSink {
 
 impl Sink for MapSink {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
-        let mut replies = Vec::new();
         self.commands += batch.len();
-        for command in batch {
-            replies.push(self.store.apply(&command));
-        }
-        Ok(replies)
+        let apply = |command| self.store.apply(command);
+        Ok(batch.iter().map(apply).collect())
     }
 }
 
-/// Writes a file to `storage`.
+/// Encodes commands, given as space-separated arguments, as an AOF.
+pub(super) fn encode_aof(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<u8> {
+    let mut out = Vec::new();
+    for line in lines {
+        encode::command(&mut out, &Vec::from_iter(line.as_ref().split(' ')));
+    }
+    out
+}
+
 pub(super) fn write_file(storage: &MemoryStorage, object: Object, bytes: &[u8]) {
     block_on(async {
         let mut writer = storage.create(object).await.unwrap();
@@ -62,7 +67,6 @@ pub(super) fn write_file(storage: &MemoryStorage, object: Object, bytes: &[u8]) 
     });
 }
 
-/// Creates an AOF directory with a manifest and the given files.
 pub(super) fn aof_directory(manifest: &Manifest, files: &[(&str, &[u8])]) -> MemoryStorage {
     let storage = MemoryStorage::new();
     write_file(&storage, names::manifest(), &manifest.encode());

@@ -127,20 +127,13 @@ pub(super) fn serialize<S: Serializer>(
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Arc<Entry>>, D::Error> {
-    let wire_entries = Vec::<WireEntry<&[u8]>>::deserialize(deserializer)?;
-    let sizes = || {
-        wire_entries
-            .iter()
-            .filter_map(WireEntry::payload)
-            .map(<[u8]>::len)
-    };
+    let wire = Vec::<WireEntry<&[u8]>>::deserialize(deserializer)?;
+    let sizes = || wire.iter().filter_map(WireEntry::payload).map(<[u8]>::len);
     // Reject empty commands: in a WAL record, an empty command denotes an empty entry.
     if sizes().any(|size| size == 0) {
         return Err(D::Error::custom("a command is never empty"));
     }
     let mut packer = Packer::new(sizes());
-    let entries = wire_entries
-        .iter()
-        .map(|wire_entry| Arc::new(wire_entry.to_entry(&mut packer)));
-    Ok(entries.collect())
+    let unpack = |entry: &WireEntry<_>| Arc::new(entry.to_entry(&mut packer));
+    Ok(wire.iter().map(unpack).collect())
 }

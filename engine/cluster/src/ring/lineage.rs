@@ -72,7 +72,7 @@ pub enum Verdict {
     Undecided,
     /// The process has the member's address, but lacks some of its writes. It is admitted once it has flagged its replicas.
     RolledBack,
-    /// The directory is a copy that lacks some of the member's writes. Contains the member's address, which is another one.
+    /// The directory is a copy that lacks some of the member's writes. The member itself is at this other address.
     Copy(String),
     /// Another process of the member is running, at this address.
     Duplicate(String),
@@ -138,10 +138,8 @@ mod tests {
     #[test]
     fn a_restart_continues_the_lineage_and_a_second_start_of_its_copy_does_not() {
         let stopped = with_start(Lineage::default(), 1, 0);
-        let (original, copy) = (
-            with_start(stopped.clone(), 2, 50),
-            with_start(stopped.clone(), 3, 50),
-        );
+        let original = with_start(stopped.clone(), 2, 50);
+        let copy = with_start(stopped.clone(), 3, 50);
         assert!(original.continues(&last_seen(&stopped, 50, 50)));
         assert!(original.continues(&last_seen(&original, 90, 90)));
         assert!(!copy.continues(&last_seen(&original, 50, 50)));
@@ -167,9 +165,8 @@ mod tests {
     #[test]
     fn a_witness_that_has_missed_many_starts_admits_the_node() {
         let first = with_start(Lineage::default(), 1, 0);
-        let restarted = (2..100).fold(first.clone(), |lineage, token| {
-            with_start(lineage, token, 9)
-        });
+        let restart = |lineage, token| with_start(lineage, token, 9);
+        let restarted = (2..100).fold(first.clone(), restart);
         assert_eq!(restarted.0.len(), MAX_RUNS);
         assert!(restarted.continues(&last_seen(&first, 9, 9)));
         assert!(!first.continues(&last_seen(&restarted, 9, 9)));

@@ -56,12 +56,8 @@ impl Voters {
 
     /// Whether at least `required` members satisfy `predicate`.
     fn has_quorum(&self, required: u8, predicate: impl Fn(Member) -> bool) -> bool {
-        let count = self
-            .members
-            .iter()
-            .filter(|&&member| predicate(member))
-            .count();
-        count >= usize::from(required)
+        let matching = self.members.iter().filter(|&&member| predicate(member));
+        matching.count() >= usize::from(required)
     }
 
     /// Returns the highest value that at least `required` members have reached.
@@ -122,10 +118,8 @@ impl Configuration {
     /// `Corrupt` if the bytes are not a valid configuration.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         postcard::from_bytes(bytes).map_err(|error| {
-            Error::corrupt(
-                "reading a range's configuration",
-                format!("cannot decode it: {error}"),
-            )
+            let detail = format!("cannot decode it: {error}");
+            Error::corrupt("reading a range's configuration", detail)
         })
     }
 
@@ -156,9 +150,8 @@ impl Configuration {
     /// Returns the voter or learner on `node`.
     pub fn member(&self, node: NodeId) -> Option<Member> {
         // A node that is being removed and added again has two incarnations. The older one takes precedence.
-        self.iter_members()
-            .filter(|member| member.node == node)
-            .min()
+        let members = self.iter_members();
+        members.filter(|member| member.node == node).min()
     }
 
     /// Returns all members, without duplicates.

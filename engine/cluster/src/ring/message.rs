@@ -30,7 +30,7 @@ pub struct Message {
 impl Message {
     /// Returns the response to a leader's append or snapshot part on behalf of a recipient that has been destroyed.
     pub fn response_if_destroyed(&self) -> Option<Self> {
-        matches!(self.body, Body::Append(_) | Body::SnapshotPart(_)).then(|| Self {
+        self.body.is_from_leader().then(|| Self {
             range: self.range,
             from: self.to,
             to: self.from,
@@ -260,6 +260,11 @@ pub struct SnapshotPart {
 }
 
 impl Body {
+    /// Whether this is an append or a snapshot part, by which a recipient recognises its leader.
+    pub(super) fn is_from_leader(&self) -> bool {
+        matches!(self, Self::Append(_) | Self::SnapshotPart(_))
+    }
+
     /// A stable name, for traces.
     pub fn name(&self) -> &'static str {
         match self {

@@ -26,7 +26,6 @@ impl Packer {
         }
     }
 
-    /// Copies a payload.
     pub(super) fn pack(&mut self, payload: &[u8]) -> Bytes {
         if payload.len() >= MAX_SHARED_BYTES {
             return Bytes::copy_from_slice(payload);

@@ -153,13 +153,8 @@ mod tests {
     #[test]
     fn tolerated_failures_follow_from_the_quorum_sizes() {
         let tolerates = |n, w, r| {
-            let tolerance = Quorum::new(n, w, r).unwrap().tolerates();
-            [
-                tolerance.writes,
-                tolerance.reads,
-                tolerance.elections,
-                tolerance.disks,
-            ]
+            let limit = Quorum::new(n, w, r).unwrap().tolerates();
+            [limit.writes, limit.reads, limit.elections, limit.disks]
         };
         assert_eq!(tolerates(3, 2, 2), [1, 1, 1, 1]);
         assert_eq!(tolerates(3, 3, 1), [0, 1, 1, 2]);

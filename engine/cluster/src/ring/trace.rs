@@ -122,7 +122,7 @@ pub enum Event {
         /// The follower's node.
         node: NodeId,
     },
-    /// This replica has caught up with a leader, and is no longer amnesiac.
+    /// This replica has caught up with a leader, and is no longer flagged as possibly having lost entries.
     Remembered,
     /// This replica's state differs from the leader's log; entries were written to the lost-writes file.
     Diverged {

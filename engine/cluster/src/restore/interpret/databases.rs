@@ -18,9 +18,7 @@ pub(in crate::restore) struct Databases {
 
 impl Databases {
     /// Computes the initial mapping from the swaps in the loaded part of `scans`.
-    pub(in crate::restore) fn from_scans<'a>(
-        scans: impl IntoIterator<Item = &'a aof::Scan>,
-    ) -> Self {
+    pub(in crate::restore) fn from_scans(scans: &[&aof::Scan]) -> Self {
         let mut swaps: Vec<(u64, [u64; 2])> = Vec::new();
         for scan in scans {
             swaps.extend(scan.swaps.iter().filter(|(offset, _)| *offset < scan.end()));
@@ -58,10 +56,8 @@ impl Databases {
             self.select(database);
             return true;
         }
-        let Some(pair) = command
-            .numeric_args("swapdb")
-            .filter(|_| self.swaps_left > 0)
-        else {
+        let swap = command.numeric_args("swapdb");
+        let Some(pair) = swap.filter(|_| self.swaps_left > 0) else {
             return false;
         };
         self.swaps_left -= 1;

@@ -50,9 +50,8 @@ impl<K: Sink> Interpreter<'_, K> {
         deadline_ms: u64,
         min_level: Deferral,
     ) -> Option<u64> {
-        if self.deferral >= min_level
-            && (1..=self.now_ms + DEFERRAL_WINDOW_MS).contains(&deadline_ms)
-        {
+        let is_imminent = (1..=self.now_ms + DEFERRAL_WINDOW_MS).contains(&deadline_ms);
+        if self.deferral >= min_level && is_imminent {
             // Copy the name, which may be a slice of a large buffer.
             let name = Bytes::copy_from_slice(&key.name);
             self.deferred.insert(Key { name, ..*key }, deadline_ms);
@@ -69,9 +68,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let read = Command::call("pexpiretime", [key.name.clone()]);
         Ok(match self.query(key.database, read).await? {
             Reply::Int(-1) => Some(0),
-            Reply::Int(ms @ 0..) => {
-                Some(self.deferred.get(key).copied().unwrap_or(ms.unsigned_abs()))
-            }
+            Reply::Int(ms @ 0..) => Some(self.deferred.get(key).copied().unwrap_or(ms as u64)),
             _ => None,
         })
     }

@@ -47,11 +47,8 @@ impl<K: Sink> Interpreter<'_, K> {
         }
         if let Piece::Hash(fields) = piece {
             for field in fields.iter_mut().filter(|field| field.deadline_ms != 0) {
-                field.deadline_ms = self.field_deadline_for_sink(
-                    key,
-                    std::slice::from_ref(&field.name),
-                    field.deadline_ms,
-                );
+                let names = std::slice::from_ref(&field.name);
+                field.deadline_ms = self.field_deadline_for_sink(key, names, field.deadline_ms);
             }
         }
     }
@@ -84,18 +81,12 @@ impl<K: Sink> Interpreter<'_, K> {
         (is_shifted && sink_deadline_ms < MAX_FIELD_DEADLINE_MS).then_some(deadline_ms)
     }
 
-    fn defer_element(
-        &mut self,
-        key: &Key,
-        element: &[u8],
-        deadline_ms: u64,
-    ) -> &mut DeferredElements {
+    fn defer_element(&mut self, key: &Key, name: &[u8], deadline_ms: u64) -> &mut DeferredElements {
         // Copy the names, which may be slices of a large buffer.
+        let element = Bytes::copy_from_slice(name);
         let name = Bytes::copy_from_slice(&key.name);
         let expiring = self.expiring.entry(Key { name, ..*key }).or_default();
-        expiring
-            .deadlines
-            .insert(Bytes::copy_from_slice(element), deadline_ms);
+        expiring.deadlines.insert(element, deadline_ms);
         expiring
     }
 
@@ -115,29 +106,21 @@ impl<K: Sink> Interpreter<'_, K> {
         let Command::Call(call) = command else {
             return Ok(false);
         };
-        let Some((
-            name,
-            args @ FieldArgs {
-                expiry: Some(Expiry::Set(deadline)),
-                ..
-            },
-        )) = FieldArgs::from_call(call)
-        else {
+        let Some((name, args)) = FieldArgs::from_call(call) else {
+            return Ok(false);
+        };
+        let Some(Expiry::Set(deadline)) = args.expiry else {
             return Ok(false);
         };
         let key = self.key(name.clone());
         if args.has_values() {
             // An HSETEX is only logged if its condition was met.
-            self.send_args(
-                &key,
-                [&["HSET".into(), name.clone()], args.operands].concat(),
-            )
-            .await?;
+            let hset = [&["HSET".into(), name.clone()], args.operands].concat();
+            self.send_args(&key, hset).await?;
         }
         let fields = self.allowed_fields(&key, &args, deadline).await?;
-        let sink_deadline_ms =
-            self.field_deadline_for_sink(&key, &fields, self.absolute_ms(deadline));
-        for args in field_deadline_commands(name, sink_deadline_ms, &fields) {
+        let deadline_ms = self.field_deadline_for_sink(&key, &fields, self.absolute_ms(deadline));
+        for args in field_deadline_commands(name, deadline_ms, &fields) {
             self.send_args(&key, args).await?;
         }
         Ok(true)
@@ -171,13 +154,9 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// Reads the fields' deadlines from the sink; 0 means none.
     async fn field_deadlines(&mut self, key: &Key, fields: &[Bytes]) -> Result<Vec<u64>> {
+        let name = key.name.clone();
         let count = fields.len().to_string().into();
-        let head = [
-            "HPEXPIRETIME".into(),
-            key.name.clone(),
-            "FIELDS".into(),
-            count,
-        ];
+        let head = ["HPEXPIRETIME".into(), name, "FIELDS".into(), count];
         let read = self.parse_command([&head, fields].concat())?;
         let Reply::Array(replies) = self.query(key.database, read).await? else {
             return Ok(Vec::new());
@@ -281,11 +260,8 @@ impl<K: Sink> Interpreter<'_, K> {
 
 /// Builds the command that replaces a field's placeholder deadline, if the field still has one.
 fn real_deadline_command(key: &Key, field: Bytes, deadline_ms: u64) -> Vec<Bytes> {
-    let mut args = vec![
-        "HPEXPIREAT".into(),
-        key.name.clone(),
-        deadline_ms.to_string().into(),
-    ];
+    let deadline = deadline_ms.to_string().into();
+    let mut args = vec!["HPEXPIREAT".into(), key.name.clone(), deadline];
     args.extend(["XX".into(), "FIELDS".into(), "1".into(), field]);
     args
 }

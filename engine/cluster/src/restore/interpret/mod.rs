@@ -50,11 +50,8 @@ impl Key {
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "key {}",
-            String::from_utf8_lossy(&self.name).escape_debug()
-        )
+        let name = String::from_utf8_lossy(&self.name);
+        write!(f, "key {}", name.escape_debug())
     }
 }
 
@@ -126,24 +123,20 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         }
     }
 
-    /// Applies one AOF command.
-    pub(super) async fn apply_command(&mut self, mut apply_command: aof::Command) -> Result<()> {
-        self.offset = apply_command.offset;
+    pub(super) async fn apply_command(&mut self, mut command: aof::Command) -> Result<()> {
+        self.offset = command.offset;
         // The commands of a transaction are applied one by one.
-        if apply_command.is("multi")
-            || apply_command.is("exec")
-            || self.databases.apply(&apply_command)
-        {
+        if command.is("multi") || command.is("exec") || self.databases.apply(&command) {
             return Ok(());
         }
-        if apply_command.is("function") && self.libraries.apply(&apply_command.args) {
+        if command.is("function") && self.libraries.apply(&command.args) {
             return Ok(());
         }
-        if let Some(transfer) = self.parse_transfer(&apply_command) {
+        if let Some(transfer) = self.parse_transfer(&command) {
             return self.transfer(transfer).await;
         }
-        to_client_form(&mut apply_command);
-        let mut args = apply_command.args;
+        to_client_form(&mut command);
+        let mut args = command.args;
         // Parsing consumes the arguments. Only skipping a command needs more than its name.
         let saved_args = match self.skip_unsupported {
             true => args.clone(),
@@ -256,11 +249,8 @@ pub fn to_client_form(command: &mut aof::Command) {
 
 /// Valkey allows later field deadlines than Redis and Trilith do. The deadline is the only number before FIELDS.
 fn cap_field_deadline(args: &mut [Bytes]) {
-    for arg in args
-        .iter_mut()
-        .skip(2)
-        .take_while(|arg| !arg.eq_ignore_ascii_case(b"fields"))
-    {
+    let is_before_fields = |arg: &&mut Bytes| !arg.eq_ignore_ascii_case(b"fields");
+    for arg in args.iter_mut().skip(2).take_while(is_before_fields) {
         if parse_integer(arg) > Some(MAX_FIELD_DEADLINE_MS as i64) {
             *arg = MAX_FIELD_DEADLINE_MS.to_string().into();
         }

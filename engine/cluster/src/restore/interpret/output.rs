@@ -42,7 +42,6 @@ impl<K: Sink> Interpreter<'_, K> {
         Ok(())
     }
 
-    /// Sends the batch to the sink.
     pub(in crate::restore) async fn flush(&mut self) -> Result<()> {
         let SinkBatch {
             commands, offsets, ..
@@ -63,9 +62,8 @@ impl<K: Sink> Interpreter<'_, K> {
             let Reply::Error(reason) = reply else {
                 continue;
             };
-            if !self.skip_unsupported
-                || !FOLLOW_ON_ERRORS.iter().any(|text| reason.starts_with(text))
-            {
+            let is_follow_on = FOLLOW_ON_ERRORS.iter().any(|text| reason.starts_with(text));
+            if !self.skip_unsupported || !is_follow_on {
                 self.offset = offset;
                 return Err(self.error(ErrorKind::Failed, reason));
             }
@@ -76,12 +74,9 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// Flushes the batch, then runs a read and returns its reply.
     pub(super) async fn query(&mut self, database: u64, read: Command) -> Result<Reply> {
-        let mut replies = self
-            .query_all(vec![read.in_database(database as u8)])
-            .await?;
-        replies
-            .pop()
-            .ok_or_else(|| self.error(ErrorKind::Failed, "no reply to the command"))
+        let reads = vec![read.in_database(database as u8)];
+        let reply = self.query_all(reads).await?.pop();
+        reply.ok_or_else(|| self.error(ErrorKind::Failed, "no reply to the command"))
     }
 
     /// Flushes the batch, then runs `reads` and returns their replies.

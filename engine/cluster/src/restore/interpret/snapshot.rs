@@ -30,8 +30,8 @@ impl<K: Sink> Interpreter<'_, K> {
         if self.bulk().is_none() {
             return Box::pin(self.put(key, Bytes::copy_from_slice(value), deadline_ms)).await;
         }
-        if let Some(deadline_ms) =
-            self.deadline_for_sink(&key, deadline_ms, Deferral::for_string(value))
+        let min_level = Deferral::for_string(value);
+        if let Some(deadline_ms) = self.deadline_for_sink(&key, deadline_ms, min_level)
             && let Some(bulk) = self.bulk()
         {
             bulk.put_string((key.database as u8, &key.name), value, deadline_ms)?;

@@ -75,13 +75,11 @@ impl<K: Sink> Interpreter<'_, K> {
             _ => "invalid arguments",
         };
         self.handle_unsupported(&format!("command {name}"), message)?;
-        match name == "RESTORE" && message == format!("ERR {}", DumpError::MemberTtls) {
-            true => self.restore_expiring_set(args.to_vec()).await,
-            false => {
-                self.drop_all(keys_of_rejected(&name, args, rejection))
-                    .await
-            }
+        if name == "RESTORE" && message == format!("ERR {}", DumpError::MemberTtls) {
+            return self.restore_expiring_set(args.to_vec()).await;
         }
+        let keys = keys_of_rejected(&name, args, rejection);
+        self.drop_all(keys).await
     }
 
     /// Returns the part of a write that can be applied despite unknown keys, if any.
@@ -119,10 +117,8 @@ impl<K: Sink> Interpreter<'_, K> {
                 condition: Condition::Always,
                 ..set
             }),
-            Command::Call(ref call)
-                if is_supported && matches!(call.name(), "setnx" | "getset") =>
-            {
-                command
+            Command::Call(call) if is_supported && matches!(call.name(), "setnx" | "getset") => {
+                Command::Call(call)
             }
             Command::Restore(_) if is_supported => command,
             _ => {
@@ -165,10 +161,6 @@ fn keys_of_rejected(name: &str, args: &[Bytes], rejection: &Reply) -> Vec<Bytes>
         (_, Some(spec)) if spec.is_store_command() && *rejection == Reply::SYNTAX => (1, 1, 1),
         _ => return Vec::new(),
     };
-    args.iter()
-        .skip(first)
-        .step_by(step)
-        .take(count)
-        .cloned()
-        .collect()
+    let keys = args.iter().skip(first).step_by(step).take(count);
+    keys.cloned().collect()
 }

@@ -60,7 +60,6 @@ impl<K: Sink> Interpreter<'_, K> {
             .await
     }
 
-    /// Removes a key.
     pub(in crate::restore) async fn delete(&mut self, key: &Key) -> Result<()> {
         self.deferred.remove(key);
         self.expiring.remove(key);
@@ -115,12 +114,10 @@ impl<K: Sink> Interpreter<'_, K> {
         }
     }
 
-    /// Applies a SET.
     pub(super) async fn set(&mut self, set: Set) -> Result<()> {
         let Expiry::Set(deadline) = set.expiry else {
-            return self
-                .send(self.databases.selected(), Command::Set(set))
-                .await;
+            let database = self.databases.selected();
+            return self.send(database, Command::Set(set)).await;
         };
         let key = self.key(set.key);
         if set.condition != Condition::Always
@@ -138,10 +135,8 @@ impl<K: Sink> Interpreter<'_, K> {
         mut set: aof::Command,
         file: &aof::Reader<R>,
     ) -> Result<()> {
-        let (options, mut rest) = (
-            set.args.split_off(3),
-            set.long_value.take().unwrap_or_default(),
-        );
+        let options = set.args.split_off(3);
+        let mut rest = set.long_value.take().unwrap_or_default();
         let key = self.key(set.args[1].clone());
         self.apply_command(set.clone()).await?;
         if !self.is_known(&key) {
@@ -169,7 +164,6 @@ impl<K: Sink> Interpreter<'_, K> {
         }
     }
 
-    /// Applies a RESTORE.
     pub(super) async fn restore(&mut self, restore: Restore) -> Result<()> {
         let deadline_ms = match restore.expiry {
             Expiry::Set(deadline) => self.absolute_ms(deadline),
@@ -220,9 +214,8 @@ impl<K: Sink> Interpreter<'_, K> {
     ) -> Result<()> {
         self.delete(key).await?;
         if self.needs_stand_ins() {
-            pieces
-                .add_stand_ins()
-                .map_err(|reason| self.dump_error(reason))?;
+            let added = pieces.add_stand_ins();
+            added.map_err(|reason| self.dump_error(reason))?;
         }
         loop {
             match pieces.next_piece() {
@@ -240,10 +233,8 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     fn dump_error(&self, reason: DumpError) -> Error {
-        self.error(
-            ErrorKind::Failed,
-            format!("cannot decode a DUMP payload: {reason}"),
-        )
+        let reason = format!("cannot decode a DUMP payload: {reason}");
+        self.error(ErrorKind::Failed, reason)
     }
 
     /// Parses a RENAME, RENAMENX, MOVE or COPY. Returns `None` for any other command.
@@ -331,10 +322,8 @@ impl<K: Sink> Interpreter<'_, K> {
 
     async fn copy(&mut self, from: &Key, to: Key) -> Result<()> {
         let dump = self.parse_command(vec![Bytes::from_static(b"DUMP"), from.name.clone()])?;
-        match (
-            self.deadline(from).await?,
-            self.query(from.database, dump).await?,
-        ) {
+        let deadline_ms = self.deadline(from).await?;
+        match (deadline_ms, self.query(from.database, dump).await?) {
             (Some(deadline_ms), Reply::Bulk(payload)) => {
                 self.put_dumped(to, &payload, deadline_ms, Origin::Sink)
                     .await

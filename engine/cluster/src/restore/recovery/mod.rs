@@ -18,7 +18,7 @@ use super::report::{Progress, Report};
 use super::sink::Sink;
 use trilith_redis::Mode;
 use trilith_redis::archive::RDB_FILE;
-use trilith_redis::archive::aof::{File, Positions, names};
+use trilith_redis::archive::aof::{File, Manifest, Positions, names};
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{Object, Reader as _};
 use trilith_store::{Error, ErrorKind, MaybeSend, Result, Storage};
@@ -55,15 +55,11 @@ impl CheckedFile {
         let reason = match commands.stop.as_ref()? {
             StopReason::Torn(tear) => {
                 let bytes = self.bytes.saturating_sub(commands.end);
-                format!(
-                    "the file {}; ignored the last {bytes} bytes",
-                    tear.describe()
-                )
+                let tear = tear.describe();
+                format!("the file {tear}; ignored the last {bytes} bytes")
             }
             StopReason::Corrupt(error) => error.to_string(),
-            StopReason::Gap(second) => {
-                format!("the AOF has a gap at Unix time {second}")
-            }
+            StopReason::Gap(second) => format!("the AOF has a gap at Unix time {second}"),
         };
         Some(SkippedFile {
             object: self.object.clone(),
@@ -106,23 +102,20 @@ impl<S: Storage> Recovery<S> {
             }
         };
         let dump = Object::Archive(RDB_FILE.into());
-        checker.compute_total_bytes(aof_dir.as_ref(), &dump).await?;
+        let manifest = aof_dir.as_ref().map(AofDir::manifest);
+        checker.compute_total_bytes(manifest, &dump).await;
         let dump = checker.check_file(dump, None).await?;
         checker.dump_positions = dump
             .as_ref()
             .and_then(|dump| dump.snapshot.as_ref()?.positions.clone());
         let mut files = SortedMap::new();
-        for file in aof_dir
-            .iter()
-            .flat_map(|aof_dir| aof_dir.manifest().files())
-        {
+        for file in manifest.into_iter().flat_map(Manifest::files) {
             let object = names::in_directory(&file.name);
             if let Some(checked) = checker.check_file(object, Some(file)).await? {
                 files.insert(file.name.clone(), checked);
             }
         }
         let mut skipped = checker.skipped;
-        let manifest = aof_dir.as_ref().map(AofDir::manifest);
         let Some(mut plan) = plan::choose(manifest, &files, dump.as_ref()) else {
             return match skipped.is_empty() {
                 true => Ok(None),
@@ -193,10 +186,8 @@ impl<S: Storage> Recovery<S> {
                 loader.load_rdb(reader.clone(), file.object.clone()).await?;
             }
             if let Some(commands) = &file.commands {
-                let (object, start) = (file.object.clone(), file.start);
-                loader
-                    .load_aof(reader, object, start, &commands.to_scan())
-                    .await?;
+                let (object, scan) = (file.object.clone(), commands.to_scan());
+                loader.load_aof(reader, object, file.start, &scan).await?;
             }
         }
         loader.finish().await
@@ -217,19 +208,14 @@ struct ArchiveChecker<'a, S, P> {
 
 impl<S: Storage, P: FnMut(Progress) + MaybeSend> ArchiveChecker<'_, S, P> {
     /// Computes the total size of the files, for progress reports.
-    async fn compute_total_bytes(
-        &mut self,
-        aof_dir: Option<&AofDir<S>>,
-        dump: &Object,
-    ) -> Result<()> {
-        let files = aof_dir.iter().flat_map(|log| log.manifest().files());
+    async fn compute_total_bytes(&mut self, manifest: Option<&Manifest>, dump: &Object) {
+        let files = manifest.into_iter().flat_map(Manifest::files);
         let files = files.map(|file| names::in_directory(&file.name));
         for object in files.chain([dump.clone()]) {
             if let Ok(reader) = self.storage.open(object).await {
                 self.status.total_bytes += reader.len();
             }
         }
-        Ok(())
     }
 
     /// Records a file as unusable, or returns the error if it is a storage failure. A missing file is ignored.
@@ -252,11 +238,11 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> ArchiveChecker<'_, S, P> {
     async fn check_file(
         &mut self,
         object: Object,
-        check_file: Option<&File>,
+        file: Option<&File>,
     ) -> Result<Option<CheckedFile>> {
         let reader = match self.storage.open(object.clone()).await {
             Ok(reader) => reader,
-            Err(error) if error.kind() == ErrorKind::Missing && check_file.is_some() => {
+            Err(error) if error.kind() == ErrorKind::Missing && file.is_some() => {
                 self.skipped.push(SkippedFile {
                     object,
                     offset: None,
@@ -270,7 +256,7 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> ArchiveChecker<'_, S, P> {
             }
         };
         let bytes = reader.len();
-        let is_rdb = check_file.is_none_or(File::is_rdb);
+        let is_rdb = file.is_none_or(File::is_rdb);
         let checked = self.check_contents(reader, object.clone(), is_rdb).await;
         self.completed_bytes += bytes;
         self.status.bytes = self.completed_bytes;
@@ -307,16 +293,9 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> ArchiveChecker<'_, S, P> {
                 self.status.bytes = self.completed_bytes + offset;
                 (self.progress)(self.status);
             };
-            checked.commands = Some(
-                valid_prefix::find(
-                    reader,
-                    object,
-                    checked.start,
-                    self.dump_positions.as_ref(),
-                    on_offset,
-                )
-                .await?,
-            );
+            let positions = self.dump_positions.as_ref();
+            let prefix = valid_prefix::find(reader, object, checked.start, positions, on_offset);
+            checked.commands = Some(prefix.await?);
         }
         Ok(checked)
     }
@@ -324,9 +303,7 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> ArchiveChecker<'_, S, P> {
 
 /// Builds the error for an archive in which no file is usable.
 fn unrecoverable_error(skipped: &[SkippedFile]) -> Error {
-    let reasons = skipped.iter();
-    let reasons: Vec<String> = reasons
-        .map(|file| format!("{}: {}", file.object, file.reason))
-        .collect();
+    let describe = |file: &SkippedFile| format!("{}: {}", file.object, file.reason);
+    let reasons = Vec::from_iter(skipped.iter().map(describe));
     Error::corrupt("recovering from the archive", reasons.join("; "))
 }

@@ -23,24 +23,20 @@ pub(super) struct Overlap {
 
 impl Overlap {
     /// Processes a marker that ends at `offset` and records the `positions` reached by the preceding commands.
-    pub(super) fn on_marker(
-        &mut self,
-        offset: u64,
-        positions: &Positions,
-        dump_positions: &Positions,
-    ) {
+    /// `dump` holds the snapshot's positions.
+    pub(super) fn on_marker(&mut self, offset: u64, positions: &Positions, dump: &Positions) {
         if self.has_ended || !positions.is_complete() {
             return;
         }
-        if dump_positions.covers(positions) {
+        if dump.covers(positions) {
             (self.covered, self.is_ambiguous) = (offset, false);
         }
-        self.has_ended = positions.covers(dump_positions);
+        self.has_ended = positions.covers(dump);
     }
 
-    pub(super) fn on_command(&mut self, on_command: &Command) {
+    pub(super) fn on_command(&mut self, command: &Command) {
         self.is_ambiguous |=
-            !self.has_ended && !IDEMPOTENT_COMMANDS.iter().any(|name| on_command.is(name));
+            !self.has_ended && !IDEMPOTENT_COMMANDS.iter().any(|name| command.is(name));
     }
 }
 
@@ -49,10 +45,10 @@ mod tests {
     use super::*;
 
     /// Returns the offset at which loading resumes after a snapshot at `1=5,2=5`, or `None` if it is ambiguous.
-    fn resume_offset(items: &[&'static str]) -> Option<u64> {
+    fn resume_offset(items: &'static str) -> Option<u64> {
         let dump_positions = Positions::from_iter([(1, 5), (2, 5)]);
         let mut overlap = Overlap::default();
-        for (offset, &item) in (1..).zip(items) {
+        for (offset, item) in (1..).zip(items.split(' ')) {
             match Positions::parse(item.as_bytes()) {
                 Some(positions) => overlap.on_marker(offset, &positions, &dump_positions),
                 None => overlap.on_command(&Command {
@@ -67,23 +63,15 @@ mod tests {
 
     #[test]
     fn only_idempotent_commands_may_overlap_the_snapshot() {
-        assert_eq!(
-            resume_offset(&["1=4,2=5", "RPUSH", "1=5,2=5", "RPUSH", "1=6,2=5"]),
-            Some(3)
-        );
-        assert_eq!(
-            resume_offset(&["1=4,2=5", "RPUSH", "RPUSH", "1=6,2=5"]),
-            None
-        );
-        assert_eq!(
-            resume_offset(&["1=4,2=4", "SET", "1=6,2=4", "RPUSH", "1=6,2=5"]),
-            None
-        );
-        assert_eq!(
-            resume_offset(&["1=4,2=5", "SET", "DEL", "1=6,2=5", "RPUSH"]),
-            Some(1)
-        );
-        // Deleting the keys of a range that is being cleared does not advance any position.
-        assert_eq!(resume_offset(&["1=5,2=5", "DEL", "1=5,2=5"]), Some(1));
+        for (items, expected) in [
+            ("1=4,2=5 RPUSH 1=5,2=5 RPUSH 1=6,2=5", Some(3)),
+            ("1=4,2=5 RPUSH RPUSH 1=6,2=5", None),
+            ("1=4,2=4 SET 1=6,2=4 RPUSH 1=6,2=5", None),
+            ("1=4,2=5 SET DEL 1=6,2=5 RPUSH", Some(1)),
+            // Deleting the keys of a range that is being cleared does not advance any position.
+            ("1=5,2=5 DEL 1=5,2=5", Some(1)),
+        ] {
+            assert_eq!(resume_offset(items), expected, "{items}");
+        }
     }
 }

@@ -42,11 +42,7 @@ pub(super) fn choose(
     let rank = |plan: &Plan| {
         // Another server's AOF records no log positions, so it ranks as the newest.
         let is_foreign = plan.is_complete && plan.positions.is_none();
-        let until = if is_foreign {
-            Some(u64::MAX)
-        } else {
-            plan.until
-        };
+        let until = is_foreign.then_some(u64::MAX).or(plan.until);
         (until, includes_dump(plan), plan.is_complete)
     };
     let mut ranks: Vec<_> = plans.iter().map(rank).collect();
@@ -64,7 +60,6 @@ fn is_later(positions: &Positions, before: &Positions) -> bool {
     ranges.any(|(range, index)| index > 0 && positions.get(range) > Some(index))
 }
 
-/// Builds the plan that loads only the RDB snapshot.
 fn snapshot_only(dump: &CheckedFile) -> Plan {
     let summary = dump.snapshot.as_ref();
     Plan {
@@ -90,11 +85,7 @@ fn plans_from_bases(manifest: &Manifest, files: &SortedMap<String, CheckedFile>)
     for base in bases {
         let is_newest = manifest.base.as_ref() == Some(base);
         let later_files: Vec<&File> = match base.first_incremental {
-            Some(first) => all
-                .iter()
-                .copied()
-                .filter(|file| file.seq >= first)
-                .collect(),
+            Some(first) => Vec::from_iter(all.iter().copied().filter(|file| file.seq >= first)),
             None if is_newest => manifest.incrementals.iter().collect(),
             None => continue,
         };
@@ -157,8 +148,8 @@ fn plan_from_dump(
     let begins_before = |file: &&&File| {
         let checked = files.get(&file.name);
         let prefix = checked.and_then(|checked| checked.commands.as_ref());
-        let start_positions = prefix.and_then(|prefix| prefix.start_positions.as_ref());
-        start_positions.is_some_and(|start_positions| dump_positions.covers(start_positions))
+        let start = prefix.and_then(|prefix| prefix.start_positions.as_ref());
+        start.is_some_and(|start| dump_positions.covers(start))
     };
     let first = all.iter().rev().find(begins_before)?.seq;
     let later_files: Vec<&File> = all.into_iter().filter(|file| file.seq >= first).collect();
@@ -177,10 +168,7 @@ fn plan_from_dump(
         file.start = file.start.max(commands.overlap.covered);
     }
     // Otherwise some keys would revert to values older than the snapshot's.
-    let reaches_dump = plan
-        .positions
-        .as_ref()
-        .is_some_and(|positions| positions.covers(dump_positions));
+    let reaches_dump = plan.positions.as_ref()?.covers(dump_positions);
     reaches_dump.then_some(plan)
 }
 
@@ -192,13 +180,11 @@ impl Plan {
 
     /// Whether `commands` continue this plan without a gap, judging by the recorded positions.
     fn is_continued_by(&self, commands: &ValidPrefix) -> bool {
-        let (Some(positions), Some(start_positions)) = (&self.positions, &commands.start_positions)
-        else {
+        let (Some(positions), Some(start)) = (&self.positions, &commands.start_positions) else {
             return true;
         };
-        let mut start_positions = start_positions.iter();
-        start_positions
-            .all(|(range, index)| positions.get(range).is_none_or(|reached| reached >= index))
+        let is_reached = |(range, index)| positions.get(range).is_none_or(|last| last >= index);
+        start.iter().all(is_reached)
     }
 
     /// Appends `later_files` in order, up to the first that is missing or incomplete.

@@ -14,9 +14,7 @@ const PROGRESS_INTERVAL_BYTES: u64 = 1 << 20;
 /// The reason that the valid prefix ends before the file does.
 #[derive(Clone, Debug)]
 pub(super) enum StopReason {
-    /// The file has a torn tail.
     Torn(TornTailKind),
-    /// The rest of the file is corrupt.
     Corrupt(Error),
     /// At this Unix time, the state changed without a corresponding command.
     Gap(u64),
@@ -25,7 +23,6 @@ pub(super) enum StopReason {
 /// The part of an AOF that is safe to load.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ValidPrefix {
-    /// The end offset of the prefix.
     pub end: u64,
     /// The first and last timestamps in the prefix.
     pub times: Option<(u64, u64)>,
@@ -70,23 +67,22 @@ struct ReadState {
 }
 
 impl ReadState {
-    /// Updates the overlap with the snapshot at `dump_positions` for the next item.
-    fn track_overlap(&mut self, item: &Item, dump_positions: &Positions) {
+    /// Updates the overlap with the snapshot at `dump` for the next item.
+    fn track_overlap(&mut self, item: &Item, dump: &Positions) {
         let (offset, is_marker) = match item {
             Item::Command(command) => (command.offset, false),
             Item::Annotation { offset, kind, .. } => (*offset, *kind == AnnotationKind::Positions),
         };
         if std::mem::replace(&mut self.is_in_marker, is_marker) && !is_marker {
-            self.overlap
-                .on_marker(offset, &self.positions, dump_positions);
+            self.overlap.on_marker(offset, &self.positions, dump);
         }
         if let Item::Command(command) = item {
             self.overlap.on_command(command);
         }
     }
 
-    fn on_annotation(&mut self, text: &[u8], on_annotation: AnnotationKind) {
-        match on_annotation {
+    fn on_annotation(&mut self, text: &[u8], kind: AnnotationKind) {
+        match kind {
             AnnotationKind::Timestamp(second) => {
                 let (first, last) = self.times.unwrap_or((second, second));
                 self.times = Some((first.min(second), last.max(second)));
@@ -127,12 +123,12 @@ struct PrefixChecker {
 }
 
 impl PrefixChecker {
-    fn on_annotation(&mut self, offset: u64, text: &[u8], on_annotation: AnnotationKind) {
-        if let (AnnotationKind::Gap(second), None) = (on_annotation, &self.gap) {
+    fn on_annotation(&mut self, offset: u64, text: &[u8], kind: AnnotationKind) {
+        if let (AnnotationKind::Gap(second), None) = (kind, &self.gap) {
             self.current.end = offset;
             self.gap = Some((self.current.clone(), second));
         }
-        self.current.on_annotation(text, on_annotation);
+        self.current.on_annotation(text, kind);
     }
 
     /// Records a correct checksum that covers the data up to `end`.
@@ -217,10 +213,8 @@ pub(super) async fn find<R: storage::Reader>(
             }
             Ok(None) => break,
             Err(error) if error.kind() == ErrorKind::Corrupt => {
-                return Ok(checker.finish(
-                    commands.end_state().valid_len,
-                    Some(StopReason::Corrupt(error)),
-                ));
+                let valid_len = commands.end_state().valid_len;
+                return Ok(checker.finish(valid_len, Some(StopReason::Corrupt(error))));
             }
             Err(error) => return Err(error),
         };

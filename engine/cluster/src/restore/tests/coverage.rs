@@ -3,7 +3,8 @@
 use futures_lite::future::block_on;
 
 use crate::restore::testing::aof_directory;
-use crate::restore::{AofDir, Inventory, RangeCoverage, RangeSources, ScanDepth};
+use crate::restore::{AofDir, Inventory, RangeSources, ScanDepth};
+use trilith_redis::Mode;
 use trilith_redis::archive::aof::{File, Kind, Manifest, MissingChanges, Positions, encode, names};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -37,18 +38,13 @@ fn archive(moving_index: u64, is_complete: bool, last: u64) -> Inventory {
 }
 
 fn select_sources(inventories: &[Inventory]) -> RangeSources {
-    let newest = inventories
-        .iter()
-        .filter_map(Inventory::last_timestamp)
-        .max();
+    let times = inventories.iter().filter_map(Inventory::last_timestamp);
+    let newest = times.max();
     let coverages = inventories.iter().map(|inventory| {
         let chain = inventory.chain_at(None).unwrap();
         inventory.range_coverage(chain, newest).unwrap()
     });
-    RangeSources::select(
-        &coverages.collect::<Vec<RangeCoverage>>(),
-        trilith_redis::Mode::Cluster,
-    )
+    RangeSources::select(&Vec::from_iter(coverages), Mode::Cluster)
 }
 
 #[test]

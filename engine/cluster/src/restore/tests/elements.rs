@@ -2,7 +2,7 @@
 
 use futures_lite::future::block_on;
 
-use crate::restore::testing::{MapSink, load_into, write_file};
+use crate::restore::testing::{MapSink, encode_aof, load_into, write_file};
 use crate::restore::{Options, load_rdb};
 use trilith_redis::archive::aof::encode;
 use trilith_redis::archive::rdb::with_footer;
@@ -24,9 +24,7 @@ fn fields(sink: &mut MapSink) -> String {
 }
 
 fn fields_after(mut file: Vec<u8>, lines: &str) -> String {
-    for line in lines.split_terminator("; ") {
-        encode::command(&mut file, &line.split(' ').collect::<Vec<_>>());
-    }
+    file.extend(encode_aof(lines.split_terminator("; ")));
     let mut sink = MapSink::at(NOW_MS);
     load_into(&mut sink, &file, false).unwrap();
     let deadlines = sink.store.run("HPEXPIRETIME h FIELDS 4 a b c d");
@@ -109,18 +107,12 @@ fn field_deadlines_beyond_the_deferral_limit_survive_replay() {
         format!("HPEXPIREAT g {FAR_FIELD_MS} FIELDS 1 2004"),
         "COPY g h".to_owned(),
     ]);
-    let mut file = Vec::new();
-    for line in lines {
-        encode::command(&mut file, &line.split(' ').collect::<Vec<_>>());
-    }
     let mut sink = MapSink::at(NOW_MS);
-    load_into(&mut sink, &file, false).unwrap();
+    load_into(&mut sink, &encode_aof(lines), false).unwrap();
     for key in ["g", "h"] {
-        assert_eq!(
-            sink.store.run(&format!(
-                "HLEN {key}; HPEXPIRETIME {key} FIELDS 8 0 1 2000 2001 2002 2004 2998 2999"
-            )),
-            format!("[:1503 [:-2 :200 :300 :200 :-1 :{FAR_FIELD_MS} :-2 :200]]")
-        );
+        let reads =
+            format!("HLEN {key}; HPEXPIRETIME {key} FIELDS 8 0 1 2000 2001 2002 2004 2998 2999");
+        let expected = format!("[:1503 [:-2 :200 :300 :200 :-1 :{FAR_FIELD_MS} :-2 :200]]");
+        assert_eq!(sink.store.run(&reads), expected);
     }
 }

@@ -31,24 +31,12 @@ fn a_sparse_string_stays_sparse_and_replaces_its_key() {
     encode::set(&mut set, b"k", &sparse(), 200);
     encode::command(&mut restore, &["SET", "k", "before"]);
     let payload = dump_string(&sparse());
-    encode::command(
-        &mut restore,
-        &[
-            &b"RESTORE"[..],
-            b"k",
-            b"200",
-            &payload,
-            b"REPLACE",
-            b"ABSTTL",
-        ],
-    );
+    let args: [&[u8]; 6] = [b"RESTORE", b"k", b"200", &payload, b"REPLACE", b"ABSTTL"];
+    encode::command(&mut restore, &args);
     for file in [snapshot, set, restore] {
         let mut sink = load_sink(&file);
-        assert_eq!(
-            sink.store
-                .run("STRLEN k; BITCOUNT k; GETRANGE k 1048576 1048576; PEXPIRETIME k"),
-            format!("[:{LEN} :4 $x :200]")
-        );
+        let reads = "STRLEN k; BITCOUNT k; GETRANGE k 1048576 1048576; PEXPIRETIME k";
+        assert_eq!(sink.store.run(reads), format!("[:{LEN} :4 $x :200]"));
         assert!(sink.commands < 10, "zeros were written");
     }
 }
@@ -63,15 +51,12 @@ fn a_long_set_keeps_its_options_and_the_commands_after_it() {
     ] {
         let mut file = Vec::new();
         encode::set(&mut file, b"k", b"a", 200);
-        let set = [&b"SET"[..], b"k", &value]
-            .into_iter()
-            .chain(option.map(str::as_bytes));
-        encode::command(&mut file, &Vec::from_iter(set));
+        let mut set = vec![&b"SET"[..], b"k", &value];
+        set.extend(option.map(str::as_bytes));
+        encode::command(&mut file, &set);
         encode::command(&mut file, &["APPEND", "k", "z"]);
-        assert_eq!(
-            load_sink(&file).store.run("STRLEN k; PEXPIRETIME k"),
-            expected
-        );
+        let mut sink = load_sink(&file);
+        assert_eq!(sink.store.run("STRLEN k; PEXPIRETIME k"), expected);
     }
 }
 
@@ -80,9 +65,7 @@ fn a_long_set_that_is_torn_is_not_loaded() {
     let mut file = Vec::new();
     encode::set(&mut file, b"k", &sparse(), 200);
     for missing in [1, 15, 22, LEN / 2] {
-        assert!(
-            load_sink(&file[..file.len() - missing]).store.is_empty(),
-            "{missing}"
-        );
+        let sink = load_sink(&file[..file.len() - missing]);
+        assert!(sink.store.is_empty(), "{missing}");
     }
 }

@@ -104,15 +104,13 @@ impl Workload {
         }
         self.files.insert(name.clone(), base);
         let manifest = &mut self.manifest;
-        let replaced = manifest
-            .base
-            .take()
-            .into_iter()
-            .chain(manifest.incrementals.drain(..));
-        let replaced = replaced.map(|file| File {
-            kind: Kind::History,
-            ..file
-        });
+        let replaced = manifest.base.take().into_iter();
+        let replaced = replaced
+            .chain(manifest.incrementals.drain(..))
+            .map(|file| File {
+                kind: Kind::History,
+                ..file
+            });
         manifest.history.extend(replaced);
         manifest.base = Some(File {
             time: Some(now),
@@ -126,21 +124,16 @@ impl Workload {
 
     fn to_storage(&self) -> MemoryStorage {
         let files = self.files.iter();
-        let files: Vec<(&str, &[u8])> = files
-            .map(|(name, bytes)| (name.as_str(), &bytes[..]))
-            .collect();
-        aof_directory(&self.manifest, &files)
+        let files = files.map(|(name, bytes)| (name.as_str(), &bytes[..]));
+        aof_directory(&self.manifest, &Vec::from_iter(files))
     }
 
     /// Returns the keys at the end of `second` that have not expired at `now_ms`.
     fn state_at(&self, second: u64, now_ms: u64) -> Pairs {
         let (_, pairs) = self.history.range(..=second).next_back().unwrap();
-        let alive = pairs
-            .iter()
-            .filter(|(_, (_, deadline_ms))| *deadline_ms == 0 || *deadline_ms > now_ms);
+        let mut alive = pairs.clone();
+        alive.retain(|_, (_, deadline_ms)| *deadline_ms == 0 || *deadline_ms > now_ms);
         alive
-            .map(|(key, pair)| (key.clone(), pair.clone()))
-            .collect()
     }
 }
 
@@ -154,14 +147,10 @@ fn a_random_workload_is_restored_to_fifty_points_in_time() {
         }
         workload
     });
-    assert!(
-        workload.manifest.history.len() >= 4,
-        "the AOF should have been rewritten"
-    );
-    let (&first, &last) = (
-        workload.history.keys().next().unwrap(),
-        workload.history.keys().last().unwrap(),
-    );
+    let superseded = workload.manifest.history.len();
+    assert!(superseded >= 4, "the AOF should have been rewritten");
+    let first = *workload.history.keys().next().unwrap();
+    let last = *workload.history.keys().last().unwrap();
     let storage = workload.to_storage();
     let mut rng = Random::new(5);
     for round in 0..50 {
@@ -169,16 +158,11 @@ fn a_random_workload_is_restored_to_fifty_points_in_time() {
         // Restore both immediately and much later.
         for now_ms in [second * 1000, (last + 100) * 1000] {
             let (found, report) = load(&storage, Some(second), now_ms).unwrap();
-            assert_eq!(
-                found,
-                workload.state_at(second, now_ms),
-                "round {round}, second {second}"
-            );
+            let expected = workload.state_at(second, now_ms);
+            assert_eq!(found, expected, "round {round}, second {second}");
             assert!(report.last_timestamp <= Some(second));
-            assert_eq!(
-                (report.covered[0].from, report.covered[0].to),
-                (first, last)
-            );
+            let covered = &report.covered[0];
+            assert_eq!((covered.from, covered.to), (first, last));
         }
     }
     for second in [0, first - 1, last + 1, u64::MAX] {

@@ -47,11 +47,9 @@ impl History {
         let mut keys = Pairs::new();
         for batch in 1..=BATCHES {
             if batch % (BATCHES / FILES.len() as u64) == 1 {
-                let mut out = Vec::new();
-                Positions::from_iter(positions_after(batch - 1)).encode_all(&mut out);
                 let mut file = Vec::new();
-                checksum::append(&mut out, &file);
-                file.append(&mut out);
+                Positions::from_iter(positions_after(batch - 1)).encode_all(&mut file);
+                checksum::append(&mut file, &[]);
                 history.files.push((file, Vec::new()));
             }
             let mut out = Vec::new();
@@ -88,19 +86,16 @@ impl History {
 
     fn snapshot_with(&self, batches: u64, time_s: u64, positions: Vec<(u32, u64)>) -> Vec<u8> {
         let state = &self.states[batches as usize];
-        let pairs = positions.into_iter();
-        let positions: Vec<String> = pairs
-            .map(|(range, index)| format!("{range}={index}"))
-            .collect();
-        let (time, positions) = (time_s.to_string(), positions.join(","));
+        let format = |(range, index): &(u32, u64)| format!("{range}={index}");
+        let positions = Vec::from_iter(positions.iter().map(format)).join(",");
+        let time = time_s.to_string();
         let aux: [(&str, &[u8]); 2] = [
             ("ctime", time.as_bytes()),
             (POSITIONS_FIELD, positions.as_bytes()),
         ];
-        let sizes = KeyCounts::default();
         let mut encoder = Encoder::new(EncodeOptions::default()).unwrap();
         let mut out = Vec::new();
-        encoder.header(&mut out, &aux, sizes);
+        encoder.header(&mut out, &aux, KeyCounts::default());
         for (key, (value, deadline_ms)) in state {
             encoder.entry(&mut out, key, value, *deadline_ms);
         }
@@ -111,23 +106,20 @@ impl History {
     /// Builds an archive that was rewritten before the third file. It retains the earlier base and files, and has an RDB
     /// snapshot of the state after `dump_batches` batches.
     fn archive(&self, dump_batches: u64) -> Archive {
-        let base = |seq: u64, batches: u64, kind: Kind, incr: u64| File {
+        let base_file = |seq: u64, batches: u64, kind: Kind, incr: u64| File {
             time: Some(timestamp_of(batches)),
             first_incremental: Some(incr),
             ..File::new(names::base(seq), seq, kind)
         };
         let mut manifest = Manifest {
-            base: Some(base(2, 12, Kind::Base, 3)),
-            history: vec![base(1, 0, Kind::History, 1)],
+            base: Some(base_file(2, 12, Kind::Base, 3)),
+            history: vec![base_file(1, 0, Kind::History, 1)],
             incrementals: Vec::new(),
         };
         let mut files = vec![
-            (names::in_directory(&names::base(1)), self.snapshot(0)),
-            (names::in_directory(&names::base(2)), self.snapshot(12)),
-            (
-                Object::Archive(RDB_FILE.into()),
-                self.snapshot(dump_batches),
-            ),
+            (base(1), self.snapshot(0)),
+            (base(2), self.snapshot(12)),
+            (dump(), self.snapshot(dump_batches)),
         ];
         for (index, (file, _)) in self.files.iter().enumerate() {
             let seq = index as u64 + 1;
@@ -153,7 +145,6 @@ impl History {
 #[derive(Clone)]
 struct Archive(Vec<(Object, Vec<u8>)>);
 
-/// The result of a recovery.
 struct Recovered {
     pairs: Pairs,
     until: Option<u64>,
@@ -222,18 +213,14 @@ fn dump() -> Object {
     Object::Archive(RDB_FILE.into())
 }
 
-fn base() -> Object {
-    names::in_directory(&names::base(2))
+fn base(seq: u64) -> Object {
+    names::in_directory(&names::base(seq))
 }
 
 #[track_caller]
 fn assert_recovered_to(history: &History, found: &Recovered, batches: u64) {
-    assert_eq!(
-        history.batches(&found.pairs),
-        Some(batches),
-        "{}",
-        found.skipped
-    );
+    let recovered = history.batches(&found.pairs);
+    assert_eq!(recovered, Some(batches), "{}", found.skipped);
     assert_eq!(found.until, Some(timestamp_of(batches)));
 }
 
@@ -243,19 +230,16 @@ fn an_intact_archive_loads_the_newest_base_and_later_commands() {
     let found = history.archive(20).recovered();
     assert_recovered_to(&history, &found, BATCHES);
     assert!(found.is_complete && found.skipped.is_empty());
-    let names: Vec<String> = [&names::base(2), FILES[2], FILES[3]]
-        .iter()
-        .map(|name| names::in_directory(name).to_string())
-        .collect();
-    assert_eq!(found.files, names);
+    let files = [&names::base(2), FILES[2], FILES[3]];
+    let files = files.map(|name| names::in_directory(name).to_string());
+    assert_eq!(found.files, files);
 }
 
 #[test]
 fn an_old_base_is_not_preferred_after_a_backward_clock_step() {
     let history = History::new();
     let mut archive = history.archive(20).without(&names::in_directory(FILES[1]));
-    *archive.file(&names::in_directory(&names::base(1))) =
-        history.snapshot_with(0, START_TIME_S + 3600, positions_after(0));
+    *archive.file(&base(1)) = history.snapshot_with(0, START_TIME_S + 3600, positions_after(0));
     assert_recovered_to(&history, &archive.recovered(), BATCHES);
 }
 
@@ -263,11 +247,8 @@ fn an_old_base_is_not_preferred_after_a_backward_clock_step() {
 fn an_old_snapshot_with_an_equal_timestamp_and_a_moved_range_is_not_preferred() {
     let history = History::new();
     let mut archive = history.archive(8);
-    *archive.file(&dump()) = history.snapshot_with(
-        8,
-        timestamp_of(BATCHES),
-        [positions_after(8), vec![(201, 5)]].concat(),
-    );
+    let positions = [positions_after(8), vec![(201, 5)]].concat();
+    *archive.file(&dump()) = history.snapshot_with(8, timestamp_of(BATCHES), positions);
     assert_recovered_to(&history, &archive.recovered(), BATCHES);
 }
 
@@ -280,7 +261,7 @@ fn an_empty_archive_recovers_nothing() {
 fn a_corrupt_base_falls_back_to_an_older_base() {
     let history = History::new();
     let mut archive = history.archive(20);
-    archive.corrupt(&base());
+    archive.corrupt(&base(2));
     let found = archive.recovered();
     assert_recovered_to(&history, &found, BATCHES);
     assert!(found.is_complete);
@@ -293,9 +274,8 @@ fn unusable_bases_fall_back_to_the_snapshot_and_later_commands() {
     let history = History::new();
     for dump_batches in [7, 12, 13, 20, BATCHES] {
         let mut archive = history.archive(dump_batches);
-        archive.corrupt(&base());
-        let archive = archive.without(&names::in_directory(&names::base(1)));
-        let found = archive.recovered();
+        archive.corrupt(&base(2));
+        let found = archive.without(&base(1)).recovered();
         assert_recovered_to(&history, &found, BATCHES);
         assert_eq!(found.files[0], dump().to_string());
     }
@@ -305,9 +285,9 @@ fn unusable_bases_fall_back_to_the_snapshot_and_later_commands() {
 fn commands_are_not_replayed_across_a_gap_after_the_snapshot() {
     let history = History::new();
     let mut archive = history.archive(8);
-    archive.corrupt(&base());
+    archive.corrupt(&base(2));
     archive.corrupt(&names::in_directory(FILES[1]));
-    let archive = archive.without(&names::in_directory(&names::base(1)));
+    let archive = archive.without(&base(1));
     let found = archive.recovered();
     assert!(!found.is_complete);
     // The corruption in the second file is after the snapshot's position.
@@ -322,10 +302,9 @@ fn commands_are_not_replayed_across_a_gap_after_the_snapshot() {
 fn an_aof_that_ends_before_the_snapshot_is_not_replayed() {
     let history = History::new();
     let mut archive = history.archive(20);
-    archive.corrupt(&base());
+    archive.corrupt(&base(2));
     *archive.increment(4) = b"none".to_vec();
-    let archive = archive.without(&names::in_directory(&names::base(1)));
-    let found = archive.recovered();
+    let found = archive.without(&base(1)).recovered();
     assert_recovered_to(&history, &found, 20);
     assert_eq!(found.files, [dump().to_string()]);
 }
@@ -391,15 +370,13 @@ fn replay_stops_at_a_gap_unless_a_later_snapshot_exists() {
     for (dump_batches, batches) in [(14, 18), (20, BATCHES)] {
         let mut archive = history.archive(dump_batches);
         let file = archive.increment(3);
-        let mut buffer = Vec::new();
-        encode::gap(&mut buffer, timestamp_of(18) + 1);
-        encode::timestamp(&mut buffer, timestamp_of(18) + 1);
-        encode::set(&mut buffer, b"behind", b"it", 0);
-        let body = buffer.clone();
-        buffer.clear();
-        checksum::append(&mut buffer, &body);
-        file.extend_from_slice(&body);
-        file.extend_from_slice(&buffer);
+        let mut body = Vec::new();
+        encode::gap(&mut body, timestamp_of(18) + 1);
+        encode::timestamp(&mut body, timestamp_of(18) + 1);
+        encode::set(&mut body, b"behind", b"it", 0);
+        let mut trailer = Vec::new();
+        checksum::append(&mut trailer, &body);
+        file.extend([body, trailer].concat());
         let found = archive.recovered();
         assert_recovered_to(&history, &found, batches);
         assert_eq!(found.is_complete, dump_batches == 20);
@@ -408,17 +385,13 @@ fn replay_stops_at_a_gap_unless_a_later_snapshot_exists() {
 
 #[test]
 fn an_unrecoverable_archive_reports_the_error_of_each_file() {
-    let history = History::new();
-    let archive = history.archive(15);
-    let broken = archive
-        .0
-        .iter()
-        .map(|(object, _)| (object.clone(), b"x".to_vec()));
-    let error = Archive(broken.collect()).recover().err().unwrap();
+    let mut archive = History::new().archive(15);
+    for (_, bytes) in &mut archive.0 {
+        *bytes = b"x".to_vec();
+    }
+    let error = archive.recover().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Corrupt);
     let message = error.to_string();
-    assert!(
-        message.contains(RDB_FILE) && message.contains(".manifest"),
-        "{message}"
-    );
+    assert!(message.contains(RDB_FILE), "{message}");
+    assert!(message.contains(".manifest"), "{message}");
 }

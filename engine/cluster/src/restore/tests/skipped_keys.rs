@@ -1,19 +1,10 @@
 //! Tests of string keys that collide with other types or are affected by skipped commands.
 
-use crate::restore::testing::load_file;
-use trilith_redis::archive::aof::encode;
+use crate::restore::testing::{encode_aof, load_file};
 use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 use trilith_redis::command::MAX_KEY_BYTES;
 
 const NOW_MS: u64 = 1_700_000_000_000;
-
-fn encode_aof(lines: &[&str]) -> Vec<u8> {
-    let mut out = Vec::new();
-    for line in lines {
-        encode::command(&mut out, &line.split(' ').collect::<Vec<_>>());
-    }
-    out
-}
 
 /// Loads an AOF and returns the resulting strings as `key=value`.
 fn loaded_strings(bytes: &[u8]) -> Vec<String> {
@@ -96,7 +87,7 @@ fn setnx_respects_keys_from_the_rdb_preamble() {
     out.extend(b"\x02\x01s\x01\x01x");
     encoder.entry(&mut out, b"a", b"1", 0);
     out.extend(b"\xff\0\0\0\0\0\0\0\0");
-    out.extend(encode_aof(&["SETNX s 5", "SETNX a 5", "SETNX b 5"]));
+    out.extend(encode_aof(["SETNX s 5", "SETNX a 5", "SETNX b 5"]));
     assert_eq!(loaded_strings(&out), ["a=1", "b=5"]);
 }
 
@@ -112,7 +103,6 @@ fn overlong_keys_are_skipped_and_counted_regardless_of_options() {
         format!("RENAME {longer} c"),
         format!("RENAME d {longer}"),
     ];
-    let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
     for skip_unsupported in [false, true] {
         let (found, report) = load_file(&encode_aof(&lines), skip_unsupported, NOW_MS).unwrap();
         let keys: Vec<&[u8]> = found.keys().map(Vec::as_slice).collect();

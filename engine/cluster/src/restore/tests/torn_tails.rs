@@ -7,7 +7,7 @@ use crate::restore::{TornTail, truncate_tail};
 use trilith_redis::archive::aof::{
     File, Kind, Manifest, Positions, TimeSpan, TornTailKind, checksum, encode, names,
 };
-use trilith_store::storage::{Object, Reader, Storage};
+use trilith_store::storage::{Durability, Object, Reader, Storage, Writer};
 use trilith_store::{ErrorKind, FaultyStorage};
 
 const NOW_MS: u64 = 1_700_000_000_000;
@@ -48,36 +48,25 @@ fn a_tail_torn_at_any_byte_is_skipped_and_reported() {
         ends.push(bytes.len());
     }
     for cut in 0..bytes.len() {
-        let last_complete = ends.iter().rposition(|&end| end <= cut).unwrap();
+        let valid_len = *ends.iter().rfind(|&&end| end <= cut).unwrap();
         let (found, report) = load_file(&bytes[..cut], false, NOW_MS).unwrap();
-        let (expected, _) = load_file(&bytes[..ends[last_complete]], false, NOW_MS).unwrap();
+        let (expected, _) = load_file(&bytes[..valid_len], false, NOW_MS).unwrap();
         assert_eq!(found, expected, "cut at {cut}");
-        let torn = report.files[0].torn;
-        assert_eq!(torn.is_some(), cut != ends[last_complete]);
-        if let Some(torn) = torn {
-            let tail = (
-                ends[last_complete] as u64,
-                (cut - ends[last_complete]) as u64,
-            );
-            assert_eq!((torn.offset, torn.bytes), tail);
-        }
+        let tail = report.files[0].torn.map(|torn| (torn.offset, torn.bytes));
+        let expected = (valid_len as u64, (cut - valid_len) as u64);
+        assert_eq!(tail, (cut != valid_len).then_some(expected));
     }
 }
 
 #[test]
 fn only_the_newest_file_may_have_a_torn_tail() {
-    let [first, second] = [
-        incremental_file(&[(10, "a"), (11, "b")]),
-        incremental_file(&[(12, "c")]),
-    ];
+    let first = incremental_file(&[(10, "a"), (11, "b")]);
+    let second = incremental_file(&[(12, "c")]);
     let torn = &first[..first.len() - 3];
     let names = [names::incremental(1), names::incremental(2)];
-    let files = |first, second| {
-        aof_directory(
-            &manifest(&[1, 2]),
-            &[(&names[0], first), (&names[1], second)],
-        )
-    };
+    let manifest = manifest(&[1, 2]);
+    let files =
+        |first, second| aof_directory(&manifest, &[(&names[0], first), (&names[1], second)]);
     let error = expect_error(load(&files(torn, &second), None, NOW_MS));
     assert_eq!(error.kind(), ErrorKind::Corrupt, "{error}");
     // The earlier part can be loaded.
@@ -106,16 +95,11 @@ fn times_between_a_gap_and_the_next_base_are_not_restorable() {
     let after = incremental_file(&[(21, "e"), (25, "f")]);
     let first = names::incremental(1);
     let storage = aof_directory(&manifest(&[1]), &[(&first, &gap)]);
-    let error = expect_error(load(&storage, None, NOW_MS));
-    assert!(
-        error.to_string().contains("restorable times: 10 to 13"),
-        "{error}"
-    );
+    let error = expect_error(load(&storage, None, NOW_MS)).to_string();
+    assert!(error.contains("restorable times: 10 to 13"), "{error}");
     assert_eq!(load(&storage, Some(13), NOW_MS).unwrap().0.len(), 2);
-    assert_eq!(
-        expect_error(load(&storage, Some(14), NOW_MS)).kind(),
-        ErrorKind::Invalid
-    );
+    let error = expect_error(load(&storage, Some(14), NOW_MS));
+    assert_eq!(error.kind(), ErrorKind::Invalid);
 
     let mut rewritten = Manifest {
         base: Some(File {
@@ -123,19 +107,14 @@ fn times_between_a_gap_and_the_next_base_are_not_restorable() {
             first_incremental: Some(2),
             ..File::new("x.1.base.aof", 1, Kind::Base)
         }),
-        ..Manifest::default()
+        ..manifest(&[2])
     };
     rewritten.history.push(File {
         time: Some(10),
         first_incremental: Some(1),
         ..File::new("x.0.base.aof", 1, Kind::History)
     });
-    rewritten
-        .history
-        .push(File::new(names::incremental(1), 1, Kind::History));
-    rewritten
-        .incrementals
-        .push(File::new(names::incremental(2), 2, Kind::Incremental));
+    rewritten.history.push(File::new(&*first, 1, Kind::History));
     let second = names::incremental(2);
     let files: [(&str, &[u8]); 4] = [
         (&first, &gap),
@@ -154,9 +133,8 @@ fn times_between_a_gap_and_the_next_base_are_not_restorable() {
         (25, Some(6)),
         (26, None),
     ] {
-        let found = load(&storage, Some(to), NOW_MS)
-            .ok()
-            .map(|(found, _)| found.len());
+        let found = load(&storage, Some(to), NOW_MS).ok();
+        let found = found.map(|(found, _)| found.len());
         assert_eq!(found, keys, "second {to}");
     }
     let (found, report) = load(&storage, None, NOW_MS).unwrap();
@@ -164,10 +142,8 @@ fn times_between_a_gap_and_the_next_base_are_not_restorable() {
     // The latest state does not need superseded files, so they are not read.
     assert_eq!(report.covered, [TimeSpan { from: 20, to: 25 }]);
     let (_, report) = load(&storage, Some(20), NOW_MS).unwrap();
-    assert_eq!(
-        report.covered,
-        [TimeSpan { from: 10, to: 13 }, TimeSpan { from: 20, to: 25 }]
-    );
+    let covered = [TimeSpan { from: 10, to: 13 }, TimeSpan { from: 20, to: 25 }];
+    assert_eq!(report.covered, covered);
 }
 
 #[test]
@@ -175,7 +151,6 @@ fn truncation_saves_the_removed_tail() {
     let storage = FaultyStorage::new();
     let object = Object::Archive("appendonlydir/x.aof".into());
     block_on(async {
-        use trilith_store::storage::{Durability, Writer};
         storage.load().await.unwrap();
         let mut writer = storage.create(object.clone()).await.unwrap();
         let end = writer.append(b"whole and torn").unwrap();
@@ -183,12 +158,9 @@ fn truncation_saves_the_removed_tail() {
         drop(writer);
         let truncation = truncate_tail(&storage, object.clone(), 5).await.unwrap();
         assert_eq!((truncation.bytes, truncation.removed_bytes), (5, 9));
-        let read_all = |object: Object| {
-            let storage = storage.clone();
-            async move {
-                let reader = storage.open(object).await.unwrap();
-                reader.read_at(0, reader.len() as u32).await.unwrap()
-            }
+        let read_all = async |object| {
+            let reader = storage.open(object).await.unwrap();
+            reader.read_at(0, reader.len() as u32).await.unwrap()
         };
         assert_eq!(read_all(object.clone()).await, "whole");
         assert_eq!(read_all(truncation.saved_tail).await, " and torn");
@@ -226,10 +198,8 @@ fn a_bad_checksum_is_corruption_only_if_valid_data_follows() {
         let (found, report) = loaded.unwrap();
         assert_eq!(found.len(), 2);
         let torn = report.files[0].torn.unwrap();
-        assert_eq!(
-            (torn.offset, torn.tear),
-            (ends[1] as u64, TornTailKind::Checksum)
-        );
+        assert_eq!(torn.offset, ends[1] as u64);
+        assert_eq!(torn.tear, TornTailKind::Checksum);
     }
 }
 

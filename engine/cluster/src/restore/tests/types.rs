@@ -1,18 +1,13 @@
 //! Tests of collections and databases in Redis's AOFs.
 
-use crate::restore::testing::{MapSink, load_into};
-use trilith_redis::archive::aof::encode;
+use crate::restore::testing::{MapSink, encode_aof, load_into};
 
 const NOW_MS: u64 = 1_700_000_000_000;
 
 /// Loads the `; `-separated commands in `log`, and returns the reply to `read` in `database`.
 fn read_after_replay(log: &str, database: u8, read: &str) -> String {
-    let mut bytes = Vec::new();
-    for line in log.split("; ") {
-        encode::command(&mut bytes, &line.split(' ').collect::<Vec<_>>());
-    }
     let mut sink = MapSink::at(NOW_MS);
-    load_into(&mut sink, &bytes, false).unwrap();
+    load_into(&mut sink, &encode_aof(log.split("; ")), false).unwrap();
     sink.store.database = database;
     sink.store.run(read)
 }
@@ -35,11 +30,8 @@ fn collections_do_not_expire_during_replay() {
         ),
     ] {
         let log = format!("RPUSH l a; PEXPIREAT l 5; {rest}");
-        assert_eq!(
-            read_after_replay(&log, 0, "LRANGE l 0 -1; PTTL l"),
-            expected,
-            "{rest}"
-        );
+        let reply = read_after_replay(&log, 0, "LRANGE l 0 -1; PTTL l");
+        assert_eq!(reply, expected, "{rest}");
     }
 }
 
@@ -56,8 +48,6 @@ fn keys_are_loaded_into_their_databases_after_swapdb() {
 fn limit_in_a_logged_exact_trim_is_ignored() {
     let log = "XADD s 1-1 a 1; XADD s 2-1 a 2; XADD s 3-1 a 3; XTRIM s LIMIT 1 MINID = 3-1; \
                XADD s NOMKSTREAM MAXLEN = 1 LIMIT 9 4-1 LIMIT 4";
-    assert_eq!(
-        read_after_replay(log, 0, "XRANGE s - +"),
-        "[[$4-1 [$LIMIT $4]]]"
-    );
+    let reply = read_after_replay(log, 0, "XRANGE s - +");
+    assert_eq!(reply, "[[$4-1 [$LIMIT $4]]]");
 }

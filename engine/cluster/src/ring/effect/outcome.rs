@@ -99,7 +99,6 @@ impl BatchReplies {
         self.first.plus(self.replies.len() as u64)
     }
 
-    /// The index of the batch's last entry.
     pub fn last_index(&self) -> Index {
         self.first.index + self.count as u64 - 1
     }
@@ -143,13 +142,11 @@ impl Outcome {
 
     /// Whether the outcome of any write is unknown.
     pub(in crate::ring) fn has_unknown(&self) -> bool {
-        matches!(
-            self,
-            Self::Unknown
-                | Self::Batch {
-                    is_rest_unknown: true,
-                    ..
-                }
-        )
+        match self {
+            Self::Batch {
+                is_rest_unknown, ..
+            } => *is_rest_unknown,
+            _ => matches!(self, Self::Unknown),
+        }
     }
 }

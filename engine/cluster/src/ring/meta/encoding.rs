@@ -84,14 +84,8 @@ impl Serialize for ClusterMap {
             version, members, table, quorum, moving, removed, users, trailing,
         );
         if *mode == Mode::Standalone {
-            (
-                EXTENDED_MARKER,
-                STANDALONE_MARKER,
-                semantics,
-                libraries,
-                fields,
-            )
-                .serialize(serializer)
+            let markers = (EXTENDED_MARKER, STANDALONE_MARKER);
+            (markers, semantics, libraries, fields).serialize(serializer)
         } else if *semantics == OLDEST_SEMANTICS
             && libraries.is_empty()
             && *version != EXTENDED_MARKER
@@ -175,28 +169,29 @@ fn next_field<'de, A: SeqAccess<'de>, T: Deserialize<'de>>(fields: &mut A) -> Re
 mod tests {
     use super::*;
 
+    fn map() -> ClusterMap {
+        ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE)
+    }
+
+    /// Checks that `map` survives a round trip, and returns its encoding.
+    fn round_trip(map: ClusterMap) -> Vec<u8> {
+        // In a packet, more data may follow the map.
+        let original = (map, 7_u8);
+        let bytes = postcard::to_allocvec(&original).unwrap();
+        assert_eq!(postcard::from_bytes(&bytes), Ok(original));
+        bytes
+    }
+
     #[test]
     fn the_mode_round_trips() {
         for mode in Mode::ALL {
-            let map =
-                ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
-            let original = (map.with_mode(mode), 7_u8);
-            let bytes = postcard::to_allocvec(&original).unwrap();
-            assert_eq!(postcard::from_bytes(&bytes), Ok(original));
+            round_trip(map().with_mode(mode));
         }
     }
 
     #[test]
     fn only_later_semantics_change_the_layout() {
-        let encoded = |semantics| {
-            let map =
-                ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
-            // In a packet, more data may follow the map.
-            let original = (ClusterMap { semantics, ..map }, 7_u8);
-            let bytes = postcard::to_allocvec(&original).unwrap();
-            assert_eq!(postcard::from_bytes(&bytes), Ok(original));
-            bytes
-        };
+        let encoded = |semantics| round_trip(ClusterMap { semantics, ..map() });
         let oldest = encoded(OLDEST_SEMANTICS);
         assert!(oldest.starts_with(b"\x01\x01\x01\x061:6379"));
         assert_eq!(encoded(3), [&[0, 3, 0], &oldest[..]].concat());

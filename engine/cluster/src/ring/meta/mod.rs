@@ -7,12 +7,13 @@
 mod encoding;
 mod map;
 pub mod mover;
+mod proposal;
 mod replacement;
 mod state;
+#[cfg(test)]
+mod tests;
 
-pub use map::{
-    Address, ClusterMap, CompareAndSwap, LibraryChange, MemberInfo, MoveSettings, OLDEST_SEMANTICS,
-    Proposal, ProposalError, UserChange,
-};
+pub use map::{Address, ClusterMap, MemberInfo, MoveSettings, OLDEST_SEMANTICS};
+pub use proposal::{CompareAndSwap, LibraryChange, Proposal, ProposalError, UserChange};
 pub use replacement::Replacements;
 pub use state::{apply_entry, decode_map, encode_map, encode_proposal};

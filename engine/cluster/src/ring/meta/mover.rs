@@ -14,13 +14,13 @@ use crate::ring::quorum::Quorum;
 /// become voters at once.
 ///
 /// ```
-/// use trilith_cluster::ring::effect::Change;
+/// use trilith_cluster::ring::effect::ConfigChange;
 /// use trilith_cluster::ring::membership::Configuration;
 /// use trilith_cluster::ring::meta::mover::next_change;
 /// use trilith_cluster::ring::{NodeId, Quorum};
-/// let alone = Configuration::founding(&[NodeId(1)], Quorum::ALONE);
-/// let add = next_change(&alone, &[NodeId(1), NodeId(2)], Quorum::new(3, 2, 2)?, |_| false);
-/// assert_eq!(add, Some(Change::Learners { add: vec![NodeId(2)], remove: vec![] }));
+/// let single = Configuration::initial(&[NodeId(1)], Quorum::SINGLE);
+/// let add = next_change(&single, &[NodeId(1), NodeId(2)], Quorum::new(3, 2, 2)?, |_| false);
+/// assert_eq!(add, Some(ConfigChange::Learners { add: vec![NodeId(2)], remove: vec![] }));
 /// # Ok::<(), trilith_store::Error>(())
 /// ```
 pub fn next_change(
@@ -32,12 +32,8 @@ pub fn next_change(
     if configuration.is_joint() || target.is_empty() {
         return None;
     }
-    let is_member = |node: &NodeId| configuration.member(*node).is_some();
-    let missing: Vec<NodeId> = target
-        .iter()
-        .copied()
-        .filter(|node| !is_member(node))
-        .collect();
+    let is_missing = |node: &NodeId| configuration.member(*node).is_none();
+    let missing: Vec<NodeId> = target.iter().copied().filter(is_missing).collect();
     if !missing.is_empty() {
         return Some(ConfigChange::Learners {
             add: missing,
@@ -48,9 +44,8 @@ pub fn next_change(
     let current = configuration.voters.members.iter();
     let is_current = current.map(|member| &member.node).eq(voters);
     if !is_current || configuration.voters.quorum != quorum {
-        let ready = voters
-            .iter()
-            .all(|&node| configuration.is_voter(node) || has_caught_up(node));
+        let is_ready = |&node: &NodeId| configuration.is_voter(node) || has_caught_up(node);
+        let ready = voters.iter().all(is_ready);
         let nodes = voters.to_vec();
         return ready.then_some(ConfigChange::Voters { nodes, quorum });
     }
@@ -103,17 +98,14 @@ mod tests {
             node,
             incarnation: LogId::default(),
         };
+        let learners = &mut configuration.learners;
         match change {
             ConfigChange::Learners { add, remove } => {
-                configuration.learners.extend(add.iter().map(member));
-                configuration
-                    .learners
-                    .retain(|learner| !remove.contains(&learner.node));
+                learners.extend(add.iter().map(member));
+                learners.retain(|learner| !remove.contains(&learner.node));
             }
             ConfigChange::Voters { nodes, quorum } => {
-                configuration
-                    .learners
-                    .retain(|learner| !nodes.contains(&learner.node));
+                learners.retain(|learner| !nodes.contains(&learner.node));
                 configuration.voters = Voters {
                     members: nodes.iter().map(member).collect(),
                     quorum,
@@ -137,10 +129,8 @@ mod tests {
     #[test]
     fn new_replica_is_added_before_the_old_one_is_removed() {
         let (configuration, change_count) = converge(&[1, 2, 3], balanced(), &[1, 2, 4]);
-        assert_eq!(
-            configuration,
-            Configuration::initial(&nodes(&[1, 2, 4]), balanced())
-        );
+        let expected = Configuration::initial(&nodes(&[1, 2, 4]), balanced());
+        assert_eq!(configuration, expected);
         assert_eq!(change_count, 2);
     }
 
@@ -160,9 +150,7 @@ mod tests {
         let target = nodes(&[1, 2, 4]);
         let add_learner = next_change(&configuration, &target, balanced(), |_| false);
         apply_change(&mut configuration, add_learner.unwrap());
-        assert_eq!(
-            next_change(&configuration, &target, balanced(), |_| false),
-            None
-        );
+        let next = next_change(&configuration, &target, balanced(), |_| false);
+        assert_eq!(next, None);
     }
 }

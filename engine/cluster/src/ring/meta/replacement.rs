@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::map::{ClusterMap, MemberInfo, ProposalError};
+use super::map::{ClusterMap, MemberInfo};
+use super::proposal::ProposalError;
 use crate::ring::ids::NodeId;
 use trilith_store::sorted::SortedMap;
 
@@ -49,10 +50,8 @@ impl ClusterMap {
     /// Whether the other members are enough to hold N replicas of every range.
     pub fn can_spare(&self, member: NodeId) -> bool {
         let has_weight = |node: &NodeId| self.members.get(node).is_some_and(|info| info.weight > 0);
-        let others = self
-            .active()
-            .filter(|node| *node != member && has_weight(node));
-        others.count() >= usize::from(self.quorum.replicas())
+        let others = self.active().filter(|node| *node != member);
+        others.filter(has_weight).count() >= usize::from(self.quorum.replicas())
     }
 }
 
@@ -96,10 +95,8 @@ mod tests {
             assert_eq!(map.version, before.version + 1);
             assert_eq!(map.table, before.table.substituted(NodeId(2), NodeId(9)));
             assert!(map.removed.contains(&NodeId(2)));
-            assert_eq!(
-                map.apply(&replace(&before, 2, 8)),
-                Err(ProposalError::NoSuchNode)
-            );
+            let outcome = map.apply(&replace(&before, 2, 8));
+            assert_eq!(outcome, Err(ProposalError::NoSuchNode));
             assert_eq!(decode_map(&encode_map(&map)).unwrap(), Some(map));
         }
     }

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use super::map::{ClusterMap, Proposal};
+use super::map::ClusterMap;
+use super::proposal::Proposal;
 use crate::ring::entry::{Content, Entry};
 use trilith_redis::command::Reply;
 use trilith_store::{Error, Result};
@@ -11,17 +12,13 @@ use trilith_store::{Error, Result};
 /// Encodes a proposal as an entry's payload.
 pub fn encode_proposal(proposal: &Proposal) -> Bytes {
     let encoded = postcard::to_allocvec(proposal);
-    encoded
-        .map(Bytes::from)
-        .expect("a proposal is always serializable")
+    Bytes::from(encoded.expect("a proposal is always serializable"))
 }
 
 /// Encodes a cluster map as the meta range's state.
 pub fn encode_map(map: &ClusterMap) -> Bytes {
     let encoded = postcard::to_allocvec(map);
-    encoded
-        .map(Bytes::from)
-        .expect("a cluster map is always serializable")
+    Bytes::from(encoded.expect("a cluster map is always serializable"))
 }
 
 /// Decodes the cluster map from the meta range's state; `None` before bootstrap.
@@ -33,12 +30,9 @@ pub fn decode_map(state: &[u8]) -> Result<Option<ClusterMap>> {
     if state.is_empty() {
         return Ok(None);
     }
-    let map = decode(state);
-    map.map(Some).map_err(|error| {
-        Error::corrupt(
-            "reading the cluster map",
-            format!("cannot decode it: {error}"),
-        )
+    decode(state).map(Some).map_err(|error| {
+        let detail = format!("cannot decode it: {error}");
+        Error::corrupt("reading the cluster map", detail)
     })
 }
 
@@ -64,10 +58,8 @@ pub fn apply_entry(state: Option<Bytes>, entry: &Entry) -> Result<(Bytes, Reply)
         (None, Some(Proposal::Bootstrap(map))) => (*map, Reply::OK),
         // Nothing here may fail: an entry must have the same effect on every replica.
         (None, _) => {
-            return Ok((
-                Bytes::new(),
-                Reply::error("ERR the cluster map does not exist yet"),
-            ));
+            let reply = Reply::error("ERR the cluster map does not exist yet");
+            return Ok((Bytes::new(), reply));
         }
         (Some(map), None) => (map, Reply::error("ERR malformed change to the cluster map")),
         (Some(mut map), Some(proposal)) => {
@@ -118,11 +110,9 @@ mod tests {
         let state = postcard::to_allocvec(&map).unwrap();
         let (count, older) = state.split_last().unwrap();
         assert_eq!((*count, decode_map(older).unwrap()), (0, Some(map.clone())));
-        let bootstrap = encode_proposal(&Proposal::Bootstrap(Box::new(map.clone())));
-        assert_eq!(
-            decode::<Proposal>(&bootstrap[..bootstrap.len() - 1]),
-            Ok(Proposal::Bootstrap(Box::new(map)))
-        );
+        let bootstrap = Proposal::Bootstrap(Box::new(map));
+        let encoded = encode_proposal(&bootstrap);
+        assert_eq!(decode(&encoded[..encoded.len() - 1]), Ok(bootstrap));
         assert!(decode_map(&older[..older.len() - 1]).is_err());
     }
 

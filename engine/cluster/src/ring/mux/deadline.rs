@@ -39,10 +39,8 @@ impl PeerClock {
     /// Converts `local_ms` to a deadline that expires on the peer no later than it does locally.
     pub(super) fn deadline(&self, local_ms: u64) -> Deadline {
         let remaining_ms = local_ms.checked_sub(self.received_ms);
-        let at_ms = remaining_ms.map(|ms| {
-            self.sent_ms
-                .saturating_add(ms - ms.div_ceil(MAX_DRIFT_DIVISOR))
-        });
+        let allow_for_drift = |ms: u64| ms - ms.div_ceil(MAX_DRIFT_DIVISOR);
+        let at_ms = remaining_ms.map(|ms| self.sent_ms.saturating_add(allow_for_drift(ms)));
         Deadline {
             token: self.token,
             at_ms: at_ms.unwrap_or(0),
@@ -63,10 +61,8 @@ mod tests {
     #[test]
     fn deadline_allows_for_drift_and_is_valid_for_one_process() {
         let deadline = CLOCK.deadline(6_000);
-        assert_eq!(
-            (deadline.for_process(7), deadline.for_process(8)),
-            (94_950, 0)
-        );
+        assert_eq!(deadline.for_process(7), 94_950);
+        assert_eq!(deadline.for_process(8), 0);
     }
 
     #[test]

@@ -158,12 +158,8 @@ impl ReplicaMux {
                 && !pending.targets.contains(node)
                 && !self.peers.unreachable.contains(node)
         };
-        let holder = || {
-            self.remote_holders(pending.range)
-                .into_iter()
-                .find(is_candidate)
-        };
-        let next = leader.filter(is_candidate).or_else(holder);
+        let holders = || self.remote_holders(pending.range).into_iter();
+        let next = (leader.filter(is_candidate)).or_else(|| holders().find(is_candidate));
         let Some(next) = next.filter(|_| pending.targets.len() < MAX_ATTEMPTS) else {
             return out.push(pending.reply(Outcome::NotLeader(None)));
         };
@@ -182,8 +178,8 @@ impl ReplicaMux {
         }
         let attempt_id = self.outbound.next_attempt_id;
         self.outbound.next_attempt_id += self.outbound.stride;
-        self.outbox
-            .add(next, self.message_for(&pending, attempt_id, deadline));
+        let message = self.message_for(&pending, attempt_id, deadline);
+        self.outbox.add(next, message);
         pending.targets.push(next);
         self.outbound.pending.insert(attempt_id, pending);
     }
@@ -196,15 +192,10 @@ impl ReplicaMux {
                 false => UNREACHABLE_TIMEOUT_MS,
             };
         // The peers' slack does not include this request yet.
-        let bytes = pending
-            .payloads
-            .iter()
-            .map(|payload| payload.len() as u64)
-            .sum();
-        let slack_ms = self.peers.slack_ms.max(self.options.transfer_ms(bytes));
-        pending
-            .deadline_ms
-            .min(pending.since_ms + timeout_ms + slack_ms)
+        let sizes = pending.payloads.iter().map(|payload| payload.len() as u64);
+        let transfer_ms = self.options.transfer_ms(sizes.sum());
+        let slack_ms = self.peers.slack_ms.max(transfer_ms);
+        (pending.since_ms + timeout_ms + slack_ms).min(pending.deadline_ms)
     }
 
     /// Starts to track a request, if a local replica's log can reveal its outcome.
@@ -245,11 +236,8 @@ impl ReplicaMux {
             payload,
             min_replicas: pending.min_replicas,
         };
-        match (
-            pending.kind,
-            pending.tracker.as_ref().map(RequestTracker::term),
-            deadline,
-        ) {
+        let term = pending.tracker.as_ref().map(RequestTracker::term);
+        match (pending.kind, term, deadline) {
             (kind, term, Some(deadline)) => PeerMessage::RequestWithDeadline {
                 forwarded,
                 more_writes,
@@ -277,12 +265,8 @@ impl ReplicaMux {
         outcome: Outcome,
         out: &mut Vec<MuxEffect>,
     ) {
-        let can_resolve = |pending: &OutboundRequest| self.can_resolve_locally(pending);
-        if self
-            .outbound
-            .pending
-            .get(attempt_id)
-            .is_some_and(can_resolve)
+        let pending = self.outbound.pending.get(attempt_id);
+        if pending.is_some_and(|pending| self.can_resolve_locally(pending))
             && let Some(pending) = self.outbound.pending.get_mut(attempt_id)
         {
             let is_done = matches!(outcome, Outcome::Done { .. } | Outcome::Batch { .. });
@@ -341,25 +325,20 @@ impl ReplicaMux {
     /// Completes the requests that provably had no effect or have timed out, and inquires about overdue ones.
     pub(super) fn tick_outbound(&mut self, now: Now, out: &mut Vec<MuxEffect>) {
         let all = self.outbound.pending.iter();
-        let ended = all.filter_map(|(attempt_id, pending)| {
-            Some((attempt_id, self.final_outcome(now, pending)?))
-        });
+        let ended = all.filter_map(|(id, pending)| Some((id, self.final_outcome(now, pending)?)));
         for (attempt_id, outcome) in ended.collect::<Vec<_>>() {
             let pending = self.outbound.pending.remove(attempt_id);
             out.extend(pending.map(|pending| pending.finish(outcome)));
         }
-        let mut overdue: SortedMap<(NodeId, RangeId, Option<Term>), Vec<RequestId>> =
-            SortedMap::new();
+        let mut overdue = SortedMap::<(NodeId, RangeId, Option<Term>), Vec<RequestId>>::new();
         for (attempt_id, pending) in self.outbound.pending.iter_mut() {
             let term = pending.tracker.as_ref().map(RequestTracker::term);
             let is_due = pending.last_inquiry_ms + INQUIRY_INTERVAL_MS <= now.monotonic_ms;
             let is_useful = term.is_some() || pending.kind == RequestKind::Call;
             if let Some(&to) = pending.targets.last().filter(|_| is_due && is_useful) {
                 pending.last_inquiry_ms = now.monotonic_ms;
-                overdue
-                    .entry((to, pending.range, term))
-                    .or_default()
-                    .push(attempt_id);
+                let requests = overdue.entry((to, pending.range, term)).or_default();
+                requests.push(attempt_id);
             }
         }
         for ((to, range, term), requests) in overdue {
@@ -397,8 +376,7 @@ impl ReplicaMux {
     /// Whether a node other than the target leads the only term in which the request is valid. The target, chosen during
     /// the election, then cannot accept the request, and may have failed without responding.
     fn is_misdirected(&self, pending: &OutboundRequest) -> bool {
-        let (Some(tracker), Some(replica)) = (&pending.tracker, self.replicas.get(&pending.range))
-        else {
+        let (Some(tracker), Some(replica)) = (&pending.tracker, self.replica(pending.range)) else {
             return false;
         };
         let is_other = |leader| pending.targets.last() != Some(&leader);
@@ -410,9 +388,8 @@ impl ReplicaMux {
     /// The latest time at which a leader may still append a pending forwarded request.
     pub fn forwarded_until_ms(&self) -> u64 {
         let all = self.outbound.pending.iter();
-        all.map(|(_, pending)| pending.valid_until_ms)
-            .max()
-            .unwrap_or(0)
+        let deadlines = all.map(|(_, pending)| pending.valid_until_ms);
+        deadlines.max().unwrap_or(0)
     }
 
     /// Returns another node that should hold the range, as a redirection hint.
@@ -431,10 +408,8 @@ impl ReplicaMux {
         if self.replicas.contains_key(&range) {
             return self.step_range(now, range, Input::Read { request, level }, out);
         }
-        out.push(MuxEffect::Reply {
-            request,
-            outcome: Outcome::NotLeader(self.redirect_hint(range)),
-        });
+        let outcome = Outcome::NotLeader(self.redirect_hint(range));
+        out.push(MuxEffect::Reply { request, outcome });
     }
 
     /// The leader of a range, according to the local replica.

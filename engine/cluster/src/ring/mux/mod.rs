@@ -19,7 +19,7 @@ mod throttle;
 
 use super::effect::{Effect, Input, Now, Outcome};
 use super::ids::{LogId, NodeId, RangeId};
-use super::message::{Body, Message};
+use super::message::Message;
 use super::replica::{Options, RecoveredReplica, Replica};
 use trilith_store::random::Random;
 use trilith_store::sorted::{SortedMap, sort_unstable};
@@ -184,15 +184,10 @@ impl ReplicaMux {
                 self.submit(now, pending, out)
             }
             MuxInput::Call(call, deadline_ms) => {
-                let (key, payloads) = ((call.request, call.range), vec![call.payload]);
-                let pending = OutboundRequest::new(
-                    now,
-                    RequestKind::Call,
-                    key,
-                    payloads,
-                    call.min_replicas,
-                    deadline_ms,
-                );
+                let (kind, key) = (RequestKind::Call, (call.request, call.range));
+                let payloads = vec![call.payload];
+                let pending =
+                    OutboundRequest::new(now, kind, key, payloads, call.min_replicas, deadline_ms);
                 self.submit(now, pending, out)
             }
             MuxInput::CallFinished { request, outcome } => self.respond(request, outcome, out),
@@ -217,15 +212,11 @@ impl ReplicaMux {
                 let map = self.reconciler.map.as_ref();
                 let is_throttled =
                     !map.is_some_and(|map| reconcile::has_permanent_learners(map, replica));
-                replica.set_learner_budget(if is_throttled {
-                    self.throttle.entry_budget()
-                } else {
-                    usize::MAX
-                });
+                let budget = is_throttled.then(|| self.throttle.entry_budget());
+                replica.set_learner_budget(budget.unwrap_or(usize::MAX));
                 replica.flush(now, &mut effects);
-                let sent_bytes = replica.take_learner_bytes();
-                self.throttle
-                    .charge(if is_throttled { sent_bytes } else { 0 });
+                let sent = replica.take_learner_bytes();
+                self.throttle.charge(if is_throttled { sent } else { 0 });
                 self.leader_changed |= replica.is_leader() != was_leader;
             }
             self.route_effects(range, effects, out);
@@ -251,19 +242,13 @@ impl ReplicaMux {
     }
 
     fn update_pacer(&mut self, now: Now) {
-        let write_times = self.replicas.values().filter_map(Replica::oldest_write_ms);
-        let wait_ms = write_times
-            .min()
-            .map(|oldest_ms| now.monotonic_ms.saturating_sub(oldest_ms));
-        let is_moving = self.replicas.values().any(Replica::has_learners);
-        let max_concurrent = self
-            .reconciler
-            .map
-            .as_ref()
-            .map_or(0, |map| map.moving.at_once);
+        let now_ms = now.monotonic_ms;
+        let write_times = self.replicas().filter_map(Replica::oldest_write_ms);
+        let wait_ms = write_times.min().map(|ms| now_ms.saturating_sub(ms));
+        let is_moving = self.replicas().any(Replica::has_learners);
+        let max_concurrent = self.map().map_or(0, |map| map.moving.at_once);
         let limits = (u64::from(max_concurrent), self.shard.1);
-        self.pacer
-            .observe(now.monotonic_ms, wait_ms, is_moving, limits);
+        self.pacer.observe(now_ms, wait_ms, is_moving, limits);
     }
 
     fn step_all(&mut self, now: Now, input: &Input, out: &mut Vec<MuxEffect>) {
@@ -308,10 +293,7 @@ impl ReplicaMux {
     ) {
         for effect in effects.drain(..) {
             match effect {
-                Effect::Send(message) => {
-                    self.outbox
-                        .add(message.to.node, PeerMessage::Replica(message));
-                }
+                Effect::Send(message) => self.outbox.add_replica_message(message),
                 // Internal requests need no reply: the next reconciliation sees their result.
                 Effect::Reply { request, .. } if request & INTERNAL_REQUEST_BIT != 0 => {}
                 Effect::Reply { request, outcome } => self.respond(request, outcome, out),
@@ -349,9 +331,7 @@ impl ReplicaMux {
         self.send_map_if_newer(packet.from, packet.map_version);
         for message in packet.messages {
             match message {
-                PeerMessage::Replica(replica_message) => {
-                    self.handle_message(now, replica_message, out)
-                }
+                PeerMessage::Replica(message) => self.handle_message(now, message, out),
                 PeerMessage::Request(_)
                 | PeerMessage::RequestInTerm { .. }
                 | PeerMessage::RequestWithDeadline { .. } => {
@@ -394,22 +374,18 @@ impl ReplicaMux {
 
     /// Creates a missing replica if a leader's message is addressed to it.
     fn maybe_create_replica(&mut self, now: Now, message: &Message, out: &mut Vec<MuxEffect>) {
-        let from_leader = matches!(message.body, Body::Append(_) | Body::SnapshotPart(_));
         let (range, me) = (message.range, message.to);
-        let was_destroyed = self
-            .destroyed
-            .get(&range)
-            .is_some_and(|&last| me.incarnation <= last);
+        let destroyed = self.destroyed.get(&range);
+        let was_destroyed = destroyed.is_some_and(|&last| me.incarnation <= last);
         if was_destroyed
             && me.node == self.id
             && let Some(response) = message.response_if_destroyed()
         {
-            self.outbox
-                .add(response.to.node, PeerMessage::Replica(response));
+            self.outbox.add_replica_message(response);
         }
         // A bootstrap member is never created here: its replica either exists from the start or is permanently lost.
         if self.process.is_read_only
-            || !from_leader
+            || !message.body.is_from_leader()
             || was_destroyed
             || me.incarnation == LogId::default()
             || me.node != self.id

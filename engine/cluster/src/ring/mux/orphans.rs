@@ -19,15 +19,13 @@ impl ReplicaMux {
         let Some(map) = &self.reconciler.map else {
             return;
         };
-        let map_received_ms = *self
-            .reconciler
-            .map_received_ms
-            .get_or_insert(now.monotonic_ms);
-        if now.monotonic_ms < self.reconciler.next_probe_ms {
+        let now_ms = now.monotonic_ms;
+        let map_received_ms = *self.reconciler.map_received_ms.get_or_insert(now_ms);
+        if now_ms < self.reconciler.next_probe_ms {
             return;
         }
-        self.reconciler.next_probe_ms = now.monotonic_ms + PROBE_INTERVAL_MS;
-        let is_map_stable = now.monotonic_ms >= map_received_ms + MIN_MAP_AGE_MS;
+        self.reconciler.next_probe_ms = now_ms + PROBE_INTERVAL_MS;
+        let is_map_stable = now_ms >= map_received_ms + MIN_MAP_AGE_MS;
         for replica in self.replicas.values() {
             if replica.leader().is_some() {
                 continue;

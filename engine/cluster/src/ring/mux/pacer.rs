@@ -125,9 +125,8 @@ impl MovePacer {
         if wait_ms.is_some() {
             self.last_write_ms = Some(self.last_sample_ms);
         }
-        let has_recent_writes = self.last_write_ms.is_some_and(|last_write_ms| {
-            self.last_sample_ms < last_write_ms + WRITE_ACTIVITY_WINDOW_MS
-        });
+        let is_recent = |write_ms| self.last_sample_ms < write_ms + WRITE_ACTIVITY_WINDOW_MS;
+        let has_recent_writes = self.last_write_ms.is_some_and(is_recent);
         let Some(wait_ms) = wait_ms.or(has_recent_writes.then_some(0)) else {
             // Without client writes, accelerate during a move, and keep the rate between moves.
             if is_moving {
@@ -173,15 +172,15 @@ impl MovePacer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::ops::Range;
 
-    const BYTES_PER_SECOND: u64 = 1_000_000;
+    /// Returns the share of a limit of one million bytes per second.
+    fn ppm(pacer: &MovePacer) -> u64 {
+        pacer.rate(1_000_000)
+    }
 
     /// Records the same write latency at the end of each adjustment interval.
-    fn observe_intervals(
-        pacer: &mut MovePacer,
-        intervals: std::ops::Range<u64>,
-        wait_ms: Option<u64>,
-    ) {
+    fn observe_intervals(pacer: &mut MovePacer, intervals: Range<u64>, wait_ms: Option<u64>) {
         for interval in intervals {
             pacer.observe((interval + 1) * ADJUST_INTERVAL_MS, wait_ms, true, (4, 1));
         }
@@ -191,19 +190,13 @@ mod tests {
     fn rate_decreases_multiplicatively_and_increases_additively() {
         let mut pacer = MovePacer::default();
         observe_intervals(&mut pacer, 0..200, None);
-        assert_eq!(pacer.rate(BYTES_PER_SECOND), FULL_RATE_PPM);
+        assert_eq!(ppm(&pacer), FULL_RATE_PPM);
         observe_intervals(&mut pacer, 200..203, Some(20));
-        assert_eq!(pacer.rate(BYTES_PER_SECOND), FULL_RATE_PPM / 8);
+        assert_eq!(ppm(&pacer), FULL_RATE_PPM / 8);
         observe_intervals(&mut pacer, 203..204, Some(1));
-        assert_eq!(
-            pacer.rate(BYTES_PER_SECOND),
-            FULL_RATE_PPM / 8 + INCREASE_PPM
-        );
+        assert_eq!(ppm(&pacer), FULL_RATE_PPM / 8 + INCREASE_PPM);
         observe_intervals(&mut pacer, 204..1204, Some(1));
-        assert_eq!(
-            pacer.rate(BYTES_PER_SECOND),
-            FULL_RATE_PPM / 8 + 1001 * INCREASE_PPM
-        );
+        assert_eq!(ppm(&pacer), FULL_RATE_PPM / 8 + 1001 * INCREASE_PPM);
     }
 
     #[test]
@@ -211,15 +204,11 @@ mod tests {
         let rate_after = |baseline_ms| {
             let mut pacer = MovePacer::default();
             for interval in 0..1000 {
-                pacer.observe(
-                    interval * ADJUST_INTERVAL_MS,
-                    Some(baseline_ms),
-                    false,
-                    (4, 1),
-                );
+                let now_ms = interval * ADJUST_INTERVAL_MS;
+                pacer.observe(now_ms, Some(baseline_ms), false, (4, 1));
             }
             observe_intervals(&mut pacer, 1000..1100, Some(40));
-            pacer.rate(BYTES_PER_SECOND)
+            ppm(&pacer)
         };
         assert_eq!(rate_after(1), BASE_RATE_PPM);
         assert!(rate_after(20) > BASE_RATE_PPM);
@@ -229,18 +218,11 @@ mod tests {
     fn clients_count_as_active_between_writes() {
         let mut pacer = MovePacer::default();
         observe_intervals(&mut pacer, 0..1, Some(1));
-        observe_intervals(
-            &mut pacer,
-            1..WRITE_ACTIVITY_WINDOW_MS / ADJUST_INTERVAL_MS,
-            None,
-        );
         let intervals = WRITE_ACTIVITY_WINDOW_MS / ADJUST_INTERVAL_MS;
-        assert_eq!(
-            pacer.rate(BYTES_PER_SECOND),
-            BASE_RATE_PPM + intervals * INCREASE_PPM
-        );
+        observe_intervals(&mut pacer, 1..intervals, None);
+        assert_eq!(ppm(&pacer), BASE_RATE_PPM + intervals * INCREASE_PPM);
         observe_intervals(&mut pacer, intervals..200, None);
-        assert_eq!(pacer.rate(BYTES_PER_SECOND), FULL_RATE_PPM);
+        assert_eq!(ppm(&pacer), FULL_RATE_PPM);
     }
 
     #[test]
@@ -257,7 +239,7 @@ mod tests {
             for now_ms in (0..=1_000).step_by(tick_ms) {
                 pacer.observe(now_ms as u64, None, true, (4, 1));
             }
-            pacer.rate(BYTES_PER_SECOND)
+            ppm(&pacer)
         };
         assert_eq!(rate_after(10), rate_after(50));
         assert_eq!(rate_after(50), rate_after(100));
@@ -272,7 +254,7 @@ mod tests {
             started += pacer.available_moves();
             pacer.record_started(pacer.available_moves());
         }
-        assert_eq!(pacer.rate(BYTES_PER_SECOND), MIN_RATE_PPM);
+        assert_eq!(ppm(&pacer), MIN_RATE_PPM);
         assert_eq!(pacer.rate(10), 1);
         // One move starts immediately. The node may start three more in ten seconds, 1.5 of them in each of two shards.
         assert_eq!(started, 2);
@@ -283,9 +265,9 @@ mod tests {
         for wait_ms in [1, 40] {
             let mut pacer = MovePacer::default();
             observe_intervals(&mut pacer, 0..10, Some(OVERLOAD_WAIT_MS));
-            assert_eq!(pacer.rate(BYTES_PER_SECOND), MIN_RATE_PPM);
+            assert_eq!(ppm(&pacer), MIN_RATE_PPM);
             observe_intervals(&mut pacer, 10..11, Some(wait_ms));
-            assert_eq!(pacer.rate(BYTES_PER_SECOND), BASE_RATE_PPM);
+            assert_eq!(ppm(&pacer), BASE_RATE_PPM);
         }
     }
 
@@ -321,13 +303,9 @@ mod tests {
     fn rate_resets_after_a_quiet_period() {
         let mut pacer = MovePacer::default();
         observe_intervals(&mut pacer, 0..200, None);
-        assert_eq!(pacer.rate(BYTES_PER_SECOND), FULL_RATE_PPM);
-        pacer.observe(
-            200 * ADJUST_INTERVAL_MS + QUIET_PERIOD_MS,
-            Some(1),
-            false,
-            (4, 1),
-        );
-        assert_eq!(pacer.rate(BYTES_PER_SECOND), BASE_RATE_PPM);
+        assert_eq!(ppm(&pacer), FULL_RATE_PPM);
+        let now_ms = 200 * ADJUST_INTERVAL_MS + QUIET_PERIOD_MS;
+        pacer.observe(now_ms, Some(1), false, (4, 1));
+        assert_eq!(ppm(&pacer), BASE_RATE_PPM);
     }
 }

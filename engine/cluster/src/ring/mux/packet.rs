@@ -260,6 +260,14 @@ impl PacketQueue {
         self.queued.entry(to).or_default().push(message);
     }
 
+    pub(super) fn add_replica_message(&mut self, message: Message) {
+        self.add(message.to.node, PeerMessage::Replica(message));
+    }
+
+    pub(super) fn add_response(&mut self, to: NodeId, request: RequestId, outcome: Outcome) {
+        self.add(to, PeerMessage::Response { request, outcome });
+    }
+
     /// Drains the queues into one packet per destination.
     pub(super) fn take(
         &mut self,

@@ -69,9 +69,7 @@ mod tests {
 
     #[test]
     fn a_second_pause_neither_ends_nor_extends_the_grace_period() {
-        assert_eq!(
-            cutoffs_at_ticks([1, 60_000, 62_000, 63_000]),
-            [1, 1, 1, 63_000]
-        );
+        let cutoffs = cutoffs_at_ticks([1, 60_000, 62_000, 63_000]);
+        assert_eq!(cutoffs, [1, 1, 1, 63_000]);
     }
 }

@@ -90,9 +90,9 @@ impl ReplicaMux {
             return;
         }
         for entry in entries {
-            let (entry_id, payload) = (entry.id(), entry.payload());
-            let continued = (scan.batch)
-                .filter(|(_, last)| entry_id.term == last.term && entry_id.index <= last.index);
+            let (id, payload) = (entry.id(), entry.payload());
+            let continued =
+                (scan.batch).filter(|(_, last)| id.term == last.term && id.index <= last.index);
             let continued = continued.map(|(attempt_id, _)| (attempt_id, Bytes::new()));
             let receipts = receipts_in(payload).filter(|receipt| receipt.origin == self.id.0);
             let started =
@@ -104,19 +104,19 @@ impl ReplicaMux {
                 let Some(tracker) = &mut pending.tracker else {
                     continue;
                 };
-                if tracker.committed.replace(entry_id).is_none() {
+                if tracker.committed.replace(id).is_none() {
                     let (request, count) = (pending.request, pending.payloads.len());
-                    tracker.replies = Some(BatchReplies::new(entry_id, count));
-                    scan.batch = Some((attempt_id, entry_id.plus(count as u64 - 1)));
+                    tracker.replies = Some(BatchReplies::new(id, count));
+                    scan.batch = Some((attempt_id, id.plus(count as u64 - 1)));
                     if pending.has_piggybacked_reads {
                         out.push(MuxEffect::Appended {
                             request,
                             range,
-                            first: entry_id,
+                            first: id,
                         });
                     }
                 }
-                scan.found.push_back((entry_id, attempt_id, result));
+                scan.found.push_back((id, attempt_id, result));
             }
         }
     }
@@ -130,10 +130,8 @@ impl ReplicaMux {
         out: &mut Vec<MuxEffect>,
     ) {
         while let Some(scan) = self.outbound.receipts.0.get_mut(&range)
-            && scan
-                .found
-                .front()
-                .is_some_and(|(entry_id, ..)| entry_id.index <= upto)
+            && let Some((id, ..)) = scan.found.front()
+            && id.index <= upto
             && let Some((entry_id, attempt_id, result)) = scan.found.pop_front()
         {
             let pending = self.outbound.pending.get(attempt_id);
@@ -175,11 +173,8 @@ impl ReplicaMux {
         pending: &'a OutboundRequest,
     ) -> Option<(&'a RequestTracker, &'a Replica, &'a ReceiptScan)> {
         let scan = self.outbound.receipts.0.get(&pending.range)?;
-        Some((
-            pending.tracker.as_ref()?,
-            self.replicas.get(&pending.range)?,
-            scan,
-        ))
+        let replica = self.replicas.get(&pending.range)?;
+        Some((pending.tracker.as_ref()?, replica, scan))
     }
 
     /// Whether a snapshot has skipped entries that could belong to the request.

@@ -132,8 +132,7 @@ impl ReplicaMux {
             self.reconciler.next_reconcile_ms = now.monotonic_ms + RECONCILE_INTERVAL_MS;
             self.propose_bootstrap(now, out);
             for (range, change) in self.next_changes() {
-                let successor = self.successor(range, &change);
-                let input = match successor {
+                let input = match self.successor(range, &change) {
                     Some(to) => Input::Handover { to: Some(to) },
                     None => {
                         let request = self.next_internal_request();
@@ -161,12 +160,9 @@ impl ReplicaMux {
     /// Proposes the initial cluster map, or a map that the meta range has lost, if this node leads that range. Also runs
     /// periodically on ticks.
     pub fn propose_bootstrap(&mut self, now: Now, out: &mut Vec<MuxEffect>) {
+        let initial = &self.reconciler.bootstrap_proposal;
         if self.leader_of(META) == Some(self.id)
-            && let Some(payload) = self
-                .reconciler
-                .bootstrap_proposal
-                .clone()
-                .or_else(|| self.map_restore_proposal())
+            && let Some(payload) = initial.clone().or_else(|| self.map_restore_proposal())
         {
             let request = self.next_internal_request();
             let input = Input::Propose {

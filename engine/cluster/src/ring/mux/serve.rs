@@ -142,16 +142,13 @@ impl ReplicaMux {
             Some(_) => None,
         };
         if let Some(leader) = redirect {
-            let (request, outcome) = (remote_id, Outcome::NotLeader(leader));
-            return self
-                .outbox
-                .add(from, PeerMessage::Response { request, outcome });
+            let outcome = Outcome::NotLeader(leader);
+            return self.outbox.add_response(from, remote_id, outcome);
         }
         let request = REMOTE_REQUEST_BIT | self.inbound.next_id;
         self.inbound.next_id += 1;
-        let deadline_ms = deadline.map_or(u64::MAX, |deadline| {
-            deadline.for_process(self.process.token)
-        });
+        let token = self.process.token;
+        let deadline_ms = deadline.map_or(u64::MAX, |deadline| deadline.for_process(token));
         let inbound = InboundRequest {
             origin: from,
             remote_id,
@@ -183,36 +180,24 @@ impl ReplicaMux {
 
     /// The deadline of a [`Call`] in progress, in local monotonic time.
     pub fn deadline_of(&self, call: RequestId) -> u64 {
-        self.inbound
-            .in_progress
-            .get(call)
-            .map_or(0, |inbound| inbound.deadline_ms)
+        let inbound = self.inbound.in_progress.get(call);
+        inbound.map_or(0, |inbound| inbound.deadline_ms)
     }
 
-    pub(super) fn handle_extension(
-        &mut self,
-        from: NodeId,
-        remote_id: RequestId,
-        deadline: Deadline,
-    ) {
+    pub(super) fn handle_extension(&mut self, from: NodeId, id: RequestId, deadline: Deadline) {
+        let deadline_ms = deadline.for_process(self.process.token);
         for (_, inbound) in self.inbound.in_progress.iter_mut() {
-            if (inbound.origin, inbound.remote_id) == (from, remote_id) {
-                inbound.deadline_ms =
-                    (inbound.deadline_ms).max(deadline.for_process(self.process.token));
+            if (inbound.origin, inbound.remote_id) == (from, id) {
+                inbound.deadline_ms = inbound.deadline_ms.max(deadline_ms);
             }
         }
     }
 
     /// Reports the status of overdue requests. If one is not in progress, the request or its response was lost.
     pub(super) fn handle_inquiry(&mut self, now: Now, from: NodeId, inquiry: Inquiry) {
-        let in_progress = self
-            .inbound
-            .in_progress
-            .iter()
-            .filter(|(_, inbound)| inbound.origin == from);
-        let in_progress: SortedSet<RequestId> = in_progress
-            .map(|(_, in_progress)| in_progress.remote_id)
-            .collect();
+        let all = self.inbound.in_progress.iter().map(|(_, inbound)| inbound);
+        let from_peer = all.filter(|inbound| inbound.origin == from);
+        let in_progress: SortedSet<_> = from_peer.map(|inbound| inbound.remote_id).collect();
         let replica = self.replicas.get(&inquiry.range);
         let last = replica
             .filter(|replica| replica.is_leader() && Some(replica.term()) == inquiry.term)
@@ -221,9 +206,8 @@ impl ReplicaMux {
             let status = match last {
                 _ if in_progress.contains(&request) => RequestStatus::InProgress,
                 Some(last) => {
-                    self.inbound
-                        .tombstones
-                        .insert((from, request), now.monotonic_ms);
+                    let tombstones = &mut self.inbound.tombstones;
+                    tombstones.insert((from, request), now.monotonic_ms);
                     RequestStatus::Ended { last }
                 }
                 None => continue,
@@ -240,15 +224,10 @@ impl ReplicaMux {
         outcome: Outcome,
         out: &mut Vec<MuxEffect>,
     ) {
-        match self.inbound.in_progress.remove(request) {
-            Some(InboundRequest {
-                origin,
-                remote_id: request,
-                ..
-            }) => self
-                .outbox
-                .add(origin, PeerMessage::Response { request, outcome }),
-            None => out.push(MuxEffect::Reply { request, outcome }),
-        }
+        let Some(inbound) = self.inbound.in_progress.remove(request) else {
+            return out.push(MuxEffect::Reply { request, outcome });
+        };
+        self.outbox
+            .add_response(inbound.origin, inbound.remote_id, outcome);
     }
 }

@@ -100,9 +100,9 @@ impl<'a> Plan<'a> {
             }
             ranges.retain(|&range| self.leaders[range] == Some(member));
             ranges.truncate(surplus);
-            ranges
-                .into_iter()
-                .for_each(|range| self.clear_leader(range));
+            for range in ranges {
+                self.clear_leader(range);
+            }
         }
     }
 
@@ -137,14 +137,9 @@ impl<'a> Plan<'a> {
     /// Returns the range's holder with the most spare capacity for leaderships.
     fn best_candidate(&self, range: usize) -> Option<usize> {
         let holders = self.rows[range].iter().copied();
-        holders
-            .filter(|&member| self.spare_capacity(member) > 0)
-            .max_by_key(|&member| {
-                (
-                    self.spare_capacity(member),
-                    self.roster.tie_breaker(range, member),
-                )
-            })
+        let spare = |member| self.spare_capacity(member);
+        let candidates = holders.filter(|&member| spare(member) > 0);
+        candidates.max_by_key(|&member| (spare(member), self.roster.tie_breaker(range, member)))
     }
 }
 
@@ -167,8 +162,8 @@ impl ResidualGraph for Plan<'_> {
                     cost: -self.cost(range, member),
                 }));
                 if self.ideals[member].remainder > 0 && !self.is_rounded_up(member) {
-                    let rounded_up =
-                        (0..self.roster.len()).filter(|&other| self.is_rounded_up(other));
+                    let members = 0..self.roster.len();
+                    let rounded_up = members.filter(|&other| self.is_rounded_up(other));
                     let to = rounded_up.map(Vertex::Member);
                     out.extend(to.map(|to| Edge { to, cost: 0 }));
                 }

@@ -72,9 +72,9 @@ pub struct Member {
 /// let member = |id| Member { id: NodeId(id), zone: format!("rack {id}"), weight: 1, state: State::Active };
 /// let four = place(&Table::new_single(NodeId(1)), &[1, 2, 3, 4].map(member), 3);
 /// let five = place(&four, &[1, 2, 3, 4, 5].map(member), 3);
-/// let copied = moves(&four, &five).added;
-/// assert_eq!(copied.len(), 256 * 3 / 5);
-/// assert!(copied.iter().all(|copy| copy.node == NodeId(5)));
+/// let added = moves(&four, &five).added;
+/// assert_eq!(added.len(), 256 * 3 / 5);
+/// assert!(added.iter().all(|replica| replica.node == NodeId(5)));
 /// ```
 #[must_use]
 pub fn place(old: &Table, members: &[Member], replica_count: usize) -> Table {
@@ -86,11 +86,8 @@ pub fn place(old: &Table, members: &[Member], replica_count: usize) -> Table {
     let replica_count = replica_count.clamp(1, roster.ids.len());
     let holders = replicas::assign(&roster, &old, replica_count);
     let leaders = leaders::assign(&roster, &old, &holders);
-    let rows = holders
-        .iter()
-        .zip(leaders)
-        .zip(&old)
-        .map(|((holders, leader), old)| roster.row(holders, leader, old));
+    let rows = holders.iter().zip(leaders).zip(&old);
+    let rows = rows.map(|((holders, leader), old)| roster.row(holders, leader, old));
     Table::from_rows(rows.collect())
 }
 
@@ -107,10 +104,8 @@ struct Roster {
 
 impl Roster {
     fn new(members: &[Member]) -> Self {
-        let mut members: Vec<&Member> = members
-            .iter()
-            .filter(|member| member.state == State::Active && member.weight > 0)
-            .collect();
+        let is_eligible = |member: &&Member| member.state == State::Active && member.weight > 0;
+        let mut members: Vec<&Member> = members.iter().filter(is_eligible).collect();
         sort_short(&mut members, |&member| member);
         members.dedup_by_key(|member| member.id);
 
@@ -138,13 +133,11 @@ impl Roster {
     /// Converts the rows of `table` to member indexes, dropping members that can no longer hold replicas.
     fn index_rows(&self, table: &Table) -> Vec<OldRow> {
         let index_of = |id| self.ids.binary_search(id).ok();
-        table
-            .rows()
-            .map(|row| OldRow {
-                leader: index_of(&row[0]),
-                holders: row.iter().filter_map(index_of).collect(),
-            })
-            .collect()
+        let rows = table.rows().map(|row| OldRow {
+            leader: index_of(&row[0]),
+            holders: row.iter().filter_map(index_of).collect(),
+        });
+        rows.collect()
     }
 
     /// Builds a table row: the leader, then the previous holders in their old order, then the new ones.

@@ -6,7 +6,7 @@ use super::{NodeId, Table};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Change {
     /// The range's id.
-    pub arc: u16,
+    pub range: u16,
     /// The node that gains or loses the replica.
     pub node: NodeId,
 }
@@ -15,7 +15,7 @@ pub struct Change {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LeaderChange {
     /// The range's id.
-    pub arc: u16,
+    pub range: u16,
     /// The former leader.
     pub from: NodeId,
     /// The new leader.
@@ -46,20 +46,15 @@ impl Moves {
 pub fn moves(old: &Table, new: &Table) -> Moves {
     let mut moves = Moves::default();
     for (range, (old, new)) in (0..).zip(old.rows().zip(new.rows())) {
-        let change = |&node| Change { arc: range, node };
+        let change = |&node| Change { range, node };
         let is_new = |node: &&NodeId| !old.contains(node);
         let is_dropped = |node: &&NodeId| !new.contains(node);
         moves.added.extend(new.iter().filter(is_new).map(change));
-        moves
-            .dropped
-            .extend(old.iter().filter(is_dropped).map(change));
+        let dropped = old.iter().filter(is_dropped);
+        moves.dropped.extend(dropped.map(change));
         let (from, to) = (old[0], new[0]);
         if from != to {
-            moves.masters.push(LeaderChange {
-                arc: range,
-                from,
-                to,
-            });
+            moves.masters.push(LeaderChange { range, from, to });
         }
     }
     moves
@@ -75,19 +70,14 @@ mod tests {
             Table::try_from(rows.map(|row| row.map(NodeId).to_vec()).to_vec()).unwrap()
         };
         let (old, new) = (table([[1, 2], [3, 4]]), table([[2, 1], [3, 5]]));
-        let change = |range, node| Change {
-            arc: range,
-            node: NodeId(node),
-        };
+        let change = |range, node| Change { range, node };
         let (from, to) = (NodeId(1), NodeId(2));
-        assert_eq!(
-            moves(&old, &new),
-            Moves {
-                added: vec![change(1, 5)],
-                dropped: vec![change(1, 4)],
-                masters: vec![LeaderChange { arc: 0, from, to }],
-            }
-        );
+        let expected = Moves {
+            added: vec![change(1, NodeId(5))],
+            dropped: vec![change(1, NodeId(4))],
+            masters: vec![LeaderChange { range: 0, from, to }],
+        };
+        assert_eq!(moves(&old, &new), expected);
         assert!(moves(&new, &new).is_empty());
     }
 }

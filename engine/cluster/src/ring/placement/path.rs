@@ -25,7 +25,6 @@ pub(super) enum Vertex {
 /// The vertices from which no path of cost 0 reaches spare capacity.
 pub(super) type DeadEnds = HashSet<Vertex, Hasher>;
 
-/// An edge of the residual graph.
 pub(super) struct Edge {
     pub to: Vertex,
     /// 1 if the edge makes an assignment that the old table lacks, -1 if it undoes one, and otherwise 0.
@@ -85,12 +84,10 @@ pub(super) fn find(
             if total <= limit && graph.has_capacity(to) {
                 return Some(path_to(&visited, to));
             }
-            let queue = if edge.cost > 0 {
-                &mut costlier
-            } else {
-                &mut current
-            };
-            queue.push_back((to, total));
+            match edge.cost > 0 {
+                true => costlier.push_back((to, total)),
+                false => current.push_back((to, total)),
+            }
         }
     }
     if limit == 0 {

@@ -65,10 +65,8 @@ impl<'a> Plan<'a> {
     /// The number of a range's assigned replicas, plus those reserved for zones with a deficit.
     fn reserved_count(&self, range: usize) -> usize {
         let zones = self.required_zones.iter();
-        self.rows[range].len()
-            + zones
-                .map(|&zone| self.zone_deficit(range, zone))
-                .sum::<usize>()
+        let deficits = zones.map(|&zone| self.zone_deficit(range, zone));
+        self.rows[range].len() + deficits.sum::<usize>()
     }
 
     fn spare_capacity(&self, member: usize) -> usize {
@@ -101,26 +99,19 @@ impl<'a> Plan<'a> {
 
     /// Returns the member that should give up its replica of the range, if any, preferring members above their share.
     fn surplus_holder(&self, range: usize) -> Option<usize> {
-        let zone_has = |too_many: fn(usize, usize, usize) -> bool, member: usize| {
+        let is_overfull = self.reserved_count(range) > self.replica_count;
+        let is_surplus = |&member: &usize| {
             let zone = self.roster.zones[member];
-            let bounds = &self.shares.zones[zone];
-            too_many(self.zone_count(range, zone), *bounds.start(), *bounds.end())
+            let (min, max) = self.shares.zones[zone].clone().into_inner();
+            self.zone_count(range, zone) > if is_overfull { min } else { max }
         };
-        let too_many: fn(usize, usize, usize) -> bool =
-            if self.reserved_count(range) > self.replica_count {
-                |count, min, _| count > min
-            } else {
-                |count, _, max| count > max
-            };
-        let candidates = self.rows[range].iter().copied();
-        candidates
-            .filter(|&member| zone_has(too_many, member))
-            .max_by_key(|&member| {
-                let surplus =
-                    self.member_ranges[member].len() as i64 - self.shares.members[member] as i64;
-                let is_leader = self.old[range].leader == Some(member);
-                (surplus, !is_leader, self.roster.tie_breaker(range, member))
-            })
+        let candidates = self.rows[range].iter().copied().filter(is_surplus);
+        candidates.max_by_key(|&member| {
+            let surplus =
+                self.member_ranges[member].len() as i64 - self.shares.members[member] as i64;
+            let is_leader = self.old[range].leader == Some(member);
+            (surplus, !is_leader, self.roster.tie_breaker(range, member))
+        })
     }
 
     /// Drops each member's replicas beyond its share.
@@ -137,20 +128,16 @@ impl<'a> Plan<'a> {
             }
             let mut ranges = std::mem::take(&mut self.member_ranges[member]);
             sort_cold_by_key(&mut ranges, |&range| {
-                (
-                    self.rows[range].len(),
-                    self.roster.tie_breaker(range, member),
-                )
+                let replicas = self.rows[range].len();
+                (replicas, self.roster.tie_breaker(range, member))
             });
             let is_led = |&range: &usize| self.old[range].leader == Some(member);
             let (mut led, mut followed): (Vec<usize>, Vec<usize>) =
                 ranges.into_iter().partition(is_led);
             let min_led_surplus = surplus.saturating_sub(followed.len());
             let led_share = share.div_ceil(self.replica_count);
-            let led_surplus = led
-                .len()
-                .saturating_sub(led_share)
-                .clamp(min_led_surplus, surplus);
+            let led_surplus = led.len().saturating_sub(led_share);
+            let led_surplus = led_surplus.clamp(min_led_surplus, surplus);
             let dropped = led.split_off(led.len() - led_surplus);
             let others = followed.split_off(followed.len() - (surplus - led_surplus));
             for range in dropped.into_iter().chain(others) {
@@ -225,35 +212,25 @@ impl<'a> Plan<'a> {
                 None => self.zone_count(range, zone) < *self.shares.zones[zone].end(),
             }
         };
+        let spare = |member| self.spare_capacity(member);
         (0..self.roster.len())
-            .filter(|&member| {
-                self.spare_capacity(member) > 0 && !self.rows[range].contains(&member)
-            })
+            .filter(|&member| spare(member) > 0 && !self.rows[range].contains(&member))
             .filter(|&member| is_zone_allowed(member))
-            .max_by_key(|&member| {
-                (
-                    self.spare_capacity(member),
-                    self.roster.tie_breaker(range, member),
-                )
-            })
+            .max_by_key(|&member| (spare(member), self.roster.tie_breaker(range, member)))
             .map(|member| (range, member))
     }
 
     /// Appends the edges from a range to the members of a zone that have no replica of it.
     fn edges_into(&self, zone: usize, range: usize, zero_cost_only: bool, out: &mut Vec<Edge>) {
-        let mut push = |member: usize| {
+        let members = match zero_cost_only {
+            true => &self.old[range].holders,
+            false => &self.roster.by_zone[zone],
+        };
+        for &member in members {
             if self.roster.zones[member] == zone && !self.rows[range].contains(&member) {
                 let (to, cost) = (Vertex::Member(member), self.cost(range, member));
                 out.push(Edge { to, cost });
             }
-        };
-        if zero_cost_only {
-            self.old[range].holders.iter().copied().for_each(&mut push);
-        } else {
-            self.roster.by_zone[zone]
-                .iter()
-                .copied()
-                .for_each(&mut push);
         }
     }
 }

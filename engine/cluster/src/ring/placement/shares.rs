@@ -38,12 +38,8 @@ pub(super) fn apportion(total: usize, ideals: &[IdealShare]) -> Vec<usize> {
         .filter(|&at| ideals[at].remainder > 0)
         .collect();
     sort_short(&mut order, |&at| {
-        let IdealShare {
-            floor,
-            remainder,
-            current,
-        } = ideals[at];
-        Reverse((current > floor, remainder))
+        let ideal = ideals[at];
+        Reverse((ideal.current > ideal.floor, ideal.remainder))
     });
     for at in order.into_iter().take(leftover) {
         shares[at] += 1;
@@ -112,34 +108,24 @@ pub(super) fn of_replicas(roster: &Roster, old: &[OldRow], replica_count: usize)
     for &member in old.iter().flat_map(|row| &row.holders) {
         replica_counts[member] += 1;
     }
-    let zone_ideals: Vec<IdealShare> = roster
-        .by_zone
-        .iter()
-        .map(|zone| {
-            weights.ideal_replicas(
-                zone,
-                ranges,
-                zone.iter().map(|&member| replica_counts[member]).sum(),
-            )
-        })
-        .collect();
+    let ideal_of = |members: &[usize]| {
+        let current = members.iter().map(|&member| replica_counts[member]).sum();
+        weights.ideal_replicas(members, ranges, current)
+    };
+    let zone_ideals = Vec::from_iter(roster.by_zone.iter().map(|zone| ideal_of(zone)));
     let zone_shares = apportion(ranges * replica_count, &zone_ideals);
 
     let mut shares = vec![0; roster.len()];
     for (zone, &total) in roster.by_zone.iter().zip(&zone_shares) {
-        let ideal_of =
-            |&member: &usize| weights.ideal_replicas(&[member], ranges, replica_counts[member]);
-        let ideals: Vec<IdealShare> = zone.iter().map(ideal_of).collect();
+        let ideals = Vec::from_iter(zone.iter().map(|&member| ideal_of(&[member])));
         for (&member, share) in zone.iter().zip(apportion(total, &ideals)) {
             shares[member] = share;
         }
     }
+    let bounds = |share: &usize| share / ranges..=share.div_ceil(ranges);
     ReplicaShares {
         members: shares,
-        zones: zone_shares
-            .iter()
-            .map(|share| share / ranges..=share.div_ceil(ranges))
-            .collect(),
+        zones: zone_shares.iter().map(bounds).collect(),
     }
 }
 

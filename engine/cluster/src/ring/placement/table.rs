@@ -162,9 +162,8 @@ mod tests {
     use trilith_redis::slot::range_of_slot;
 
     fn rows(rows: &[&[u64]]) -> Vec<Vec<NodeId>> {
-        rows.iter()
-            .map(|row| row.iter().copied().map(NodeId).collect())
-            .collect()
+        let row = |row: &&[u64]| row.iter().copied().map(NodeId).collect();
+        rows.iter().map(row).collect()
     }
 
     #[test]

@@ -52,10 +52,8 @@ fn assert_even(counts: &BTreeMap<NodeId, usize>, nodes: usize, total: usize) {
         *counts.values().min().unwrap()
     };
     let max = *counts.values().max().unwrap();
-    assert!(
-        bounds.contains(&min) && bounds.contains(&max),
-        "{min}..={max} of {bounds:?}"
-    );
+    let is_even = bounds.contains(&min) && bounds.contains(&max);
+    assert!(is_even, "{min}..={max} of {bounds:?}");
 }
 
 #[test]
@@ -63,29 +61,19 @@ fn the_fifth_node_takes_one_fifth_and_nothing_else_moves() {
     let four = place(&single_node_table(256), &cluster(4, 1), 3);
     let five = place(&four, &cluster(5, 1), 3);
     let moves = moves(&four, &five);
-    assert!(
-        (153..=154).contains(&moves.added.len()),
-        "{}",
-        moves.added.len()
-    );
+    let (added, leader_changes) = (moves.added.len(), moves.masters.len());
+    assert!((153..=154).contains(&added), "{added}");
     assert!(moves.added.iter().all(|change| change.node == NodeId(5)));
-    assert_eq!(moves.dropped.len(), moves.added.len());
-    assert!(
-        (51..=52).contains(&moves.masters.len()),
-        "{}",
-        moves.masters.len()
-    );
+    assert_eq!(moves.dropped.len(), added);
+    assert!((51..=52).contains(&leader_changes), "{leader_changes}");
     assert!(moves.masters.iter().all(|change| change.to == NodeId(5)));
 }
 
 #[test]
 fn placement_moves_far_fewer_replicas_than_modulo_hashing() {
     let naive = |nodes: u64| {
-        let row = move |range: u64| {
-            (0..3)
-                .map(|at| NodeId((range * 7919 + at) % nodes))
-                .collect()
-        };
+        let row =
+            move |range: u64| Vec::from([0, 1, 2].map(|at| NodeId((range * 7919 + at) % nodes)));
         Table::try_from((0..256).map(row).collect::<Vec<Vec<NodeId>>>()).unwrap()
     };
     let moved = moves(&naive(9), &naive(10)).added.len();
@@ -98,19 +86,13 @@ fn placement_moves_far_fewer_replicas_than_modulo_hashing() {
 #[test]
 fn removing_a_node_moves_only_its_replicas() {
     let five = place(&single_node_table(256), &cluster(5, 1), 3);
-    for removed in 1..=5 {
+    for removed in (1..=5).map(NodeId) {
         let mut members = cluster(5, 1);
-        members.retain(|member| member.id != NodeId(removed));
-        let four = place(&five, &members, 3);
-        let moves = moves(&five, &four);
-        assert_eq!(moves.added.len(), replica_counts(&five)[&NodeId(removed)]);
-        assert!(
-            moves
-                .dropped
-                .iter()
-                .all(|change| change.node == NodeId(removed))
-        );
-        assert_eq!(moves.masters.len(), leader_counts(&five)[&NodeId(removed)]);
+        members.retain(|member| member.id != removed);
+        let moves = moves(&five, &place(&five, &members, 3));
+        assert_eq!(moves.added.len(), replica_counts(&five)[&removed]);
+        assert!(moves.dropped.iter().all(|change| change.node == removed));
+        assert_eq!(moves.masters.len(), leader_counts(&five)[&removed]);
     }
 }
 
@@ -129,15 +111,11 @@ fn no_node_has_more_than_three_percent_beyond_the_mean_at_8192_ranges() {
     let mut table = single_node_table(8192);
     for nodes in [3, 4, 5, 7, 10, 16, 29, 60, 120, 200] {
         table = place(&table, &cluster(nodes, 3), 3);
-        for (counts, total) in [
-            (replica_counts(&table), 3 * 8192),
-            (leader_counts(&table), 8192),
-        ] {
+        let (replicas, leaders) = (replica_counts(&table), leader_counts(&table));
+        for (counts, total) in [(replicas, 3 * 8192), (leaders, 8192)] {
             let max = *counts.values().max().unwrap() as u64;
-            assert!(
-                max * nodes * 100 <= 103 * total,
-                "{nodes} nodes: {max} of {total}"
-            );
+            let is_balanced = max * nodes * 100 <= 103 * total;
+            assert!(is_balanced, "{nodes} nodes: {max} of {total}");
         }
     }
 }
@@ -149,12 +127,8 @@ fn three_equal_zones_each_hold_every_range() {
         let members = cluster(nodes, 3);
         table = place(&table, &members, 3);
         if nodes % 3 == 0 {
-            assert!(
-                zones_of_ranges(&table, &members)
-                    .iter()
-                    .all(|&zones| zones == 3),
-                "{nodes}"
-            );
+            let zones = zones_of_ranges(&table, &members);
+            assert!(zones.iter().all(|&zones| zones == 3), "{nodes}");
         }
     }
 }
@@ -176,28 +150,19 @@ fn loads_follow_weights() {
     let members: Vec<Member> = (1..=4).map(|id| member(id, id, id as u32)).collect();
     let table = place(&single_node_table(1024), &members, 2);
     let tenth = 1024 * 2 / 10;
-    for (id, &replicas) in &replica_counts(&table) {
-        assert!(
-            replicas.abs_diff(tenth * id.0 as usize) <= id.0 as usize,
-            "{id:?}: {replicas}"
-        );
-    }
-    for (id, &leaders) in &leader_counts(&table) {
-        assert!(
-            leaders.abs_diff(tenth / 2 * id.0 as usize) <= id.0 as usize,
-            "{id:?}: {leaders}"
-        );
+    let (replicas, leaders) = (replica_counts(&table), leader_counts(&table));
+    for (counts, per_weight) in [(replicas, tenth), (leaders, tenth / 2)] {
+        for (id, count) in counts {
+            let weight = id.0 as usize;
+            let error = count.abs_diff(per_weight * weight);
+            assert!(error <= weight, "{id:?}: {count}");
+        }
     }
 }
 
 #[test]
 fn dominant_weight_is_capped_at_one_replica_per_range() {
-    let members = [
-        member(1, 1, 100),
-        member(2, 1, 1),
-        member(3, 1, 1),
-        member(4, 1, 2),
-    ];
+    let members = [(1, 100), (2, 1), (3, 1), (4, 2)].map(|(id, weight)| member(id, 1, weight));
     let table = place(&single_node_table(256), &members, 3);
     let replicas: Vec<usize> = replica_counts(&table).into_values().collect();
     assert_eq!(replicas, [256, 128, 128, 256]);
@@ -249,17 +214,13 @@ fn a_node_shares_ranges_with_every_other_node() {
     assert!(peers.values().all(|&ranges| ranges >= 5), "{peers:?}");
 }
 
+fn zones_by_node(members: &[Member]) -> BTreeMap<NodeId, &str> {
+    BTreeMap::from_iter(members.iter().map(|member| (member.id, &*member.zone)))
+}
+
 /// The number of zones that each range spans.
 fn zones_of_ranges(table: &Table, members: &[Member]) -> Vec<usize> {
-    let zones: BTreeMap<NodeId, &str> = members
-        .iter()
-        .map(|member| (member.id, &*member.zone))
-        .collect();
-    let zones_of = |row: &[NodeId]| {
-        row.iter()
-            .map(|id| zones[id])
-            .collect::<BTreeSet<_>>()
-            .len()
-    };
-    table.rows().map(zones_of).collect()
+    let zones = zones_by_node(members);
+    let spread = |row: &[NodeId]| BTreeSet::from_iter(row.iter().map(|id| zones[id])).len();
+    table.rows().map(spread).collect()
 }

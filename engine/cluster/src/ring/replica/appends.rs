@@ -51,7 +51,6 @@ impl AppendTracker {
         append
     }
 
-    /// The sequence number of the next append.
     pub(super) fn next(&self) -> u64 {
         self.next
     }
@@ -66,7 +65,6 @@ impl AppendTracker {
         self.in_flight.front().map(|pending| pending.since_ms)
     }
 
-    /// The index of the last durable entry.
     pub(super) fn stored(&self) -> Index {
         self.stored
     }
@@ -90,17 +88,13 @@ impl AppendTracker {
     /// Marks the appends up to `upto` as durable, and returns the messages that may now be sent.
     pub(super) fn mark_persisted(&mut self, upto: u64) -> Vec<Message> {
         self.persisted = self.persisted.max(upto);
-        while let Some(pending) = self.in_flight.front()
-            && pending.append <= upto
-        {
+        while let Some(pending) = self.in_flight.pop_front_if(|next| next.append <= upto) {
             self.stored = self.stored.max(pending.last);
-            self.in_flight.pop_front();
         }
         let mut released = Vec::new();
-        while let Some((append, _)) = self.deferred.front()
-            && *append <= self.persisted
-        {
-            released.extend(self.deferred.pop_front().map(|(_, message)| message));
+        let is_due = |(append, _): &mut (u64, Message)| *append <= self.persisted;
+        while let Some((_, message)) = self.deferred.pop_front_if(is_due) {
+            released.push(message);
         }
         released
     }
@@ -135,10 +129,8 @@ mod tests {
         let second = appends.begin(5, 7);
         assert_eq!(appends.stored(), 0);
         appends.mark_persisted(first);
-        assert_eq!(
-            (appends.stored(), appends.outstanding_since_ms()),
-            (3, Some(7))
-        );
+        assert_eq!(appends.stored(), 3);
+        assert_eq!(appends.outstanding_since_ms(), Some(7));
         appends.mark_persisted(second);
         assert!(appends.is_persisted(second));
         assert_eq!(appends.stored(), 5);

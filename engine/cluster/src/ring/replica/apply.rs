@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Mutation, Replica};
+use super::Replica;
 use crate::ring::effect::Effect;
 use crate::ring::entry::Entry;
 use crate::ring::ids::{Index, LogId};
@@ -12,12 +12,7 @@ use trilith_redis::command::Reply;
 impl Replica {
     /// Emits the entries that are committed and locally durable, for the driver to apply.
     pub(super) fn apply(&mut self) {
-        let stored = if self.has_mutation(Mutation::CountUnsynced) {
-            self.log.last().index
-        } else {
-            self.appends.stored()
-        };
-        let upto = self.commit.min(stored);
+        let upto = self.commit.min(self.own_stored());
         if upto <= self.applying || self.state.void {
             return;
         }

@@ -25,10 +25,8 @@ impl UnappliedWindow {
     }
 
     pub(super) fn release(&mut self, applied: Index) {
-        while let Some((_, bytes)) = self
-            .messages
-            .pop_front_if(|(last, _)| last.index <= applied)
-        {
+        let is_applied = |(last, _): &mut (LogId, usize)| last.index <= applied;
+        while let Some((_, bytes)) = self.messages.pop_front_if(is_applied) {
             self.bytes -= bytes;
         }
     }
@@ -75,9 +73,8 @@ impl Replica {
         let (node, from) = (request.to, request.from);
         let is_current_term = request.term == self.state.term;
         let follower = self.follower_mut(node).filter(|_| is_current_term);
-        let pending_read =
-            follower.and_then(|follower| follower.pending_log_read.take_if(|index| *index == from));
-        if pending_read.is_none() || self.next_message(node).is_none_or(|(next, _)| next != from) {
+        let read = follower.and_then(|peer| peer.pending_log_read.take_if(|index| *index == from));
+        if read.is_none() || self.next_message(node).is_none_or(|(next, _)| next != from) {
             return;
         }
         let Some(found) = found else {

@@ -70,17 +70,11 @@ impl Replica {
         let mut next = self.log.configuration().clone();
         next.learners
             .retain(|learner| !remove.contains(&learner.node));
+        let incarnation = self.next_id();
         for &node in add {
-            if next.member(node).is_some() {
-                continue;
+            if next.member(node).is_none() {
+                next.learners.push(Member { node, incarnation });
             }
-            next.learners.push(Member {
-                node,
-                incarnation: LogId {
-                    term: self.state.term,
-                    index: self.log.last().index + 1,
-                },
-            });
         }
         Ok(next)
     }
@@ -104,12 +98,8 @@ impl Replica {
             }
             members.push(member);
         }
-        let learners = current
-            .learners
-            .iter()
-            .filter(|learner| !members.contains(learner))
-            .copied()
-            .collect();
+        let mut learners = current.learners.clone();
+        learners.retain(|learner| !members.contains(learner));
         let voters = Voters { members, quorum };
         // If only the order of preference changes, the quorums are the same, and joint consensus is unnecessary.
         let is_joint =
@@ -129,8 +119,7 @@ impl Replica {
             // In a short log, even a learner that still waits for its snapshot is close to the end.
             let has_data = follower.stored >= follower.member.incarnation.index;
             let is_close = follower.stored + MAX_LEARNER_LAG >= self.log.last().index;
-            let is_countable = follower.nonce.is_none() && !follower.is_read_only;
-            has_data && is_close && is_countable && self.is_reachable(follower)
+            has_data && is_close && follower.can_acknowledge() && self.is_reachable(follower)
         })
     }
 
@@ -216,17 +205,14 @@ impl Replica {
         };
         let own = self.own_stored();
         let stored = |member: Member| self.stored_by(leadership, member, own);
-        self.log
-            .configuration()
-            .secured_index(stored)
-            .min(self.commit)
+        let secured = self.log.configuration().secured_index(stored);
+        secured.min(self.commit)
     }
 
-    fn term_start(&self) -> Index {
-        match &self.role {
-            Role::Leader(leadership) => leadership.term_start,
-            _ => Index::MAX,
-        }
+    /// The index of the first entry of this leader's term; `Index::MAX` on any other replica.
+    pub(super) fn term_start(&self) -> Index {
+        let leadership = self.leadership();
+        leadership.map_or(Index::MAX, |leadership| leadership.term_start)
     }
 
     fn leave_joint(&mut self, joint: &Configuration) {
@@ -245,9 +231,8 @@ impl Replica {
         let mut removed = self.log.configuration().members();
         removed.retain(|member| *member != me && !staying.contains(member));
         if let Role::Leader(leadership) = &mut self.role {
-            let notices = removed
-                .into_iter()
-                .map(|member| (member, REMOVAL_NOTICE_COUNT));
+            let notice = |member| (member, REMOVAL_NOTICE_COUNT);
+            let notices = removed.into_iter().map(notice);
             leadership.removal_notices.extend(notices);
         }
         self.append(Content::from(next))
@@ -255,17 +240,9 @@ impl Replica {
 
     /// Requests that the most up-to-date voter campaign, and destroys this removed replica.
     fn leave_range(&mut self, configuration: &Configuration) {
-        let stored = |member: &&Member| {
-            self.follower(member.node)
-                .map_or(0, |follower| follower.stored)
-        };
-        let successor = configuration
-            .voters
-            .members
-            .iter()
-            .rev()
-            .max_by_key(stored)
-            .copied();
+        let stored = |member: &Member| self.follower(member.node).map_or(0, |peer| peer.stored);
+        let voters = configuration.voters.members.iter().copied();
+        let successor = voters.rev().max_by_key(stored);
         self.notify_removed_members();
         self.heartbeat();
         if let Some(successor) = successor {
@@ -285,17 +262,12 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        for (_, remaining) in &mut leadership.removal_notices {
+        let notices = &mut leadership.removal_notices;
+        for (_, remaining) in notices.iter_mut() {
             *remaining = remaining.saturating_sub(1);
         }
-        let recipients: Vec<Member> = leadership
-            .removal_notices
-            .iter()
-            .map(|&(member, _)| member)
-            .collect();
-        leadership
-            .removal_notices
-            .retain(|&(_, remaining)| remaining > 0);
+        let recipients: Vec<Member> = notices.iter().map(|&(member, _)| member).collect();
+        notices.retain(|&(_, remaining)| remaining > 0);
         for member in recipients {
             self.send(member, Body::Removed { at });
         }

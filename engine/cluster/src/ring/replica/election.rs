@@ -167,9 +167,9 @@ impl Replica {
         is_pre_vote: bool,
         handover: bool,
     ) {
-        let vote_term = message.term;
-        if vote_term < self.state.term {
-            return self.send_vote_response(message.from, vote_term, is_pre_vote, false);
+        let term = message.term;
+        if term < self.state.term {
+            return self.send_vote_response(message.from, term, is_pre_vote, false);
         }
         if !handover && self.has_live_leader() {
             // Neither respond nor adopt the term, so that the candidate cannot disrupt the leader.
@@ -179,62 +179,54 @@ impl Replica {
         // election (rule 9).
         let may_win = self.state.void || last >= self.log.last();
         if is_pre_vote {
-            let granted = may_win && vote_term > self.state.term && !self.is_read_only;
-            return self.send_vote_response(message.from, vote_term, true, granted);
+            let granted = may_win && term > self.state.term && !self.is_read_only;
+            return self.send_vote_response(message.from, term, true, granted);
         }
         if self.is_read_only {
             // Do not grant a vote that cannot be persisted. Do not adopt the term either: the candidate may never be
             // elected.
             return;
         }
-        if vote_term > self.state.term {
-            self.enter_term(vote_term);
+        if term > self.state.term {
+            self.enter_term(term);
         }
         let may_vote = self.state.vote.is_none_or(|vote| vote == message.from.node);
         let granted = may_vote && may_win && !self.is_leader();
         if granted && self.state.vote.is_none() {
-            self.set_vote(vote_term, Some(message.from.node));
+            self.set_vote(term, Some(message.from.node));
             self.record_state();
             self.reset_election_timer();
             self.trace(|| Event::Voted {
-                term: vote_term,
+                term,
                 candidate: message.from.node,
             });
         }
-        self.send_vote_response(message.from, vote_term, false, granted);
+        self.send_vote_response(message.from, term, false, granted);
     }
 
     /// Whether the range has a live leader that an election should not disrupt.
     pub(super) fn has_live_leader(&self) -> bool {
         let Role::Leader(leadership) = &self.role else {
-            return self
-                .following
-                .has_seen_leader_within(self.now.monotonic_ms, self.options.election_ms);
+            let (now_ms, timeout_ms) = (self.now.monotonic_ms, self.options.election_ms);
+            return self.following.has_seen_leader_within(now_ms, timeout_ms);
         };
         self.is_confirmed(leadership)
     }
 
-    fn send_vote_response(
-        &mut self,
-        to: Member,
-        vote_term: Term,
-        is_pre_vote: bool,
-        granted: bool,
-    ) {
-        let flagged = self.counts_as_flagged() || self.state.void;
-        let ballot = Body::VoteResponse {
-            request_term: vote_term,
+    fn send_vote_response(&mut self, to: Member, term: Term, is_pre_vote: bool, granted: bool) {
+        let response = Body::VoteResponse {
+            request_term: term,
             is_pre_vote,
             granted,
-            flagged,
+            flagged: self.counts_as_flagged() || self.state.void,
         };
-        self.send(to, ballot);
+        self.send(to, response);
     }
 
     pub(super) fn handle_vote_response(
         &mut self,
         from: Member,
-        vote_term: Term,
+        term: Term,
         is_pre_vote: bool,
         granted: bool,
         flagged: bool,
@@ -242,7 +234,7 @@ impl Replica {
         let Role::Candidate(tally) = &self.role else {
             return;
         };
-        if tally.is_pre_vote != is_pre_vote || tally.term != vote_term {
+        if tally.is_pre_vote != is_pre_vote || tally.term != term {
             return;
         }
         if granted {
@@ -268,17 +260,15 @@ impl Replica {
     }
 
     fn count_vote(&mut self, voter: NodeId, flagged: bool) {
-        if let Role::Candidate(tally) = &mut self.role {
-            tally.granted.insert(voter, flagged);
-        }
-        let Role::Candidate(tally) = &self.role else {
+        let Role::Candidate(tally) = &mut self.role else {
             return;
         };
+        tally.granted.insert(voter, flagged);
         let (granted, is_pre_vote) = (&tally.granted, tally.is_pre_vote);
         let configuration = self.log.configuration();
         let has_unflagged_vote = |member: Member| granted.get(&member.node) == Some(&false);
         let has_vote = |member: Member| granted.contains_key(&member.node);
-        let by_majority = self.has_mutation(Mutation::ElectByMajority)
+        let by_majority = self.options.has_mutation(Mutation::ElectByMajority)
             && configuration.has_majority(has_unflagged_vote);
         let by_quorum = configuration.has_election_quorum(has_unflagged_vote) || by_majority;
         // If all voters agree, no other replica can have an entry that the flagged ones have lost.
@@ -363,8 +353,8 @@ impl Replica {
             self.enter_term(message.term);
         }
         // A voter whose term is behind may still grant a pre-vote.
-        let is_ballot = matches!(message.body, Body::VoteResponse { .. });
-        if message.term < self.state.term && !is_ballot {
+        let is_vote_response = matches!(message.body, Body::VoteResponse { .. });
+        if message.term < self.state.term && !is_vote_response {
             return self.respond_to_stale(&message);
         }
         self.handle_in_current_term(message);
@@ -376,7 +366,7 @@ impl Replica {
         if self.is_read_only && !self.is_state_stored() {
             return;
         }
-        if matches!(message.body, Body::Append(_) | Body::SnapshotPart(_)) {
+        if message.body.is_from_leader() {
             let report = Body::Report(self.build_report(0, None));
             self.send(message.from, report);
         }
@@ -391,11 +381,11 @@ impl Replica {
         let from = message.from;
         match message.body {
             Body::VoteResponse {
-                request_term: vote_term,
+                request_term,
                 is_pre_vote,
                 granted,
                 flagged,
-            } => self.handle_vote_response(from, vote_term, is_pre_vote, granted, flagged),
+            } => self.handle_vote_response(from, request_term, is_pre_vote, granted, flagged),
             Body::Append(append) => self.handle_append(from, append),
             Body::Report(report) => self.handle_report(from, &report),
             Body::SnapshotPart(chunk) => self.handle_chunk(from, *chunk),

@@ -63,10 +63,6 @@ impl FollowerState {
         self.last_leader
     }
 
-    pub(super) fn leader_member(&self) -> Option<Member> {
-        self.leader
-    }
-
     pub(super) fn clear_leader(&mut self) {
         self.leader = None;
     }
@@ -93,9 +89,7 @@ impl FollowerState {
     }
 
     pub(super) fn is_installing(&self) -> bool {
-        self.incoming
-            .as_ref()
-            .is_some_and(|incoming| incoming.is_installing)
+        matches!(&self.incoming, Some(incoming) if incoming.is_installing)
     }
 }
 
@@ -136,9 +130,7 @@ impl Replica {
             true => self.present_prefix(&append.entries),
             false => &append.entries[..],
         };
-        let upto = entries
-            .last()
-            .map_or(append.prev.index, |entry| entry.index);
+        let upto = entries.last().map_or(append.prev.index, |last| last.index);
         let last = self.log.last();
         if !self.append_entries(entries) {
             return self.report_missing(append.prev.index, 0, true);
@@ -234,7 +226,7 @@ impl Replica {
     /// Handles an applied state that conflicts with the leader's log (rule 10): records the lost entries, and marks the
     /// replica void until a snapshot replaces its state.
     pub(super) fn mark_diverged(&mut self, last_common: LogId, from: Index) {
-        let lost = self.log.slice(from, self.log.last().index, usize::MAX);
+        let lost = self.entries_from(from);
         let entries = lost.iter().filter(|entry| entry.is_command()).count() as u64;
         self.trace(|| Event::Diverged {
             behind: last_common,
@@ -253,8 +245,7 @@ impl Replica {
         if !self.log.configuration().writes_survive() {
             // Entries beyond the leader's log may have been acknowledged, and are lost with the rest.
             let last_common = self.log.id_at(self.following.matched).unwrap_or_default();
-            let last = self.log.last().index;
-            let lost = self.log.slice(last_common.index + 1, last, usize::MAX);
+            let lost = self.entries_from(last_common.index + 1);
             self.emit_records();
             self.record_lost_writes(lost, last_common);
         }
@@ -297,14 +288,9 @@ impl Replica {
 
     /// Whether this replica follows a leader, and has much to receive or apply before it can serve a strong read.
     pub fn is_far_behind(&self) -> bool {
-        let FollowerState {
-            leader,
-            leader_commit,
-            matched,
-            ..
-        } = self.following;
-        leader.is_some()
-            && (leader_commit > matched || leader_commit >= self.applied.index + MAX_APPLY_LAG)
+        let commit = self.following.leader_commit;
+        self.following.leader.is_some()
+            && (commit > self.following.matched || commit >= self.applied.index + MAX_APPLY_LAG)
     }
 
     /// Whether this replica is an up-to-date follower with a working disk.
@@ -372,27 +358,18 @@ impl Replica {
     }
 
     pub(super) fn report_stored_now(&mut self) {
-        let stored = if self.has_mutation(Mutation::CountUnsynced) {
-            self.log.last().index
-        } else {
-            self.appends.stored()
-        };
-        let report = self.build_report(stored.min(self.following.matched), None);
+        let report = self.build_report(self.own_stored().min(self.following.matched), None);
         self.following.unreported_bytes = 0;
-        self.send_report(report);
+        self.send_to_leader(Body::Report(report));
     }
 
     fn report_missing(&mut self, prev_index: Index, match_hint: Index, needs_snapshot: bool) {
-        let missing = LogMismatch {
+        let mismatch = LogMismatch {
             prev_index,
             match_hint,
             needs_snapshot,
         };
-        let report = self.build_report(0, Some(missing));
-        self.send_report(report);
-    }
-
-    fn send_report(&mut self, report: FollowerReport) {
+        let report = self.build_report(0, Some(mismatch));
         self.send_to_leader(Body::Report(report));
     }
 
@@ -408,11 +385,8 @@ impl Replica {
         let from = message.from;
         let is_non_member = self.log.configuration().member(from.node) != Some(from);
         let is_forwarded = matches!(message.body, Body::Probe { forwarded: true });
-        let Some(leader) = self
-            .following
-            .leader
-            .filter(|_| is_non_member && !is_forwarded)
-        else {
+        let leader = self.following.leader;
+        let Some(leader) = leader.filter(|_| is_non_member && !is_forwarded) else {
             return;
         };
         self.send_message(Message {

@@ -28,10 +28,7 @@ pub(super) struct WriteGate {
 
 impl Replica {
     fn gate_mut(&mut self) -> Option<&mut WriteGate> {
-        match &mut self.role {
-            Role::Leader(leadership) => leadership.gate.as_mut(),
-            _ => None,
-        }
+        self.leadership_mut()?.gate.as_mut()
     }
 
     pub(super) fn is_gate_closed(&self) -> bool {
@@ -112,10 +109,7 @@ impl Replica {
     }
 
     fn take_gate(&mut self) -> Option<WriteGate> {
-        match &mut self.role {
-            Role::Leader(leadership) => leadership.gate.take(),
-            _ => None,
-        }
+        self.leadership_mut()?.gate.take()
     }
 
     /// Processes the requests that waited at a gate. A replica that is no longer the leader rejects them as usual.
@@ -139,9 +133,7 @@ impl Replica {
         }
         gate.waiting_bytes = 0;
         for input in std::mem::take(&mut gate.waiting) {
-            if let Some(request) = super::request_of(&input) {
-                self.reply(request, Outcome::Rejected(Rejection::Busy));
-            }
+            self.reject(&input, Outcome::Rejected(Rejection::Busy));
         }
     }
 }

@@ -10,7 +10,6 @@ use trilith_store::sorted::{SortedMap, sort_short};
 /// The number of election timeouts after which an incomplete handover is cancelled.
 const MAX_HANDOVER_ELECTION_TIMEOUTS: u64 = 2;
 
-/// A leadership transfer in progress.
 pub(super) struct Handover {
     pub to: NodeId,
     pub until_ms: u64,
@@ -79,39 +78,21 @@ impl Replica {
 
     /// Returns the reachable, eligible voter with the most entries. Voters that have declined a handover rank last.
     pub(super) fn best_successor(&self) -> Option<NodeId> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
-        let configuration = self.log.configuration();
-        let candidates = leadership.followers.values().filter(|follower| {
-            configuration.is_incoming_voter(follower.member.node)
-                && follower.nonce.is_none()
-                && !follower.is_read_only
-                && matches!(
-                    follower.eligibility,
-                    Eligibility::Fit | Eligibility::OnProbation
-                )
+        use Eligibility::{Fit, OnProbation};
+        let candidates = self.followers().filter(|follower| {
+            self.configuration().is_incoming_voter(follower.member.node)
+                && follower.can_acknowledge()
+                && matches!(follower.eligibility, Fit | OnProbation)
                 && self.is_reachable(follower)
         });
-        candidates
-            .max_by_key(|peer| {
-                (
-                    !peer.has_declined,
-                    peer.eligibility == Eligibility::Fit,
-                    peer.stored,
-                )
-            })
-            .map(|follower| follower.member.node)
+        let best = candidates
+            .max_by_key(|peer| (!peer.has_declined, peer.eligibility == Fit, peer.stored))?;
+        Some(best.member.node)
     }
 
     pub(super) fn is_reachable(&self, follower: &FollowerProgress) -> bool {
-        let since_ms = self
-            .now
-            .monotonic_ms
-            .saturating_sub(self.options.election_ms);
-        follower
-            .last_seen_ms
-            .is_some_and(|last_seen_ms| last_seen_ms + follower.slack_ms >= since_ms)
+        let cutoff_ms = self.silence_cutoff_ms();
+        matches!(follower.last_seen_ms, Some(seen_ms) if seen_ms + follower.slack_ms >= cutoff_ms)
     }
 
     /// Requests that the successor campaign, once it has all entries and no write is pending. On a stalled disk the writes
@@ -124,15 +105,12 @@ impl Replica {
         let Some(handover) = &mut leadership.handover else {
             return;
         };
-        let follower = leadership.followers.get(&handover.to);
-        let ready = follower
-            .filter(|follower| {
-                follower.stored >= last && (is_stalled || leadership.writes.is_empty())
-            })
-            .map(|follower| follower.member);
-        if let Some(member) = ready
+        if let Some(follower) = leadership.followers.get(&handover.to)
+            && follower.stored >= last
+            && (is_stalled || leadership.writes.is_empty())
             && !handover.is_requested
         {
+            let member = follower.member;
             handover.is_requested = true;
             self.send(member, Body::Handover);
         }
@@ -141,10 +119,7 @@ impl Replica {
     /// The successor that has been requested to campaign, if any. Nothing is appended meanwhile: lacking that entry, the
     /// successor would depose this leader and then lose the election.
     pub(super) fn campaigning_successor(&self) -> Option<NodeId> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
-        let handover = leadership.handover.as_ref()?;
+        let handover = self.leadership()?.handover.as_ref()?;
         handover.is_requested.then_some(handover.to)
     }
 
@@ -178,9 +153,8 @@ impl Replica {
     pub(super) fn expire_handover(&mut self) {
         let now_ms = self.now.monotonic_ms;
         if let Role::Leader(leadership) = &mut self.role {
-            leadership
-                .handover
-                .take_if(|handover| handover.until_ms <= now_ms);
+            let handover = &mut leadership.handover;
+            handover.take_if(|handover| handover.until_ms <= now_ms);
         }
     }
 
@@ -188,20 +162,15 @@ impl Replica {
     /// would have no leader until the next election. `None` if no node can take over, or if a handover has already been
     /// attempted.
     pub fn successor_among(&self, nodes: &[NodeId]) -> Option<NodeId> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
+        let leadership = self.leadership()?;
         let configuration = self.log.configuration();
         let may_try = !nodes.contains(&self.me.node) && !leadership.has_tried_handover;
         let median = leadership.median_skew_ms();
         let can_take_over = |node: &&NodeId| {
             configuration.is_incoming_voter(**node) && self.could_lead(leadership, **node, median)
         };
-        nodes
-            .iter()
-            .find(can_take_over)
-            .copied()
-            .filter(|_| may_try)
+        let successor = nodes.iter().find(can_take_over);
+        successor.copied().filter(|_| may_try)
     }
 
     /// Whether leadership should be transferred to the preferred voter, which is reachable and eligible.
@@ -219,9 +188,8 @@ impl Replica {
     /// Whether a follower is reachable, fit, unflagged and writable, and has a clock close to the members' median.
     fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
         leadership.followers.get(&node).is_some_and(|follower| {
-            let is_eligible = follower.nonce.is_none()
-                && !follower.is_read_only
-                && follower.eligibility == Eligibility::Fit;
+            let is_eligible =
+                follower.can_acknowledge() && follower.eligibility == Eligibility::Fit;
             is_eligible && !self.is_skewed(follower, median_skew_ms) && self.is_reachable(follower)
         })
     }
@@ -236,9 +204,8 @@ impl Replica {
             return Vec::new();
         };
         let median = leadership.median_skew_ms();
-        let skewed = self
-            .followers()
-            .filter(|follower| self.is_skewed(follower, median));
+        let is_skewed = |follower: &&FollowerProgress| self.is_skewed(follower, median);
+        let skewed = self.followers().filter(is_skewed);
         skewed.map(|follower| follower.member.node).collect()
     }
 
@@ -263,31 +230,15 @@ impl Replica {
         let Role::Leader(leadership) = &self.role else {
             return;
         };
-        let can_take_over = |node: NodeId| {
+        let can_take_over = |&node: &NodeId| {
             let follower = leadership.followers.get(&node);
             let has_all = follower.is_some_and(|follower| follower.stored >= last);
-            has_all && self.could_lead(leadership, node, median)
+            node != self.me.node && has_all && self.could_lead(leadership, node, median)
         };
-        let preferred = configuration
-            .voters
-            .members
-            .first()
-            .map(|member| member.node);
-        let to_preferred = preferred.filter(|&node| node != self.me.node && can_take_over(node));
-        let any_successor = || {
-            let voters = configuration
-                .voters
-                .members
-                .iter()
-                .map(|member| member.node);
-            voters
-                .into_iter()
-                .find(|&node| node != self.me.node && can_take_over(node))
-        };
-        let to = if is_own_clock_skewed {
-            any_successor()
-        } else {
-            to_preferred
+        let mut voters = configuration.voters.members.iter().map(|voter| voter.node);
+        let to = match is_own_clock_skewed {
+            true => voters.find(can_take_over),
+            false => voters.next().filter(can_take_over),
         };
         if to.is_some() && !configuration.is_joint() {
             self.hand_over(to);

@@ -74,18 +74,12 @@ impl Replica {
 
     fn queue_chunk(&mut self, chunk: SnapshotPart) {
         let (id, number) = (chunk.head.id, chunk.number);
-        let existing = self
-            .following
-            .incoming
-            .take()
-            .filter(|existing| existing.head.id == id);
+        let existing = self.following.incoming.take();
+        let existing = existing.filter(|existing| existing.head.id == id);
+        let is_in_first_window = number < MAX_INFLIGHT_CHUNKS;
         let mut incoming = existing.unwrap_or_else(|| IncomingSnapshot {
             head: chunk.head.clone(),
-            next: if number < MAX_INFLIGHT_CHUNKS {
-                0
-            } else {
-                number
-            },
+            next: if is_in_first_window { 0 } else { number },
             waiting: SortedMap::new(),
             has_recorded_losses: false,
             is_installing: false,
@@ -94,10 +88,7 @@ impl Replica {
             self.record_snapshot_losses(&chunk);
         }
         let next = incoming.next;
-        if number
-            .checked_sub(next)
-            .is_some_and(|ahead| ahead < MAX_INFLIGHT_CHUNKS)
-        {
+        if number >= next && number - next < MAX_INFLIGHT_CHUNKS {
             incoming.waiting.insert(number, (chunk.bytes, chunk.last));
         }
         self.following.incoming = Some(incoming);
@@ -136,10 +127,8 @@ impl Replica {
             // Applied entries are committed, so they match the leader's log.
             return at.index <= self.applied.index || self.log.term_at(at.index) == Some(at.term);
         }
-        let agrees = self
-            .log
-            .last_common(&chunk.terms, Index::MAX)
-            .is_some_and(|common| common.index >= self.applied.index.min(at.index));
+        let common = self.log.last_common(&chunk.terms, Index::MAX);
+        let agrees = common.is_some_and(|common| common.index >= self.applied.index.min(at.index));
         agrees && self.log.term_at(at.index) == Some(at.term)
     }
 
@@ -148,15 +137,9 @@ impl Replica {
         if self.log.configuration().writes_survive() || self.state.void {
             return;
         }
-        let last_common = self
-            .log
-            .last_common(&chunk.terms, Index::MAX)
-            .unwrap_or_default();
-        let lost = self.log.slice(
-            last_common.index.max(self.log.base().index) + 1,
-            self.log.last().index,
-            usize::MAX,
-        );
+        let last_common = self.log.last_common(&chunk.terms, Index::MAX);
+        let last_common = last_common.unwrap_or_default();
+        let lost = self.entries_from(last_common.index.max(self.log.base().index) + 1);
         self.record_lost_writes(lost, last_common);
     }
 
@@ -187,11 +170,8 @@ impl Replica {
     }
 
     pub(super) fn on_snapshot_installed(&mut self, id: u64) {
-        let Some(incoming) = self
-            .following
-            .incoming
-            .take_if(|incoming| incoming.head.id == id)
-        else {
+        let incoming = &mut self.following.incoming;
+        let Some(incoming) = incoming.take_if(|incoming| incoming.head.id == id) else {
             return;
         };
         let SnapshotHead {

@@ -19,7 +19,6 @@ use crate::ring::message::Body;
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
-/// The state of a leader.
 pub(super) struct Leadership {
     pub since_ms: u64,
     /// The index of the empty entry that started the term. Strong reads and membership changes wait until it is committed
@@ -106,6 +105,14 @@ pub(super) enum ReplicationMode {
     Snapshot(Box<OutgoingSnapshot>),
 }
 
+impl Leadership {
+    /// The progress of exactly this incarnation.
+    pub(super) fn progress(&self, member: Member) -> Option<&FollowerProgress> {
+        let follower = self.followers.get(&member.node);
+        follower.filter(|follower| follower.member == member)
+    }
+}
+
 impl FollowerProgress {
     pub(super) fn new(member: Member, next: Index) -> Self {
         Self {
@@ -136,6 +143,11 @@ impl FollowerProgress {
             skew_ms: 0,
             clock: FollowerClock::default(),
         }
+    }
+
+    /// Whether the follower is neither flagged nor read-only, so that new entries can count as stored on it.
+    pub(super) fn can_acknowledge(&self) -> bool {
+        self.nonce.is_none() && !self.is_read_only
     }
 
     /// The index that counts towards quorums: `stored`, or 0 while the follower is flagged.
@@ -199,9 +211,8 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        let removed = leadership
-            .followers
-            .extract_if(|_, follower| !members.contains(&follower.member));
+        let followers = &mut leadership.followers;
+        let removed = followers.extract_if(|_, follower| !members.contains(&follower.member));
         for (_, follower) in removed {
             if let ReplicationMode::Snapshot(outgoing) = follower.mode {
                 self.out.push(Effect::SnapshotClose { id: outgoing.id });
@@ -210,10 +221,7 @@ impl Replica {
         for member in members {
             if member.node != me {
                 let fresh = || FollowerProgress::new(member, next);
-                leadership
-                    .followers
-                    .entry(member.node)
-                    .or_insert_with(fresh);
+                followers.entry(member.node).or_insert_with(fresh);
             }
         }
     }
@@ -255,21 +263,12 @@ impl Replica {
 
     /// Whether enough replicas have responded within the election timeout to rule out another leader.
     pub(super) fn is_confirmed(&self, leadership: &Leadership) -> bool {
-        let since_ms = self
-            .now
-            .monotonic_ms
-            .saturating_sub(self.options.election_ms);
+        let cutoff_ms = self.silence_cutoff_ms();
+        let is_recent = |follower: &FollowerProgress| {
+            follower.last_seen_ms.unwrap_or(leadership.since_ms) + follower.slack_ms >= cutoff_ms
+        };
         let follows = |member: Member| {
-            member.node == self.me.node
-                || leadership
-                    .followers
-                    .get(&member.node)
-                    .is_some_and(|follower| {
-                        follower.member == member
-                            && follower.last_seen_ms.unwrap_or(leadership.since_ms)
-                                + follower.slack_ms
-                                >= since_ms
-                    })
+            member.node == self.me.node || leadership.progress(member).is_some_and(is_recent)
         };
         self.log.configuration().confirms_leader(0, follows)
     }

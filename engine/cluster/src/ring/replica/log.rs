@@ -61,7 +61,6 @@ impl MemoryLog {
         self.entries.back().map_or(self.base, |entry| entry.id())
     }
 
-    /// The entry that precedes the first one in memory.
     pub(super) fn base(&self) -> LogId {
         self.base
     }
@@ -106,10 +105,9 @@ impl MemoryLog {
             return Vec::new();
         };
         let mut bytes = 0;
-        let within = self
-            .entries
-            .range(position.min(self.entries.len())..end.min(self.entries.len()));
-        within
+        let len = self.entries.len();
+        self.entries
+            .range(position.min(len)..end.min(len))
             .take_while(|entry| {
                 let first = bytes == 0;
                 bytes += entry.bytes();
@@ -150,9 +148,8 @@ impl MemoryLog {
             self.bytes -= entry.bytes();
             (self.base, self.base_time_ms) = (entry.id(), entry.time_ms);
         }
-        let in_effect = self
-            .configurations
-            .partition_point(|&(index, _)| index <= self.base.index);
+        let base = self.base.index;
+        let in_effect = self.configurations.partition_point(|&(at, _)| at <= base);
         self.configurations.drain(..in_effect.saturating_sub(1));
     }
 
@@ -193,9 +190,8 @@ impl MemoryLog {
     }
 
     fn newest(&self) -> &(Index, Configuration) {
-        self.configurations
-            .last()
-            .expect("there is always a configuration")
+        let newest = self.configurations.last();
+        newest.expect("there is always a configuration")
     }
 
     /// The configuration in effect at an index, and the index of its entry.
@@ -249,8 +245,8 @@ mod tests {
     fn log(terms: &[Term]) -> MemoryLog {
         let initial = Configuration::initial(&[NodeId(1)], Quorum::SINGLE);
         let mut log = MemoryLog::new(LogId::default(), 0, vec![(0, initial)]);
-        for (position, &term) in terms.iter().enumerate() {
-            log.push(entry(term, position as u64 + 1));
+        for (index, &term) in (1..).zip(terms) {
+            log.push(entry(term, index));
         }
         log
     }

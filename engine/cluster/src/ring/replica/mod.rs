@@ -98,7 +98,6 @@ pub struct RecoveredReplica {
 /// A gap of this many heartbeat intervals between ticks indicates a process pause.
 const PAUSE_THRESHOLD_HEARTBEATS: u64 = 2;
 
-/// A replica's role in its range.
 enum Role {
     Follower,
     Candidate(VoteTally),
@@ -216,10 +215,9 @@ impl Replica {
             entries,
         } = recovered;
         // The configurations in `entries` are added as those are pushed.
-        let known = configurations
-            .into_iter()
-            .filter(|&(at, _)| at <= base.index);
-        let mut log = MemoryLog::new(base, applied_time_ms, known.collect());
+        let mut known = configurations;
+        known.retain(|&(at, _)| at <= base.index);
+        let mut log = MemoryLog::new(base, applied_time_ms, known);
         for entry in entries {
             log.push(entry);
         }
@@ -310,13 +308,13 @@ impl Replica {
     /// A stub for the method in `invariants`, which WebAssembly builds omit.
     #[cfg(target_os = "unknown")]
     #[inline(always)]
-    fn checked<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
-        act(self)
+    fn checked<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
+        action(self)
     }
 
     fn handle_input(&mut self, input: Input) {
         if self.is_terminated {
-            return self.reject_terminated(&input);
+            return self.reject(&input, Outcome::NotLeader(None));
         }
         if self.following.is_installing()
             && !matches!(
@@ -325,7 +323,7 @@ impl Replica {
             )
         {
             // A snapshot is replacing the state, and no other input is processed until it is installed.
-            return self.reject_during_install(&input);
+            return self.reject(&input, Outcome::Rejected(Rejection::Void));
         }
         match input {
             Input::Tick => self.tick(),
@@ -385,35 +383,26 @@ impl Replica {
         }
     }
 
-    fn reject_terminated(&mut self, input: &Input) {
+    /// Replies with `outcome`, if the input is a request.
+    fn reject(&mut self, input: &Input, outcome: Outcome) {
         if let Some(request) = request_of(input) {
-            self.reply(request, Outcome::NotLeader(None));
-        }
-    }
-
-    fn reject_during_install(&mut self, input: &Input) {
-        if let Some(request) = request_of(input) {
-            self.reply(request, Outcome::Rejected(Rejection::Void));
+            self.reply(request, outcome);
         }
     }
 
     fn tick(&mut self) {
         self.detect_pause();
         self.check_disk();
-        if matches!(self.role, Role::Leader(_)) {
+        let now_ms = self.now.monotonic_ms;
+        if self.is_leader() {
             self.tick_leader();
-        } else if self.now.monotonic_ms >= self.election_deadline_ms + self.slack_ms
-            && !self.was_paused
-        {
+        } else if now_ms >= self.election_deadline_ms + self.slack_ms && !self.was_paused {
             self.on_election_timeout();
         }
         self.expire_gate();
         self.expire_undecided();
-        self.reads.expire(
-            self.now.monotonic_ms,
-            self.options.read_timeout_ms,
-            &mut self.out,
-        );
+        let timeout_ms = self.options.read_timeout_ms;
+        self.reads.expire(now_ms, timeout_ms, &mut self.out);
     }
 
     /// Detects a process pause. Messages that arrived during the pause are still unread, so no peer is considered
@@ -462,6 +451,26 @@ impl Replica {
     #[inline(always)]
     fn has_mutation(&self, mutation: Mutation) -> bool {
         self.options.has_mutation(mutation)
+    }
+
+    fn leadership(&self) -> Option<&Leadership> {
+        match &self.role {
+            Role::Leader(leadership) => Some(leadership),
+            _ => None,
+        }
+    }
+
+    fn leadership_mut(&mut self) -> Option<&mut Leadership> {
+        match &mut self.role {
+            Role::Leader(leadership) => Some(leadership),
+            _ => None,
+        }
+    }
+
+    /// The time one election timeout ago. A peer that has been silent since then is unreachable.
+    fn silence_cutoff_ms(&self) -> u64 {
+        let now_ms = self.now.monotonic_ms;
+        now_ms.saturating_sub(self.options.election_ms)
     }
 
     /// Appends an entry to the local log. The next flush sends it to the followers.

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use super::{Replica, Role};
 use crate::ring::effect::HardState;
-use crate::ring::entry::Entry;
-use crate::ring::entry::EntryExt as _;
+use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, Term};
 use crate::ring::membership::{Configuration, Member};
 
@@ -15,10 +14,7 @@ const MAX_BLANK_ENTRIES: Index = 64;
 impl Replica {
     /// The time at which this leader's oldest pending write was proposed.
     pub fn oldest_write_ms(&self) -> Option<u64> {
-        match &self.role {
-            Role::Leader(leadership) => leadership.writes.oldest_ms(),
-            _ => None,
-        }
+        self.leadership()?.writes.oldest_ms()
     }
 
     /// Whether this is the leader, and the range has learners.
@@ -28,11 +24,8 @@ impl Replica {
 
     /// Whether nothing was ever written to the range, so that a new replica costs only a few empty entries.
     pub fn is_blank(&self) -> bool {
-        let has_no_command = |index| {
-            self.log
-                .entry(index)
-                .is_some_and(|entry| !entry.is_command())
-        };
+        let has_no_command =
+            |index| matches!(self.log.entry(index), Some(entry) if !entry.is_command());
         let last = self.log.last().index;
         last <= MAX_BLANK_ENTRIES && (1..=last).all(has_no_command)
     }
@@ -73,13 +66,13 @@ impl Replica {
     /// Whether strong reads need no confirmation: this leader is the sole voter, and has applied the first entry of its
     /// term.
     pub fn may_read_unconfirmed(&self) -> bool {
-        let has_applied_term_start = matches!(&self.role, Role::Leader(leadership) if self.applied.index >= leadership.term_start);
+        let has_applied_term_start = self.is_leader() && self.applied.index >= self.term_start();
         has_applied_term_start && self.is_sole_voter() && !self.state.void && !self.is_terminated
     }
 
     /// Whether this is a new leader that has not yet applied all entries of earlier terms, which may be acknowledged.
     pub fn is_taking_over(&self) -> bool {
-        matches!(&self.role, Role::Leader(leadership) if !self.is_terminated && self.applied.index + 1 < leadership.term_start)
+        self.is_leader() && !self.is_terminated && self.applied.index + 1 < self.term_start()
     }
 
     /// The highest index known to be committed.

@@ -40,11 +40,7 @@ impl Replica {
             term: self.state.term,
             body,
         };
-        let state_is_pending = self
-            .records
-            .iter()
-            .any(|record| matches!(record, Record::HardState(_)));
-        let append = if state_is_pending {
+        let append = if self.has_buffered_state() {
             self.appends.next()
         } else {
             self.state_append
@@ -68,19 +64,21 @@ impl Replica {
         self.record(Record::HardState(self.state));
     }
 
+    fn has_buffered_state(&self) -> bool {
+        let is_state = |record: &Record| matches!(record, Record::HardState(_));
+        self.records.iter().any(is_state)
+    }
+
     pub(super) fn emit_records(&mut self) {
         if self.records.is_empty() {
             return;
         }
+        let has_state = self.has_buffered_state();
         let records = std::mem::take(&mut self.records);
-        let has_state = records
-            .iter()
-            .any(|record| matches!(record, Record::HardState(_)));
         // The meta range is always fsynced, regardless of the data ranges' durability settings.
         let synced = std::mem::take(&mut self.must_sync) || self.id == META;
-        let append = self
-            .appends
-            .begin(self.log.last().index, self.now.monotonic_ms);
+        let last = self.log.last().index;
+        let append = self.appends.begin(last, self.now.monotonic_ms);
         if has_state {
             self.state_append = append;
         }

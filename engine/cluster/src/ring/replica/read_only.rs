@@ -16,7 +16,6 @@ use crate::ring::membership::Member;
 use crate::ring::message::{Body, FollowerReport, Message};
 
 impl Replica {
-    /// Enters or leaves read-only mode.
     pub(super) fn set_read_only(&mut self, is_read_only: bool) {
         if std::mem::replace(&mut self.is_read_only, is_read_only) == is_read_only {
             return;
@@ -38,7 +37,7 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        for pending in std::mem::take(&mut leadership.writes).into_pending() {
+        for pending in std::mem::take(&mut leadership.writes).pending {
             let (request, outcome) = (pending.request, Outcome::Unknown);
             self.out.push(Effect::Reply { request, outcome });
         }
@@ -59,7 +58,7 @@ impl Replica {
         let Role::Leader(leadership) = &self.role else {
             return false;
         };
-        let since_ms = (self.now.monotonic_ms).saturating_sub(self.options.election_ms);
+        let since_ms = self.silence_cutoff_ms();
         let is_in_newer_term = |member: Member| {
             let follower = leadership.followers.get(&member.node);
             follower.is_some_and(|follower| follower.newer_term_seen_ms >= Some(since_ms))
@@ -81,8 +80,8 @@ impl Replica {
                 peer.eligibility == Eligibility::Detached && peer.nonce.is_none()
             })
         };
-        (self.log.configuration())
-            .has_election_quorum(|member| can_vote(member) || is_detached(member))
+        let counts = |member| can_vote(member) || is_detached(member);
+        self.log.configuration().has_election_quorum(counts)
             && (!self.disk.is_stalled || self.best_successor().is_some())
     }
 
@@ -101,7 +100,7 @@ impl Replica {
     /// Whether a read-only leader keeps leading despite its outstanding append: it has committed an entry of its term, so
     /// its followers follow it in a durable term.
     pub(super) fn is_read_only_leader(&self) -> bool {
-        matches!(&self.role, Role::Leader(leadership) if self.is_read_only && self.commit >= leadership.term_start)
+        self.is_leader() && self.is_read_only && self.commit >= self.term_start()
     }
 
     /// Whether the replica is its range's only member and has applied every write, but cannot persist its own election. Its
@@ -128,8 +127,7 @@ impl Replica {
     /// Whether a read-only leader ignores a message's newer term, which it could not persist. No other leader exists as
     /// long as a quorum confirms the current term.
     pub(super) fn ignores_newer_term(&self, message: &Message) -> bool {
-        self.is_read_only_leader()
-            && !matches!(message.body, Body::Append(_) | Body::SnapshotPart(_))
+        self.is_read_only_leader() && !message.body.is_from_leader()
     }
 
     /// Records that a follower has moved to a newer term. It will not return, but its vote counts towards electing a

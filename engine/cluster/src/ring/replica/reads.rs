@@ -75,10 +75,8 @@ impl Reads {
     /// Whether any read waits for entries to be applied, and whether any waits for a read index.
     #[cfg(not(target_os = "unknown"))]
     pub(super) fn are_pending(&self) -> (bool, bool) {
-        (
-            !self.awaiting_apply.is_empty(),
-            !self.awaiting_index.is_empty(),
-        )
+        let awaits_apply = !self.awaiting_apply.is_empty();
+        (awaits_apply, !self.awaiting_index.is_empty())
     }
 
     /// Completes the reads whose index has been applied.
@@ -98,9 +96,8 @@ impl Reads {
 
     /// Rejects the reads for which the leader has not sent an index in time.
     pub(super) fn expire(&mut self, now_ms: u64, timeout_ms: u64, out: &mut Vec<Effect>) {
-        let expired = self
-            .awaiting_index
-            .extract_if(|_, batch| batch.since_ms + timeout_ms <= now_ms);
+        let is_expired = |_: &u64, batch: &ReadBatch| batch.since_ms + timeout_ms <= now_ms;
+        let expired = self.awaiting_index.extract_if(is_expired);
         for request in expired.into_iter().flat_map(|(_, batch)| batch.requests) {
             let outcome = Outcome::NotLeader(None);
             out.push(Effect::Reply { request, outcome });
@@ -109,10 +106,8 @@ impl Reads {
 
     /// Rejects the reads that wait for entries to be applied, so that their clients try another replica.
     pub(super) fn drop_waiting(&mut self, out: &mut Vec<Effect>) {
-        for request in std::mem::take(&mut self.awaiting_apply)
-            .into_values()
-            .flatten()
-        {
+        let waiting = std::mem::take(&mut self.awaiting_apply);
+        for request in waiting.into_values().flatten() {
             let outcome = Outcome::NotLeader(None);
             out.push(Effect::Reply { request, outcome });
         }
@@ -158,7 +153,6 @@ impl ReadRounds {
                 .all(|read| read.round <= max_round && read.index <= Some(commit))
     }
 
-    /// Whether any read waits for confirmation.
     pub(super) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
@@ -171,9 +165,7 @@ impl ReadRounds {
 
     /// Whether reads still wait for a round that has begun.
     fn is_in_progress(&self) -> bool {
-        self.pending
-            .front()
-            .is_some_and(|read| read.round <= self.newest)
+        matches!(self.pending.front(), Some(read) if read.round <= self.newest)
     }
 }
 
@@ -210,10 +202,8 @@ impl Replica {
 
     fn read_strong(&mut self, request: RequestId, min_replicas: u8) {
         if min_replicas > self.log.configuration().voters.quorum.replicas() {
-            return self.reply(
-                request,
-                Outcome::Rejected(Rejection::Invalid(InvalidRequest::TooManyReplicas)),
-            );
+            let rejection = Rejection::Invalid(InvalidRequest::TooManyReplicas);
+            return self.reply(request, Outcome::Rejected(rejection));
         }
         if self.is_readable_without_election() {
             return self.read_weak(request);
@@ -221,7 +211,7 @@ impl Replica {
         if self.is_leader() {
             return self.start_read(Requester::Client(request), None, min_replicas);
         }
-        if self.following.leader_member().is_none() {
+        if self.following.leader().is_none() {
             return self.reply(request, Outcome::NotLeader(None));
         }
         let unsent =
@@ -249,12 +239,7 @@ impl Replica {
     }
 
     fn request_read_index(&mut self, token: u64) {
-        let Some(min_replicas) = self
-            .reads
-            .awaiting_index
-            .get(&token)
-            .map(|batch| batch.min_replicas)
-        else {
+        let Some(&ReadBatch { min_replicas, .. }) = self.reads.awaiting_index.get(&token) else {
             return;
         };
         let confirms = self.is_upgraded && !self.state.flagged && !self.is_read_only;
@@ -273,13 +258,8 @@ impl Replica {
     /// Resends all outstanding read index requests. The leader may have changed, but a new leader's index is equally valid.
     pub(super) fn resend_read_requests(&mut self) {
         self.reads.unsent = None;
-        for token in self
-            .reads
-            .awaiting_index
-            .keys()
-            .copied()
-            .collect::<Vec<_>>()
-        {
+        let tokens: Vec<u64> = self.reads.awaiting_index.keys().copied().collect();
+        for token in tokens {
             self.request_read_index(token);
         }
     }
@@ -336,48 +316,32 @@ impl Replica {
     /// round. If it fails, the next regular heartbeat goes to all. Requires announced commits, or the other followers would
     /// learn of commits late.
     fn sole_confirmer(&self) -> Option<NodeId> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
+        let leadership = self.leadership()?;
         if !self.options.announces_commits || leadership.next_heartbeat_ms <= self.now.monotonic_ms
         {
             return None;
         }
-        let min_replicas = leadership
-            .read_rounds
-            .pending
-            .iter()
-            .map(|read| read.min_replicas)
-            .max()?;
+        let pending = leadership.read_rounds.pending.iter();
+        let min_replicas = pending.map(|read| read.min_replicas).max()?;
         let configuration = self.log.configuration();
         let suffices = |follower: &&FollowerProgress| {
             let responds = |member| member == self.me || member == follower.member;
-            follower.nonce.is_none()
-                && !follower.is_read_only
-                && configuration.confirms_leader(min_replicas, responds)
+            follower.can_acknowledge() && configuration.confirms_leader(min_replicas, responds)
         };
         let candidates = leadership.followers.values().filter(suffices);
-        Some(
-            candidates
-                .max_by_key(|follower| follower.round)?
-                .member
-                .node,
-        )
+        let best = candidates.max_by_key(|follower| follower.round)?;
+        Some(best.member.node)
     }
 
     /// Returns the read index, once a quorum has confirmed the leadership.
     fn confirmed_index(&self, leadership: &Leadership, read: &PendingRead) -> Option<Index> {
-        let round_of = |member: Member| match leadership.followers.get(&member.node) {
+        let round_of = |member: Member| match leadership.progress(member) {
             _ if member == self.me || Some(member) == read.confirmer => u64::MAX,
-            Some(follower) if follower.member == member && follower.nonce.is_none() => {
-                follower.round
-            }
+            Some(follower) if follower.nonce.is_none() => follower.round,
             _ => 0,
         };
-        let upto = self
-            .log
-            .configuration()
-            .confirmed_round(read.min_replicas, round_of);
+        let configuration = self.log.configuration();
+        let upto = configuration.confirmed_round(read.min_replicas, round_of);
         let current = (self.commit >= leadership.term_start).then_some(self.commit);
         let is_confirmed = read.round <= upto || self.has_mutation(Mutation::ReadUnconfirmed);
         read.index.or(current).filter(|_| is_confirmed)
@@ -390,11 +354,8 @@ impl Replica {
         };
         let mut pending = std::mem::take(&mut leadership.read_rounds.pending);
         pending.retain(|read| {
-            let confirmed = match &self.role {
-                Role::Leader(leadership) => self.confirmed_index(leadership, read),
-                _ => None,
-            };
-            match confirmed {
+            let leadership = self.leadership();
+            match leadership.and_then(|leadership| self.confirmed_index(leadership, read)) {
                 Some(index) => self.grant_read(read, index),
                 None if read.since_ms + self.options.read_timeout_ms <= self.now.monotonic_ms => {
                     self.respond_to_read(read.requester, None);
@@ -435,11 +396,8 @@ impl Replica {
             let behind_ms = None;
             return self.reply(request, Outcome::Read { index, behind_ms });
         }
-        self.reads
-            .awaiting_apply
-            .entry(index)
-            .or_default()
-            .push(request);
+        let waiting = self.reads.awaiting_apply.entry(index).or_default();
+        waiting.push(request);
     }
 
     pub(super) fn handle_read_index_request(
@@ -450,11 +408,8 @@ impl Replica {
         confirms: bool,
     ) {
         if self.is_leader() {
-            self.start_read(
-                Requester::Replica(from, token),
-                confirms.then_some(from),
-                min_replicas,
-            );
+            let requester = Requester::Replica(from, token);
+            self.start_read(requester, confirms.then_some(from), min_replicas);
         } else {
             self.send(from, Body::ReadIndexResponse { token, index: None });
         }

@@ -9,8 +9,7 @@ use super::{FollowerState, Replica};
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{RequestId, Term};
-use crate::ring::membership::{Configuration, Voters};
-use crate::ring::quorum::Quorum;
+use crate::ring::membership::Configuration;
 use crate::ring::trace::Event;
 
 /// Recovery skips a random number of terms between this and twice this. Lost replicas may have led in terms that this one
@@ -52,16 +51,10 @@ impl Replica {
         is_empty.then_some(Rejection::Void)
     }
 
-    /// A configuration with this replica as its only member.
     fn sole_voter_configuration(&self) -> Configuration {
         Configuration {
-            voters: Voters {
-                members: vec![self.me],
-                quorum: Quorum::SINGLE,
-            },
-            outgoing: None,
-            learners: Vec::new(),
             semantics: self.log.configuration().semantics,
+            ..Configuration::single(self.me)
         }
     }
 }

@@ -84,7 +84,6 @@ impl Replica {
         leadership.followers.keys().copied().collect()
     }
 
-    /// Sends a heartbeat to every follower.
     pub(super) fn heartbeat(&mut self) {
         self.broadcast_heartbeat(|_| true);
     }
@@ -134,14 +133,8 @@ impl Replica {
     /// Retransmits unacknowledged entries, but only to followers that respond to heartbeats. An unreachable follower would
     /// otherwise be sent a growing backlog at every heartbeat.
     fn retransmit_if_stalled(&mut self, node: NodeId) {
-        let since_ms = self
-            .now
-            .monotonic_ms
-            .saturating_sub(self.options.election_ms);
-        let Role::Leader(leadership) = &mut self.role else {
-            return;
-        };
-        let Some(follower) = leadership.followers.get_mut(&node) else {
+        let since_ms = self.silence_cutoff_ms();
+        let Some(follower) = self.follower_mut(node) else {
             return;
         };
         if follower.grace_heartbeats > 0 {
@@ -151,9 +144,7 @@ impl Replica {
         follower.stalled_heartbeats += 1;
         let is_stalled =
             !follower.inflight.is_empty() && follower.stalled_heartbeats >= MAX_STALLED_HEARTBEATS;
-        let is_responsive = follower
-            .last_seen_ms
-            .is_some_and(|last_seen_ms| last_seen_ms >= since_ms);
+        let is_responsive = follower.last_seen_ms >= Some(since_ms);
         match &mut follower.mode {
             ReplicationMode::Probe { sent } => *sent &= !is_responsive,
             ReplicationMode::Stream if is_stalled => {
@@ -175,17 +166,11 @@ impl Replica {
     }
 
     pub(super) fn follower(&self, node: NodeId) -> Option<&FollowerProgress> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
-        leadership.followers.get(&node)
+        self.leadership()?.followers.get(&node)
     }
 
     pub(super) fn follower_mut(&mut self, node: NodeId) -> Option<&mut FollowerProgress> {
-        let Role::Leader(leadership) = &mut self.role else {
-            return None;
-        };
-        leadership.followers.get_mut(&node)
+        self.leadership_mut()?.followers.get_mut(&node)
     }
 
     /// Sends a follower its missing entries, up to the limit on messages in flight.
@@ -212,17 +197,14 @@ impl Replica {
             ReplicationMode::Snapshot(_) => false,
         };
         // Once the learner budget is exhausted, a learner gets only heartbeats until a later flush.
+        let max_bytes = self.options.message_bytes;
         let max_bytes = match self.log.configuration().is_voter(node) {
-            true => self.options.message_bytes,
-            false => self
-                .options
-                .message_bytes
-                .min(self.learner_budget.remaining),
+            true => max_bytes,
+            false => max_bytes.min(self.learner_budget.remaining),
         };
         (may_send && !follower.is_read_only && max_bytes > 0).then_some((follower.next, max_bytes))
     }
 
-    /// Sends a follower its next entries.
     pub(super) fn send_next(&mut self, node: NodeId, previous: LogId, entries: Vec<Arc<Entry>>) {
         let last = entries.last().map_or(previous, |entry| entry.id());
         let bytes: usize = entries.iter().map(|entry| entry.bytes()).sum();
@@ -291,10 +273,8 @@ impl Replica {
         if follower.member != from && !ignores_incarnation {
             return;
         }
-        if report.nonce.is_none()
-            && follower.nonce.is_some()
-            && report.round <= follower.flagged_round
-        {
+        let was_flagged = follower.nonce.is_some();
+        if was_flagged && report.nonce.is_none() && report.round <= follower.flagged_round {
             // A delayed report from before the follower was flagged. It may claim entries that have since been lost.
             return;
         }
@@ -309,21 +289,16 @@ impl Replica {
         follower.skew_ms = report.wall_ms.wrapping_sub(wall_ms) as i64;
         self.sample_clock(from.node, report);
         self.set_follower_read_only(from, report.is_read_only);
-        if let Some(missing) = report.mismatch {
-            self.handle_append_rejection(from.node, missing, report);
+        if let Some(mismatch) = report.mismatch {
+            self.handle_mismatch(from.node, mismatch, report);
         } else if let Some(follower) = self.follower_mut(from.node)
             && report.stored > follower.stored
         {
             (follower.stored, follower.stored_round) = (report.stored, round);
             follower.stalled_heartbeats = 0;
             follower.next = follower.next.max(report.stored + 1);
-            while follower
-                .inflight
-                .front()
-                .is_some_and(|&upto| upto <= report.stored)
-            {
-                follower.inflight.pop_front();
-            }
+            let is_stored = |upto: &mut Index| *upto <= report.stored;
+            while follower.inflight.pop_front_if(is_stored).is_some() {}
             if follower.inflight.is_empty() {
                 follower.grace_heartbeats = 0;
             }
@@ -361,33 +336,28 @@ impl Replica {
         }
     }
 
-    fn handle_append_rejection(
-        &mut self,
-        node: NodeId,
-        missing: LogMismatch,
-        report: &FollowerReport,
-    ) {
+    fn handle_mismatch(&mut self, node: NodeId, mismatch: LogMismatch, report: &FollowerReport) {
         let Some(follower) = self.follower_mut(node) else {
             return;
         };
         if matches!(follower.mode, ReplicationMode::Snapshot(_)) || follower.is_read_only {
             return;
         }
-        if missing.needs_snapshot {
+        if mismatch.needs_snapshot {
             follower.stored = 0;
             return self.begin_snapshot(node);
         }
         // The follower has lost stored entries in a machine crash, or in a rollback that no witness detected.
         let is_unflagged_loss = report.nonce.is_none()
             && report.round > follower.stored_round
-            && missing.match_hint < missing.prev_index
-            && missing.prev_index <= follower.stored;
+            && mismatch.match_hint < mismatch.prev_index
+            && mismatch.prev_index <= follower.stored;
         if report.nonce.is_some() || is_unflagged_loss {
-            follower.stored = follower.stored.min(missing.match_hint);
+            follower.stored = follower.stored.min(mismatch.match_hint);
         }
-        let next = (missing.match_hint + 1).max(follower.stored + 1);
-        let is_fresh = missing.prev_index + 1 >= next && next < follower.next
-            || missing.prev_index + 1 == follower.next;
+        let next = (mismatch.match_hint + 1).max(follower.stored + 1);
+        let is_fresh = mismatch.prev_index + 1 >= next && next < follower.next
+            || mismatch.prev_index + 1 == follower.next;
         if is_fresh {
             follower.next = next;
             follower.inflight.clear();
@@ -415,18 +385,14 @@ impl Replica {
         let is_current_term = self.log.term_at(upto) == Some(self.state.term);
         if upto > self.commit && (is_current_term || self.has_mutation(Mutation::CommitOlderTerms))
         {
-            self.raise_commit(upto);
-            if let Some(upto) = self.log.id_at(upto) {
-                self.trace(|| Event::Committed { upto });
-            }
-            self.apply();
+            self.commit_upto(upto);
             self.confirm_reads();
         }
         self.advance_change();
         self.acknowledge();
     }
 
-    /// The index up to which the leader's own log is durable.
+    /// The index up to which this replica's own log is durable.
     pub(super) fn own_stored(&self) -> Index {
         if self.has_mutation(Mutation::CountUnsynced) {
             return self.log.last().index;
@@ -438,9 +404,7 @@ impl Replica {
         if member == self.me {
             return own;
         }
-        let follower = leadership.followers.get(&member.node);
-        follower
-            .filter(|follower| follower.member == member)
-            .map_or(0, |follower| follower.quorum_index())
+        let follower = leadership.progress(member);
+        follower.map_or(0, FollowerProgress::quorum_index)
     }
 }

@@ -43,18 +43,13 @@ pub(super) struct ScrubDigests {
 
 impl Replica {
     pub(super) fn scrub(&mut self) {
-        let commit = self.commit;
         let until_ms = self.now.monotonic_ms + OWN_DIGEST_WAIT_TIMEOUTS * self.options.election_ms;
-        match &self.role {
-            Role::Leader(leadership)
-                if leadership.scrub_digests.is_none()
-                    && commit >= leadership.term_start
-                    && self.campaigning_successor().is_none()
-                    && !self.is_read_only => {}
-            _ => return,
-        }
-        if self.log.configuration().has_one_member() {
-            // There is nothing to compare with.
+        let may_append = self.campaigning_successor().is_none() && !self.is_read_only;
+        let is_ready = self.leadership().is_some_and(|leadership| {
+            leadership.scrub_digests.is_none() && self.commit >= leadership.term_start
+        });
+        // A sole member has nothing to compare with.
+        if !may_append || !is_ready || self.log.configuration().has_one_member() {
             return;
         }
         let at = self.append(Content::Empty);

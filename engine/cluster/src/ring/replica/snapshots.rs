@@ -52,9 +52,8 @@ impl OutgoingSnapshot {
     /// out.
     fn allow_transfer(&mut self, number: u64, now_ms: u64, transfer_ms: u64) {
         if transfer_ms > 0 && self.idle_heartbeats < FIRST_RESEND_HEARTBEATS {
-            let earlier = self
-                .large_chunk
-                .filter(|_| self.has_large_chunk_in_transit(now_ms));
+            let in_transit = self.has_large_chunk_in_transit(now_ms);
+            let earlier = self.large_chunk.filter(|_| in_transit);
             let from_ms = earlier.map_or(now_ms, |(_, until_ms)| until_ms);
             self.large_chunk = Some((number, from_ms + transfer_ms));
         }
@@ -62,9 +61,7 @@ impl OutgoingSnapshot {
 
     /// Whether a follower whose log is stored up to `stored` no longer needs the snapshot.
     pub(super) fn is_obsolete(&self, stored: Index) -> bool {
-        self.head
-            .as_ref()
-            .is_some_and(|head| head.at.index <= stored)
+        matches!(&self.head, Some(head) if head.at.index <= stored)
     }
 }
 
@@ -91,32 +88,22 @@ impl Replica {
     }
 
     pub(super) fn followers(&self) -> impl Iterator<Item = &FollowerProgress> {
-        let leadership = match &self.role {
-            Role::Leader(leadership) => Some(leadership),
-            _ => None,
-        };
-        leadership
-            .into_iter()
-            .flat_map(|leadership| leadership.followers.values())
+        let leadership = self.leadership().into_iter();
+        leadership.flat_map(|leadership| leadership.followers.values())
     }
 
     fn outgoing(&mut self, id: u64) -> Option<(Member, &mut OutgoingSnapshot)> {
-        let Role::Leader(leadership) = &mut self.role else {
-            return None;
-        };
-        leadership
-            .followers
-            .values_mut()
-            .find_map(|follower| match &mut follower.mode {
-                ReplicationMode::Snapshot(outgoing) if outgoing.id == id => {
-                    Some((follower.member, &mut **outgoing))
-                }
-                _ => None,
-            })
+        let mut followers = self.leadership_mut()?.followers.values_mut();
+        followers.find_map(|follower| match &mut follower.mode {
+            ReplicationMode::Snapshot(outgoing) if outgoing.id == id => {
+                Some((follower.member, &mut **outgoing))
+            }
+            _ => None,
+        })
     }
 
     pub(super) fn on_snapshot_opened(&mut self, id: u64, at: LogId, time_ms: u64) {
-        let (config_index, configuration) = self.log.configuration_at(at.index).clone();
+        let (configured_at, configuration) = self.log.configuration_at(at.index).clone();
         let Some((member, outgoing)) = self.outgoing(id) else {
             return self.out.push(Effect::SnapshotClose { id });
         };
@@ -126,7 +113,7 @@ impl Replica {
             at,
             time_ms,
             configuration,
-            configured_at: config_index,
+            configured_at,
         });
         let to = member.node;
         self.read_next_chunk(id);
@@ -135,10 +122,9 @@ impl Replica {
 
     /// Requests a read of the next chunk, if the window is not full. Earlier versions drop chunks that arrive out of order.
     fn read_next_chunk(&mut self, id: u64) {
-        let window = if self.is_upgraded {
-            MAX_INFLIGHT_CHUNKS
-        } else {
-            1
+        let window = match self.is_upgraded {
+            true => MAX_INFLIGHT_CHUNKS,
+            false => 1,
         };
         let Some((_, outgoing)) = self.outgoing(id) else {
             return;
@@ -212,14 +198,13 @@ impl Replica {
                 continue;
             }
             outgoing.idle_heartbeats += 1;
-            if outgoing.idle_heartbeats >= TIMEOUT_HEARTBEATS {
+            let idle = outgoing.idle_heartbeats;
+            if idle >= TIMEOUT_HEARTBEATS {
                 self.out.push(Effect::SnapshotClose { id: outgoing.id });
                 // The next attempt waits until the follower responds to a heartbeat.
                 follower.mode = ReplicationMode::Probe { sent: true };
-            } else if outgoing.idle_heartbeats == FIRST_RESEND_HEARTBEATS
-                || outgoing
-                    .idle_heartbeats
-                    .is_multiple_of(RESEND_INTERVAL_HEARTBEATS)
+            } else if idle == FIRST_RESEND_HEARTBEATS
+                || idle.is_multiple_of(RESEND_INTERVAL_HEARTBEATS)
             {
                 outgoing.next = outgoing.expected;
                 resend.push(outgoing.id);

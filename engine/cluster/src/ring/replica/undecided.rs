@@ -23,7 +23,7 @@ impl Replica {
     /// Takes over the writes that were pending in a term that this replica led.
     pub(super) fn track_undecided(&mut self, writes: PendingWrites) {
         let deadline_ms = self.now.monotonic_ms + MAX_WAIT_TIMEOUTS * self.options.election_ms;
-        for pending in writes.into_pending() {
+        for pending in writes.pending {
             let configuration = self.log.configuration();
             // An applied entry may not yet be on all required replicas, which only a leader can count.
             let commit_suffices = pending.replies.is_empty()
@@ -33,10 +33,8 @@ impl Replica {
             // committed.
             let is_decidable = configuration.writes_survive() && commit_suffices;
             if self.has_mutation(Mutation::CallItNotWritten) {
-                self.reply(
-                    pending.request,
-                    Outcome::Rejected(Rejection::TooFewReplicas),
-                );
+                let outcome = Outcome::Rejected(Rejection::TooFewReplicas);
+                self.reply(pending.request, outcome);
             } else if is_decidable {
                 self.undecided.push(UndecidedWrite {
                     pending,
@@ -100,11 +98,8 @@ impl Replica {
     pub(super) fn expire_undecided(&mut self) {
         let now_ms = self.now.monotonic_ms;
         let is_expired = |write: &mut UndecidedWrite| write.deadline_ms <= now_ms;
-        for write in self
-            .undecided
-            .extract_if(.., is_expired)
-            .collect::<Vec<_>>()
-        {
+        let expired: Vec<_> = self.undecided.extract_if(.., is_expired).collect();
+        for write in expired {
             self.finish_undecided(write, Outcome::Unknown);
         }
     }

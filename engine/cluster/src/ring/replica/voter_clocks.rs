@@ -13,7 +13,7 @@ use crate::ring::message::{Body, FollowerReport};
 /// Time between reports of the range's clock to a follower.
 const REPORT_INTERVAL_MS: u64 = 1_000;
 /// The age at which a clock sample expires, in election timeouts.
-const MAX_SAMPLE_AGE: u64 = 3;
+const MAX_SAMPLE_AGE_TIMEOUTS: u64 = 3;
 
 /// Inclusive lower and upper bounds on the current time.
 #[derive(Clone, Copy, Debug)]
@@ -112,10 +112,7 @@ impl Sample {
 impl Replica {
     /// The bounds on the time according to a majority of the voters. `None` unless this replica leads and has polled them.
     pub(super) fn majority_time(&self, now: Now) -> Option<Interval> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
-        let clocks = &leadership.clocks;
+        let clocks = &self.leadership()?.clocks;
         if clocks.is_polling() || self.has_mutation(Mutation::IgnoreClockSteps) {
             return None;
         }
@@ -130,7 +127,7 @@ impl Replica {
         if member == self.me {
             return Interval::exactly(self.now.wall_ms);
         }
-        let max_age_ms = MAX_SAMPLE_AGE * self.options.election_ms;
+        let max_age_ms = MAX_SAMPLE_AGE_TIMEOUTS * self.options.election_ms;
         self.follower(member.node)
             .filter(|follower| follower.member == member)
             .and_then(|follower| follower.clock.sample)

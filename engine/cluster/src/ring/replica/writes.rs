@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::leadership::Leadership;
+use super::leadership::{FollowerProgress, Leadership};
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{BatchReplies, Effect, InvalidRequest, Outcome, Rejection};
 use crate::ring::entry::{Content, Entry, EntryExt as _};
@@ -41,10 +41,6 @@ impl PendingWrites {
     pub(super) fn oldest_ms(&self) -> Option<u64> {
         self.pending.front().map(|pending| pending.proposed_ms)
     }
-
-    pub(super) fn into_pending(self) -> impl Iterator<Item = PendingWrite> {
-        self.pending.into_iter()
-    }
 }
 
 impl Replica {
@@ -61,10 +57,7 @@ impl Replica {
         if let Err(rejection) = self.check_proposal(&payloads, min_replicas, deadline_ms) {
             return self.reply(request, rejection);
         }
-        let first = LogId {
-            term: self.state.term,
-            index: self.log.last().index + 1,
-        };
+        let first = self.next_id();
         self.out.push(Effect::Appended { request, first });
         let (count, bytes_before) = (payloads.len(), self.log.bytes());
         for payload in payloads {
@@ -121,13 +114,11 @@ impl Replica {
         }
         let configuration = self.log.configuration();
         if min_replicas > configuration.voters.quorum.replicas() {
-            return Err(Outcome::Rejected(Rejection::Invalid(
-                InvalidRequest::TooManyReplicas,
-            )));
+            let rejection = Rejection::Invalid(InvalidRequest::TooManyReplicas);
+            return Err(Outcome::Rejected(rejection));
         }
-        if !configuration
-            .can_acknowledge(min_replicas, |member| self.is_available(leadership, member))
-        {
+        let is_available = |member| self.is_available(leadership, member);
+        if !configuration.can_acknowledge(min_replicas, is_available) {
             return Err(Outcome::Rejected(Rejection::TooFewReplicas));
         }
         if self.is_clock_uncertain(self.now)
@@ -148,16 +139,9 @@ impl Replica {
 
     /// Whether a member was seen recently, is not flagged, and accepts entries.
     pub(super) fn is_available(&self, leadership: &Leadership, member: Member) -> bool {
-        member == self.me
-            || leadership
-                .followers
-                .get(&member.node)
-                .is_some_and(|follower| {
-                    follower.member == member
-                        && follower.nonce.is_none()
-                        && !follower.is_read_only
-                        && self.is_reachable(follower)
-                })
+        let is_available =
+            |follower: &FollowerProgress| follower.can_acknowledge() && self.is_reachable(follower);
+        member == self.me || leadership.progress(member).is_some_and(is_available)
     }
 
     /// Appends an entry of this leader's term.
@@ -171,6 +155,12 @@ impl Replica {
             self.advance_commit();
         }
         at
+    }
+
+    /// The id of the entry that this leader appends next.
+    pub(super) fn next_id(&self) -> LogId {
+        let (term, index) = (self.state.term, self.log.last().index + 1);
+        LogId { term, index }
     }
 
     /// Builds the entry that this leader appends next.
@@ -191,10 +181,8 @@ impl Replica {
         };
         let mut writes = leadership.writes.pending.iter_mut().peekable();
         for (index, reply) in replies {
-            while writes
-                .next_if(|pending| pending.replies.last_index() < index)
-                .is_some()
-            {}
+            let is_before = |write: &&mut PendingWrite| write.replies.last_index() < index;
+            while writes.next_if(is_before).is_some() {}
             match writes.peek_mut() {
                 Some(pending) if pending.replies.next().index == index => {
                     pending.replies.push(reply)
@@ -222,14 +210,9 @@ impl Replica {
         let Role::Leader(leadership) = &self.role else {
             return Vec::new();
         };
-        let is_applied =
-            |pending: &&PendingWrite| pending.replies.last_index() <= self.applied.index;
-        let mut applied = leadership
-            .writes
-            .pending
-            .iter()
-            .take_while(is_applied)
-            .peekable();
+        let is_applied = |write: &&PendingWrite| write.replies.last_index() <= self.applied.index;
+        let writes = leadership.writes.pending.iter();
+        let mut applied = writes.take_while(is_applied).peekable();
         if applied.peek().is_none() {
             return Vec::new();
         }

@@ -7,16 +7,9 @@ use super::*;
 pub(super) fn fewest_moves(old: &Table, new: &Table, members: &[Member]) -> usize {
     let ranges = usize::from(new.range_count());
     let loads = replica_counts(new);
-    let members: Vec<&Member> = members
-        .iter()
-        .filter(|member| loads.contains_key(&member.id))
-        .collect();
-    let zones: Vec<&str> = members
-        .iter()
-        .map(|member| &*member.zone)
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .collect();
+    let has_load = |member: &&Member| loads.contains_key(&member.id);
+    let members = Vec::from_iter(members.iter().filter(has_load));
+    let zones = BTreeSet::from_iter(members.iter().map(|member| &*member.zone));
 
     let (source, sink) = (0, 1);
     let range_node = |range: usize| 2 + range;
@@ -28,29 +21,17 @@ pub(super) fn fewest_moves(old: &Table, new: &Table, members: &[Member]) -> usiz
         for (index, zone) in zones.iter().enumerate() {
             let of_zone = members.iter().filter(|member| member.zone == **zone);
             let load: usize = of_zone.map(|member| loads[&member.id]).sum();
+            let (min, max) = ((load / ranges) as i64, load.div_ceil(ranges) as i64);
+            let (from, to) = (range_node(range), range_zone_node(range, index));
             // A large negative cost enforces the zone's lower bound.
-            flow.add_edge(
-                range_node(range),
-                range_zone_node(range, index),
-                (load / ranges) as i64,
-                -1_000_000,
-            );
-            flow.add_edge(
-                range_node(range),
-                range_zone_node(range, index),
-                (load.div_ceil(ranges) - load / ranges) as i64,
-                0,
-            );
+            flow.add_edge(from, to, min, -1_000_000);
+            flow.add_edge(from, to, max - min, 0);
         }
         for (index, member) in members.iter().enumerate() {
             let zone = zones.iter().position(|zone| **zone == member.zone).unwrap();
             let moves = !row.contains(&member.id);
-            flow.add_edge(
-                range_zone_node(range, zone),
-                member_node(index),
-                1,
-                moves.into(),
-            );
+            let from = range_zone_node(range, zone);
+            flow.add_edge(from, member_node(index), 1, moves.into());
         }
     }
     for (index, member) in members.iter().enumerate() {

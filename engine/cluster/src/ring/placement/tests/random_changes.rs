@@ -65,10 +65,8 @@ impl Cluster {
     }
 
     fn active(&self) -> Vec<&Member> {
-        self.members
-            .iter()
-            .filter(|member| member.state == State::Active)
-            .collect()
+        let is_active = |member: &&Member| member.state == State::Active;
+        self.members.iter().filter(is_active).collect()
     }
 
     /// Computes the next table, and asserts the invariants that hold after any change.
@@ -77,16 +75,10 @@ impl Cluster {
         new.check().unwrap();
         assert_eq!(new.range_count(), self.table.range_count());
         let backwards: Vec<Member> = self.members.iter().rev().cloned().collect();
-        assert_eq!(
-            place(&self.table, &backwards, self.replica_count),
-            new,
-            "the order of members is irrelevant"
-        );
-        assert_eq!(
-            place(&new, &self.members, self.replica_count),
-            new,
-            "placement is idempotent"
-        );
+        let reversed = place(&self.table, &backwards, self.replica_count);
+        assert_eq!(reversed, new, "the order of members is irrelevant");
+        let again = place(&new, &self.members, self.replica_count);
+        assert_eq!(again, new, "placement is idempotent");
         if self.active().is_empty() {
             assert_eq!(new, self.table);
         } else {
@@ -108,25 +100,17 @@ impl Cluster {
     fn assert_shares(&self, table: &Table) {
         let ranges = f64::from(table.range_count());
         let (replicas, leaders) = (replica_counts(table), leader_counts(table));
-        assert!(
-            replicas
-                .keys()
-                .all(|id| self.active().iter().any(|member| member.id == *id))
-        );
-        let weights: f64 = self
-            .active()
-            .iter()
-            .map(|member| f64::from(member.weight))
-            .sum();
+        let active = self.active();
+        let is_active = |id: &NodeId| active.iter().any(|member| member.id == *id);
+        assert!(replicas.keys().all(is_active));
+        let weights: f64 = active.iter().map(|member| f64::from(member.weight)).sum();
         let per_weight = self.replicas_per_weight(table.copies());
-        for member in self.active() {
+        for member in active {
             let weight = f64::from(member.weight);
             let ideal = ranges * (per_weight * weight).min(1.0);
             let actual = replicas.get(&member.id).copied().unwrap_or(0) as f64;
-            assert!(
-                (ideal - 1e-6).floor() <= actual && actual <= (ideal + 1e-6).ceil(),
-                "{actual} of {ideal}"
-            );
+            let bounds = (ideal - 1e-6).floor()..=(ideal + 1e-6).ceil();
+            assert!(bounds.contains(&actual), "{actual} of {ideal}");
             let ideal = ranges * weight / weights;
             let leads = leaders.get(&member.id).copied().unwrap_or(0) as f64;
             assert!((leads - ideal).abs() < 2.0, "leads {leads}, not {ideal}");
@@ -136,10 +120,8 @@ impl Cluster {
     /// The replicas of a range per unit of weight, found by bisection.
     fn replicas_per_weight(&self, replica_count: usize) -> f64 {
         let total_replicas = |per_weight: f64| -> f64 {
-            self.active()
-                .iter()
-                .map(|member| (per_weight * f64::from(member.weight)).min(1.0))
-                .sum()
+            let share = |member: &Member| (per_weight * f64::from(member.weight)).min(1.0);
+            self.active().into_iter().map(share).sum()
         };
         let (mut low, mut high) = (0.0, 1.0);
         for _ in 0..60 {
@@ -156,27 +138,18 @@ impl Cluster {
     /// Asserts that each zone's replicas are spread evenly over the ranges, so that ranges span as many zones as possible.
     fn assert_spread(&self, table: &Table) {
         let ranges = usize::from(table.range_count());
-        let zones: BTreeMap<NodeId, &str> = self
-            .members
-            .iter()
-            .map(|member| (member.id, &*member.zone))
-            .collect();
+        let zones = zones_by_node(&self.members);
         let mut max_spread = 0;
         for zone in zones.values().collect::<BTreeSet<_>>() {
             let in_zone = |row: &[NodeId]| row.iter().filter(|id| zones[id] == *zone).count();
             let counts: Vec<usize> = table.rows().map(in_zone).collect();
             let total: usize = counts.iter().sum();
-            assert!(
-                counts
-                    .iter()
-                    .all(|&count| (total / ranges..=total.div_ceil(ranges)).contains(&count))
-            );
+            let bounds = total / ranges..=total.div_ceil(ranges);
+            assert!(counts.iter().all(|count| bounds.contains(count)));
             max_spread += total.min(ranges);
         }
-        assert_eq!(
-            zones_of_ranges(table, &self.members).iter().sum::<usize>(),
-            max_spread
-        );
+        let spread: usize = zones_of_ranges(table, &self.members).iter().sum();
+        assert_eq!(spread, max_spread);
     }
 }
 

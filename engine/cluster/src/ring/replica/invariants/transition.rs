@@ -76,14 +76,11 @@ pub(super) fn check(before: &StateSummary, replica: &Replica) -> Check {
 }
 
 fn is_state_recorded(before: &StateSummary, replica: &Replica) -> bool {
-    let buffered = replica
-        .records
-        .iter()
-        .rev()
-        .find_map(|record| match record {
-            Record::HardState(state) => Some(*state),
-            _ => None,
-        });
+    let mut records = replica.records.iter().rev();
+    let buffered = records.find_map(|record| match record {
+        Record::HardState(state) => Some(*state),
+        _ => None,
+    });
     match buffered {
         Some(state) => state == replica.state,
         None => replica.state_append > before.state_append,

@@ -11,6 +11,7 @@ use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId, Term};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::quorum::Quorum;
+use crate::ring::replica::RecoveredReplica;
 use trilith_redis::command::Reply;
 
 /// A map that iterates in the same order in every run.
@@ -29,18 +30,14 @@ pub(super) struct ShadowLog {
 }
 
 impl ShadowLog {
-    pub(super) fn recovered(
-        base: LogId,
-        entries: impl Iterator<Item = (LogId, u64)>,
-        commit: Index,
-        state: HardState,
-    ) -> Self {
+    pub(super) fn recovered(replica: &RecoveredReplica) -> Self {
+        let entries = replica.entries.iter();
         Self {
-            base,
-            entries: entries.collect(),
-            commit,
+            base: replica.base,
+            entries: entries.map(|entry| (entry.id(), entry.time_ms)).collect(),
+            commit: replica.applied.index,
             leader_term: None,
-            state,
+            state: replica.state,
         }
     }
 
@@ -108,7 +105,7 @@ pub(in crate::ring::replica) struct Checker {
     destroyed: BTreeSet<LogId>,
     writes: HashMap<WriteId, LogId>,
     acknowledged: BTreeMap<LogId, WriteId>,
-    /// The lowest index that a strong read starting now must observe.
+    /// The highest index that an acknowledged write or a strong read has exposed.
     min_read_index: Index,
     /// Entries of earlier terms may have been lost in an election by flagged replicas.
     min_checked_term: Term,
@@ -142,10 +139,9 @@ impl Checker {
 
     /// The lowest index that a strong read starting now must observe.
     pub(super) fn min_read_index(&self) -> Index {
-        if self.writes_survive {
-            self.min_read_index
-        } else {
-            0
+        match self.writes_survive {
+            true => self.min_read_index,
+            false => 0,
         }
     }
 
@@ -158,10 +154,8 @@ impl Checker {
         let mut ids = BTreeSet::new();
         let mut id = last;
         while id.index > after && ids.insert(id) {
-            id = self
-                .entries
-                .get(&id)
-                .map_or(LogId::default(), |(_, previous)| *previous);
+            let recorded = self.entries.get(&id);
+            id = recorded.map_or(LogId::default(), |(_, previous)| *previous);
         }
         ids
     }
@@ -191,20 +185,16 @@ impl Checker {
         });
         if let Some(time_ms) = shadow.time_at(previous.index) {
             self.expect(time_ms <= entry.time_ms, "time", || {
-                format!(
-                    "{node}: {id} is {} ms before {previous}",
-                    time_ms - entry.time_ms
-                )
+                let step_ms = time_ms - entry.time_ms;
+                format!("{node}: {id} is {step_ms} ms before {previous}")
             });
         }
         shadow.entries.push((id, entry.time_ms));
         let hash = fingerprint(entry);
         let recorded = *self.entries.entry(id).or_insert((hash, previous));
         self.expect(recorded == (hash, previous), "log matching", || {
-            format!(
-                "{node} has a different {id}, or has it after {previous} and not {}",
-                recorded.1
-            )
+            let expected = recorded.1;
+            format!("{node} has a different {id}, or has it after {previous} and not {expected}")
         });
         if let Some(configuration) = entry.configuration() {
             self.configurations.insert(id, configuration);
@@ -227,25 +217,14 @@ impl Checker {
         shadow.state = state;
     }
 
-    pub(super) fn on_vote(
-        &mut self,
-        voter: Member,
-        term: Term,
-        candidate: NodeId,
-        is_synced: bool,
-    ) {
-        let first = *self.votes.entry((voter, term)).or_insert(candidate);
-        self.expect(first == candidate, "one vote", || {
-            format!(
-                "{} votes for {first} and for {candidate} in term {term}",
-                voter.node
-            )
+    pub(super) fn on_vote(&mut self, voter: Member, term: Term, vote: NodeId, is_synced: bool) {
+        let node = voter.node;
+        let first = *self.votes.entry((voter, term)).or_insert(vote);
+        self.expect(first == vote, "one vote", || {
+            format!("{node} votes for {first} and for {vote} in term {term}")
         });
         self.expect(is_synced, "synced first", || {
-            format!(
-                "the vote of {} for {candidate} in term {term} was sent before it was synced",
-                voter.node
-            )
+            format!("the vote of {node} for {vote} in term {term} was sent before it was synced")
         });
     }
 
@@ -271,40 +250,31 @@ impl Checker {
             self.expect(first == me, "election safety", || {
                 format!("{} and {} are leaders of term {term}", first.node, me.node)
             });
-            self.check_leader_completeness(me, shadow, term);
+            self.check_leader_completeness(me.node, shadow, term);
         }
         shadow.leader_term = leader_term;
         while shadow.commit < commit {
             shadow.commit += 1;
-            match shadow.id_at(shadow.commit) {
-                Some(id) => self.on_commit(me.node, id, term),
-                None => self.add_violation(
-                    "commit",
-                    format!(
-                        "{} commits {}, which is not in its log",
-                        me.node, shadow.commit
-                    ),
-                ),
-            }
+            let (node, index) = (me.node, shadow.commit);
+            let Some(id) = shadow.id_at(index) else {
+                let detail = format!("{node} commits {index}, which is not in its log");
+                self.add_violation("commit", detail);
+                continue;
+            };
+            self.on_commit(node, id, term);
         }
     }
 
-    fn check_leader_completeness(&mut self, me: Member, shadow: &ShadowLog, term: Term) {
+    fn check_leader_completeness(&mut self, node: NodeId, shadow: &ShadowLog, term: Term) {
         if !self.writes_survive {
             return;
         }
-        let latest = self
-            .committed
-            .iter()
-            .rev()
-            .find(|committed| committed.commit_term < term);
+        let is_earlier = |entry: &&CommittedEntry| entry.commit_term < term;
+        let latest = self.committed.iter().rfind(is_earlier);
         if let Some(&CommittedEntry { id, commit_term }) = latest {
             let has_entry = shadow.base.index >= id.index || shadow.id_at(id.index) == Some(id);
             self.expect(has_entry, "leader completeness", || {
-                format!(
-                    "{} is leader of term {term} without {id}, committed in {commit_term}",
-                    me.node
-                )
+                format!("{node} is leader of term {term} without {id}, committed in {commit_term}")
             });
         }
     }
@@ -334,12 +304,11 @@ impl Checker {
             let index = committed.id.index;
             index <= shadow.base.index || shadow.id_at(index) == Some(committed.id)
         });
-        let common_len = common_prefix.count();
-        self.committed.truncate(common_len);
-        self.min_read_index = self.min_read_index.min(common_len as u64);
-        self.acknowledged
-            .retain(|at, _| at.index <= common_len as u64);
-        // Entries that lost entries had overwritten may now be committed after all.
+        let len = common_prefix.count();
+        self.committed.truncate(len);
+        self.min_read_index = self.min_read_index.min(len as u64);
+        self.acknowledged.retain(|at, _| at.index <= len as u64);
+        // An entry that a lost entry had overwritten may now be committed after all.
         self.rejected
             .retain(|write| !self.writes.contains_key(write));
     }
@@ -353,16 +322,12 @@ impl Checker {
         commit_term: Term,
     ) {
         let (id, digest) = (entry.id(), state.digest());
-        let expected = self
-            .states
-            .entry(id)
-            .or_insert_with(|| (digest, reply.cloned()));
-        if expected.0 != digest || expected.1.as_ref() != reply {
-            self.add_violation(
-                "equal state",
-                format!("{node} has a different state at {id}"),
-            );
-        }
+        let recorded = self.states.entry(id);
+        let expected = recorded.or_insert_with(|| (digest, reply.cloned()));
+        let is_equal = expected.0 == digest && expected.1.as_ref() == reply;
+        self.expect(is_equal, "equal state", || {
+            format!("{node} has a different state at {id}")
+        });
         self.on_commit(node, id, commit_term);
         if let Some(write) = write_of(entry) {
             let was_accepted = !self.rejected.contains(&write);
@@ -374,18 +339,12 @@ impl Checker {
 
     /// Checks a replica's state after a snapshot has replaced it.
     pub(super) fn on_install(&mut self, node: NodeId, state: &State) {
-        let digest = state.digest();
-        if let Some((expected, _)) = self.states.get(&state.at)
-            && *expected != digest
-        {
-            self.add_violation(
-                "equal state",
-                format!(
-                    "{node} has a different state at {} after a snapshot",
-                    state.at
-                ),
-            );
-        }
+        let (at, digest) = (state.at, state.digest());
+        let recorded = self.states.get(&at);
+        let is_equal = recorded.is_none_or(|(expected, _)| *expected == digest);
+        self.expect(is_equal, "equal state", || {
+            format!("{node} has a different state at {at} after a snapshot")
+        });
     }
 
     pub(super) fn on_acknowledge(&mut self, write: WriteId, reply: &Reply, at: LogId) {
@@ -393,19 +352,13 @@ impl Checker {
         self.expect(appended_at == Some(at), "acknowledged", || {
             format!("write {write} is at {appended_at:?}, not at {at}")
         });
-        let expected = self
-            .states
-            .get(&at)
-            .and_then(|(_, expected)| expected.as_ref());
-        let is_valid = expected == Some(reply);
+        let recorded = self.states.get(&at);
+        let is_valid = recorded.is_some_and(|(_, expected)| expected.as_ref() == Some(reply));
         self.expect(is_valid, "acknowledged", || {
             format!("write {write} at {at} got the reply {reply:?}")
         });
         if self.writes_survive && at.term >= self.min_checked_term {
-            let committed = self
-                .committed
-                .get(at.index as usize - 1)
-                .map(|entry| entry.id);
+            let committed = self.committed_at(at.index);
             self.expect(committed == Some(at), "acknowledged", || {
                 format!("write {write} at {at} is acknowledged; committed is {committed:?}")
             });
@@ -423,11 +376,14 @@ impl Checker {
         });
     }
 
+    fn committed_at(&self, index: Index) -> Option<LogId> {
+        Some(self.committed.get(index as usize - 1)?.id)
+    }
+
     /// Whether an entry can never be committed, because a committed entry of a newer term does not descend from it.
     fn is_superseded(&self, at: LogId) -> bool {
-        let committed = self.committed.get(at.index as usize - 1);
         let newest = self.committed.last();
-        committed.is_none_or(|committed| committed.id != at)
+        self.committed_at(at.index) != Some(at)
             && newest.is_some_and(|newest| newest.id.term > at.term)
     }
 
@@ -452,10 +408,7 @@ impl Checker {
             format!("{node} reads {at}; acknowledged is {min_read_index}")
         });
         if at.index > 0 && at.term >= self.min_checked_term {
-            let committed = self
-                .committed
-                .get(at.index as usize - 1)
-                .map(|entry| entry.id);
+            let committed = self.committed_at(at.index);
             self.expect(committed == Some(at), "dirty read", || {
                 format!("{node} reads {at}; committed is {committed:?}")
             });
@@ -470,22 +423,15 @@ impl Checker {
         let was_removed = self.configurations.iter().any(|(id, configuration)| {
             *id > me.incarnation && !configuration.members().contains(&me)
         });
-        let is_member = self
-            .configurations
-            .values()
-            .next_back()
-            .is_some_and(|newest| newest.members().contains(&me));
-        let added_position = me.incarnation.index.checked_sub(1);
-        let is_added = added_position.is_none_or(|at| {
-            let entry = self.committed.get(at as usize);
-            entry.is_some_and(|entry| entry.id == me.incarnation)
-        });
+        let newest = self.configurations.values().next_back();
+        let is_member = newest.is_some_and(|newest| newest.members().contains(&me));
+        let added = me.incarnation;
+        let is_added = added.index == 0 || self.committed_at(added.index) == Some(added);
         let is_later = |entry: &CommittedEntry| entry.id > me.incarnation;
         let was_overwritten = !is_added && self.committed.last().is_some_and(is_later);
-        self.expect(
-            was_overwritten || was_removed && !is_member,
-            "destroyed",
-            || format!("{me:?} was destroyed, but no configuration removed it"),
-        );
+        let is_valid = was_overwritten || was_removed && !is_member;
+        self.expect(is_valid, "destroyed", || {
+            format!("{me:?} was destroyed, but no configuration removed it")
+        });
     }
 }

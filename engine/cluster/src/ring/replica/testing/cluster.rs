@@ -9,7 +9,6 @@ use super::disk::{Disk, FsyncPolicy};
 use super::machine::WriteId;
 use super::network::Network;
 use crate::ring::effect::{Effect, Input, Now, Outcome, Record};
-use crate::ring::entry::EntryExt as _;
 use crate::ring::ids::{Index, LogId, NodeId, RequestId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::message::{Body, Message};
@@ -38,10 +37,8 @@ pub(in crate::ring::replica) struct Node {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum RequestKind {
     Write(WriteId),
-    Read {
-        min_read_index: Index,
-        is_strong: bool,
-    },
+    /// The lowest index that the read must observe, and whether it is strong.
+    Read(Index, bool),
     Other,
 }
 
@@ -74,7 +71,7 @@ const EPOCH_MS: u64 = 1_700_000_000_000;
 
 impl Cluster {
     /// Creates nodes 1 to `node_count`. The first N bootstrap a range with the quorums `nwr`, that is (N, W, R).
-    pub(in crate::ring::replica) fn new(
+    pub fn new(
         nwr: (u8, u8, u8),
         node_count: u64,
         mutation: Option<Mutation>,
@@ -88,7 +85,7 @@ impl Cluster {
         Self::with_options(nwr, node_count, options, policy, 1)
     }
 
-    pub(in crate::ring::replica) fn with_options(
+    pub fn with_options(
         nwr: (u8, u8, u8),
         node_count: u64,
         mut options: Options,
@@ -160,25 +157,29 @@ impl Cluster {
         node.replica = Some(replica);
     }
 
+    pub(super) fn node(&self, node: NodeId) -> &Node {
+        &self.nodes[node.0 as usize - 1]
+    }
+
     pub(super) fn node_mut(&mut self, node: NodeId) -> &mut Node {
         &mut self.nodes[node.0 as usize - 1]
     }
 
     /// Returns a node's replica. Panics unless it is running.
-    pub(in crate::ring::replica) fn replica(&self, node: u64) -> &Replica {
+    pub fn replica(&self, node: u64) -> &Replica {
         self.nodes[node as usize - 1].replica.as_ref().unwrap()
     }
 
-    pub(in crate::ring::replica) fn disk(&self, node: u64) -> &Disk {
+    pub fn disk(&self, node: u64) -> &Disk {
         self.nodes[node as usize - 1].disk.as_ref().unwrap()
     }
 
-    pub(in crate::ring::replica) fn violations(&self) -> &[String] {
+    pub fn violations(&self) -> &[String] {
         self.checker.violations()
     }
 
     fn now_of(&self, node: NodeId) -> Now {
-        let skew_ms = self.nodes[node.0 as usize - 1].skew_ms;
+        let skew_ms = self.node(node).skew_ms;
         Now {
             monotonic_ms: self.now_ms + node.0 * 1_000_000,
             wall_ms: (EPOCH_MS + self.now_ms).saturating_add_signed(skew_ms),
@@ -304,9 +305,8 @@ impl Cluster {
 
     fn reply(&mut self, id: NodeId, request: RequestId, outcome: Outcome) {
         let Some((_, kind)) = self.pending.remove(&request) else {
-            return self
-                .checker
-                .add_violation("answered twice", format!("request {request} at {id}"));
+            let detail = format!("request {request} at {id}");
+            return self.checker.add_violation("answered twice", detail);
         };
         match (kind, &outcome) {
             (RequestKind::Write(write), Outcome::Done { reply, at }) => {
@@ -315,16 +315,10 @@ impl Cluster {
             (RequestKind::Write(write), Outcome::NotLeader(_) | Outcome::Rejected(_)) => {
                 self.checker.on_reject(write)
             }
-            (
-                RequestKind::Read {
-                    min_read_index,
-                    is_strong,
-                },
-                Outcome::Read { index, .. },
-            ) => {
+            (RequestKind::Read(min_index, is_strong), &Outcome::Read { index, .. }) => {
                 if let Some(disk) = &self.nodes[id.0 as usize - 1].disk {
-                    self.checker
-                        .on_read(id, min_read_index, *index, disk.state(), is_strong);
+                    let state = disk.state();
+                    self.checker.on_read(id, min_index, index, state, is_strong);
                 }
             }
             _ => {}
@@ -339,7 +333,7 @@ impl Cluster {
         };
         node.tombstone = node.tombstone.max(Some(disk.me().incarnation));
         node.replica = None;
-        let shadow = std::mem::take(&mut self.node_mut(id).shadow);
+        let shadow = std::mem::take(&mut node.shadow);
         self.checker.on_destroy(disk.me(), &shadow);
         self.forget_requests(id);
     }
@@ -370,17 +364,14 @@ impl Cluster {
         if !node.is_up {
             return;
         }
-        let creates_replica = matches!(message.body, Body::Append(_) | Body::SnapshotPart(_));
-        let was_destroyed = node
-            .tombstone
-            .is_some_and(|tombstone| to.incarnation <= tombstone);
+        let was_destroyed = node.tombstone >= Some(to.incarnation);
         if node.disk.is_none() && was_destroyed {
             if let Some(response) = message.response_if_destroyed() {
                 self.send(response);
             }
             return;
         }
-        if node.disk.is_none() && creates_replica {
+        if node.disk.is_none() && message.body.is_from_leader() {
             let seed = self.next_seed(to.node);
             let replica = Replica::empty(RANGE, to, options, seed);
             self.add_replica(to, Configuration::unknown(), replica);
@@ -419,31 +410,18 @@ impl Cluster {
             return;
         };
         let recovered = disk.recover(RANGE);
-        let entries = recovered
-            .entries
-            .iter()
-            .map(|entry| (entry.id(), entry.time_ms));
-        node.shadow = ShadowLog::recovered(
-            recovered.base,
-            entries,
-            recovered.applied.index,
-            recovered.state,
-        );
+        node.shadow = ShadowLog::recovered(&recovered);
         node.replica = Some(Replica::restore(recovered, options, seed));
     }
 
     /// Runs one job on a node's disk. Returns whether the disk had work to do.
     pub(super) fn run_disk_job(&mut self, id: NodeId, job: DiskJob) -> bool {
-        let term = self.nodes[id.0 as usize - 1]
-            .replica
-            .as_ref()
-            .map_or(0, Replica::term);
         let node = &mut self.nodes[id.0 as usize - 1];
-        let (Some(disk), false, true) = (&mut node.disk, node.is_stalled, node.replica.is_some())
-        else {
+        let (Some(disk), Some(replica)) = (&mut node.disk, &node.replica) else {
             return false;
         };
-        if disk.is_idle() && !matches!(job, DiskJob::Flush(_)) {
+        let term = replica.term();
+        if node.is_stalled || (disk.is_idle() && !matches!(job, DiskJob::Flush(_))) {
             return false;
         }
         let checker = &mut self.checker;
@@ -459,10 +437,8 @@ impl Cluster {
                 applied.into_iter().collect()
             }
         };
-        if inputs
-            .iter()
-            .any(|input| matches!(input, Input::SnapshotInstalled { .. }))
-        {
+        let is_install = |input: &Input| matches!(input, Input::SnapshotInstalled { .. });
+        if inputs.iter().any(is_install) {
             checker.on_install(id, disk.state());
             node.shadow.finish_install();
         }

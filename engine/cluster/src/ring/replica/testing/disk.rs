@@ -31,7 +31,7 @@ pub(in crate::ring::replica) enum FsyncPolicy {
 /// Entries written to the lost-writes file, and the last entry that the replica's and the leader's logs share.
 pub(in crate::ring::replica) type LostEntries = (Vec<Arc<Entry>>, LogId);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct LogImage {
     state: HardState,
     base: LogId,
@@ -127,11 +127,7 @@ impl Disk {
             me,
             policy,
             merges_snapshots,
-            synced: LogImage {
-                state: HardState::default(),
-                base: LogId::default(),
-                entries: VecDeque::new(),
-            },
+            synced: LogImage::default(),
             flushed: state.clone(),
             lost: Vec::new(),
             queue: VecDeque::new(),
@@ -152,11 +148,11 @@ impl Disk {
         self.me
     }
 
-    pub(in crate::ring::replica) fn state(&self) -> &State {
+    pub fn state(&self) -> &State {
         &self.state
     }
 
-    pub(in crate::ring::replica) fn lost(&self) -> &[LostEntries] {
+    pub fn lost(&self) -> &[LostEntries] {
         &self.lost
     }
 
@@ -244,21 +240,17 @@ impl Disk {
         let entries = self.retained.range(request.from..=request.upto).take(3);
         let entries: Vec<_> = entries.map(|(_, entry)| Arc::clone(entry)).collect();
         let is_available = previous.index + 1 == request.from && !entries.is_empty();
-        let found =
-            (is_available && (retains_log || request.is_required)).then_some(LoggedEntries {
-                term_before: previous.term,
-                entries,
-            });
+        let found = LoggedEntries {
+            term_before: previous.term,
+            entries,
+        };
+        let found = (is_available && (retains_log || request.is_required)).then_some(found);
         self.responses.push_back(Input::LogRead { request, found });
     }
 
     pub(super) fn chunk_store(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
-        if number == 0
-            && self
-                .incoming
-                .as_ref()
-                .is_none_or(|incoming| incoming.0 != id)
-        {
+        let is_known = matches!(self.incoming, Some((known, ..)) if known == id);
+        if number == 0 && !is_known {
             self.incoming = Some((id, Vec::new(), false));
         }
         let mut next = Some(0);
@@ -340,10 +332,7 @@ impl Disk {
         if self.written < self.queue.len() {
             self.written += 1;
         }
-        self.report_written()
-    }
 
-    fn report_written(&mut self) -> Option<Input> {
         let mut upto = 0;
         for item in self.queue.iter().take(self.written) {
             match item {
@@ -422,11 +411,8 @@ impl Disk {
 
     /// Persists the applied state, and drops the applied entries from the log, except for the last `keep`.
     pub(super) fn flush(&mut self, keep: u64) -> Vec<Input> {
-        if self
-            .queue
-            .iter()
-            .any(|item| matches!(item, LogItem::Install { .. }))
-        {
+        let is_install = |item: &LogItem| matches!(item, LogItem::Install { .. });
+        if self.queue.iter().any(is_install) {
             return Vec::new();
         }
         self.written = self.queue.len();
@@ -482,10 +468,8 @@ impl Disk {
 
     /// Returns the state that a restart recovers.
     pub(super) fn recover(&self, range: RangeId) -> RecoveredReplica {
-        let newer = self
-            .synced
-            .entries
-            .iter()
+        let entries = self.synced.entries.iter();
+        let newer = entries
             .filter(|entry| entry.index > self.state.configuration.0)
             .filter_map(|entry| Some((entry.index, entry.configuration()?)));
         let applied = std::iter::once(self.state.configuration.clone());

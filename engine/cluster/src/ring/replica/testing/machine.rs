@@ -92,10 +92,8 @@ pub(super) fn fingerprint(entry: &Entry) -> u64 {
             })
         }
     };
-    mix(
-        mix(mix(mix(content, entry.time_ms), entry.seed), entry.term),
-        entry.index,
-    )
+    let fields = [entry.time_ms, entry.seed, entry.term, entry.index];
+    fields.into_iter().fold(content, mix)
 }
 
 impl State {
@@ -153,8 +151,7 @@ impl State {
         self.lists.entry(0).or_default().checksum ^= mask;
     }
 
-    /// The length of a list.
-    pub(in crate::ring::replica) fn length(&self, list: u8) -> u64 {
+    pub fn length(&self, list: u8) -> u64 {
         self.lists.get(&list).map_or(0, |list| list.length)
     }
 

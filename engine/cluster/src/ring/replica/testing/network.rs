@@ -21,9 +21,8 @@ impl Network {
     }
 
     fn is_open(&self, message: &Message) -> bool {
-        !self
-            .cut_links
-            .contains(&(message.from.node, message.to.node))
+        let link = (message.from.node, message.to.node);
+        !self.cut_links.contains(&link)
     }
 
     /// The number of messages in flight.
@@ -48,19 +47,14 @@ impl Network {
         messages
     }
 
-    /// Drops the matching messages, and returns their number.
-    pub(super) fn drop_matching(&mut self, filter: impl Fn(&Message) -> bool) -> usize {
-        let before = self.in_flight.len();
-        self.in_flight.retain(|message| !filter(message));
-        before - self.in_flight.len()
+    pub(super) fn take_matching(&mut self, filter: impl Fn(&Message) -> bool) -> Vec<Message> {
+        let matching = self.in_flight.extract_if(.., |message| filter(message));
+        matching.collect()
     }
 
     pub(super) fn copy_matching(&self, filter: impl Fn(&Message) -> bool) -> Vec<Message> {
-        self.in_flight
-            .iter()
-            .filter(|m| filter(m))
-            .cloned()
-            .collect()
+        let matching = self.in_flight.iter().filter(|message| filter(message));
+        matching.cloned().collect()
     }
 
     /// Cuts the link from one node to another.

@@ -1,8 +1,8 @@
 //! Seeded random walks. A walk delivers, drops, duplicates and delays messages, crashes nodes, cuts links, changes
 //! membership and skews clocks. It then heals all faults, and expects a leader and convergence.
 
-use super::cluster::{Cluster, DiskJob};
-use super::disk::FsyncPolicy;
+use super::cluster::{Cluster, DiskJob, Node};
+use super::disk::{Disk, FsyncPolicy};
 use super::machine::Command;
 use crate::ring::effect::{ConfigChange, ReadLevel};
 use crate::ring::ids::NodeId;
@@ -15,18 +15,18 @@ use trilith_store::sorted::SortedSet;
 /// The frequency of each kind of fault, per 10,000 actions.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::ring::replica) struct FaultRates {
-    pub(in crate::ring::replica) crash: u64,
-    pub(in crate::ring::replica) power_loss: u64,
-    pub(in crate::ring::replica) partition: u64,
-    pub(in crate::ring::replica) message_loss: u64,
-    pub(in crate::ring::replica) duplication: u64,
-    pub(in crate::ring::replica) disk_stall: u64,
+    pub crash: u64,
+    pub power_loss: u64,
+    pub partition: u64,
+    pub message_loss: u64,
+    pub duplication: u64,
+    pub disk_stall: u64,
     /// A disk stalls, and its replica is notified that the store is read-only.
-    pub(in crate::ring::replica) disk_full: u64,
-    pub(in crate::ring::replica) clock_skew: u64,
-    pub(in crate::ring::replica) config_change: u64,
-    pub(in crate::ring::replica) handover: u64,
-    pub(in crate::ring::replica) flush: u64,
+    pub disk_full: u64,
+    pub clock_skew: u64,
+    pub config_change: u64,
+    pub handover: u64,
+    pub flush: u64,
 }
 
 impl Default for FaultRates {
@@ -50,20 +50,20 @@ impl Default for FaultRates {
 /// The parameters of one random walk.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::ring::replica) struct RandomWalk {
-    pub(in crate::ring::replica) seed: u64,
-    pub(in crate::ring::replica) actions: u64,
-    pub(in crate::ring::replica) nwr: (u8, u8, u8),
-    pub(in crate::ring::replica) node_count: u64,
-    pub(in crate::ring::replica) policy: FsyncPolicy,
-    pub(in crate::ring::replica) faults: FaultRates,
-    pub(in crate::ring::replica) mutation: Option<Mutation>,
+    pub seed: u64,
+    pub actions: u64,
+    pub nwr: (u8, u8, u8),
+    pub node_count: u64,
+    pub policy: FsyncPolicy,
+    pub faults: FaultRates,
+    pub mutation: Option<Mutation>,
     /// Whether trace events are recorded, for a failure report.
-    pub(in crate::ring::replica) traced: bool,
+    pub traced: bool,
 }
 
 impl RandomWalk {
     /// Creates a walk with the default fault rates.
-    pub(in crate::ring::replica) fn new(nwr: (u8, u8, u8), seed: u64) -> Self {
+    pub fn new(nwr: (u8, u8, u8), seed: u64) -> Self {
         Self {
             seed,
             actions: 4_000,
@@ -77,7 +77,7 @@ impl RandomWalk {
     }
 
     /// Runs the walk and heals all faults, or stops at the first violation. Returns the final cluster.
-    pub(in crate::ring::replica) fn run(&self) -> Cluster {
+    pub fn run(&self) -> Cluster {
         let (n, w, r) = self.nwr;
         let writes_survive = Quorum::new(n, w, r).is_ok_and(Quorum::writes_survive);
         let options = Options {
@@ -135,11 +135,7 @@ impl Walker {
         let mut sample = self.rng.below(10_000);
         let mut chosen = |weight: u64| {
             let is_chosen = sample < weight;
-            sample = if is_chosen {
-                u64::MAX
-            } else {
-                sample.saturating_sub(weight)
-            };
+            sample = sample.checked_sub(weight).unwrap_or(u64::MAX);
             is_chosen
         };
         if chosen(4_200) {
@@ -212,11 +208,9 @@ impl Walker {
         if in_flight == 0 {
             return;
         }
-        let position = if self.one_in(4) {
-            self.rng.index(in_flight)
-        } else {
-            self.rng.index(in_flight.min(3))
-        };
+        let is_reordered = self.one_in(4);
+        let window = if is_reordered { in_flight } else { 3 };
+        let position = self.rng.index(in_flight.min(window));
         if let Some(message) = self.cluster.network.take(position, false) {
             self.cluster.receive(message);
         }
@@ -265,11 +259,8 @@ impl Walker {
 
     fn advance_time(&mut self) {
         let node = self.random_node();
-        let ms = if self.one_in(40) {
-            self.rng.below(600)
-        } else {
-            self.rng.below(20)
-        };
+        let bound_ms = if self.one_in(40) { 600 } else { 20 };
+        let ms = self.rng.below(bound_ms);
         if self.one_in(3) {
             self.cluster.tick(node, ms);
         } else {
@@ -420,13 +411,14 @@ impl Walker {
 
 impl Cluster {
     /// Whether there is a leader, no change is in progress, and every replica is a member with the leader's state.
-    pub(in crate::ring::replica) fn has_converged(&self) -> bool {
+    pub fn has_converged(&self) -> bool {
         let Some(leader) = self.leader() else {
             return false;
         };
         let (replica, state) = (self.replica(leader), self.disk(leader).state());
         let members = replica.configuration().members();
-        let matches_leader = |node: &super::cluster::Node| {
+        let matches_leader = |&id: &NodeId| {
+            let node = self.node(id);
             let (Some(replica), Some(disk)) = (&node.replica, &node.disk) else {
                 return false;
             };
@@ -438,7 +430,6 @@ impl Cluster {
                 && !flags.flagged
         };
         let connected = self.nodes_connected_to(&members);
-        let matches_leader = |node: &NodeId| matches_leader(&self.nodes[node.0 as usize - 1]);
         !replica.configuration().is_joint()
             && replica.applied() == replica.last()
             && connected.len() == members.len()
@@ -449,11 +440,8 @@ impl Cluster {
     /// configuration, transitively. Replicas with no such voter are excluded: their nodes must remove them, based on the
     /// placement.
     fn nodes_connected_to(&self, members: &SortedSet<Member>) -> SortedSet<NodeId> {
-        let member_on = |node: NodeId| {
-            let disk = self.nodes[node.0 as usize - 1].disk.as_ref();
-            disk.map(super::disk::Disk::me)
-        };
-        let has_connected_voter = |node: &super::cluster::Node, connected: &SortedSet<NodeId>| {
+        let member_on = |node| self.node(node).disk.as_ref().map(Disk::me);
+        let has_connected_voter = |node: &Node, connected: &SortedSet<NodeId>| {
             let Some(replica) = &node.replica else {
                 return node.disk.is_some();
             };
@@ -464,9 +452,8 @@ impl Cluster {
                     && member_on(other.node) == Some(*other)
             })
         };
-        let is_member =
-            |node: NodeId| member_on(node).is_some_and(|member| members.contains(&member));
-        let mut connected: SortedSet<NodeId> = SortedSet::new();
+        let is_member = |node| member_on(node).is_some_and(|member| members.contains(&member));
+        let mut connected = SortedSet::new();
         loop {
             let before = connected.len();
             for node in &self.nodes {
@@ -481,23 +468,20 @@ impl Cluster {
     }
 
     /// Formats the last `limit` events, for a failure report.
-    pub(in crate::ring::replica) fn last_events(&self, limit: usize) -> String {
+    pub fn last_events(&self, limit: usize) -> String {
         let from = self.events.len().saturating_sub(limit);
-        let lines = self.events[from..]
-            .iter()
-            .map(|(node, event)| format!("  {node} {event:?}\n"));
-        lines.collect()
+        let line = |(node, event): &(NodeId, _)| format!("  {node} {event:?}\n");
+        self.events[from..].iter().map(line).collect()
     }
 
     /// Whether no safety check has failed, whether or not the cluster made progress.
-    pub(in crate::ring::replica) fn is_safe(&self) -> bool {
-        self.violations()
-            .iter()
-            .all(|violation| violation.starts_with("no "))
+    pub fn is_safe(&self) -> bool {
+        let is_liveness = |violation: &String| violation.starts_with("no ");
+        self.violations().iter().all(is_liveness)
     }
 
     /// Formats the state of every replica, for a failure report.
-    pub(in crate::ring::replica) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let describe_replica = |replica: &Replica| {
             format!(
                 "term {} {} {:?} last {} stored {} commit {} applied {} {:?} in {:?}",
@@ -517,37 +501,29 @@ impl Cluster {
             )
         };
         let lines = self.nodes.iter().map(|node| {
-            let replica = node
-                .replica
-                .as_ref()
-                .map_or("none".to_owned(), describe_replica);
-            let me = node.disk.as_ref().map(super::disk::Disk::me);
+            let replica = node.replica.as_ref();
+            let replica = replica.map_or("none".to_owned(), describe_replica);
+            let me = node.disk.as_ref().map(Disk::me);
             format!("\n  {} {me:?}: {replica}", node.id)
         });
         lines.collect()
     }
 
     /// Checks that every acknowledged write is in the leader's log or, if the quorums allow losses, is reported as lost.
-    pub(in crate::ring::replica) fn check_acknowledged(&mut self) {
+    pub fn check_acknowledged(&mut self) {
         let Some(leader) = self.leader() else {
             return;
         };
         let last = self.replica(leader).last();
         let log = self.checker.history(last, 0);
-        let missing: Vec<_> = self
-            .checker
-            .acknowledged()
-            .filter(|(at, _)| !log.contains(at))
-            .collect();
+        let acknowledged = self.checker.acknowledged();
+        let missing = Vec::from_iter(acknowledged.filter(|(at, _)| !log.contains(at)));
         for (at, write) in missing {
+            let detail = format!("write {write}, acknowledged at {at}");
             if self.checker.writes_survive {
-                self.checker
-                    .add_violation("missing", format!("write {write}, acknowledged at {at}"));
+                self.checker.add_violation("missing", detail);
             } else if !self.checker.is_loss_accounted_for(at, write) {
-                self.checker.add_violation(
-                    "unreported loss",
-                    format!("write {write}, acknowledged at {at}"),
-                );
+                self.checker.add_violation("unreported loss", detail);
             }
         }
     }

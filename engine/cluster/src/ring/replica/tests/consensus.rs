@@ -34,10 +34,8 @@ fn a_write_may_require_more_than_w_replicas() {
     let mut cluster = cluster((3, 1, 1), 3, None);
     cluster.stall_disk(2);
     cluster.stall_disk(3);
-    let (all, one) = (
-        cluster.propose_with_acks(1, Command::Push(0), 3),
-        cluster.push(1),
-    );
+    let all = cluster.propose_with_acks(1, Command::Push(0), 3);
+    let one = cluster.push(1);
     cluster.quiesce();
     assert!(cluster.is_done(one) && !cluster.is_done(all));
     cluster.resume_disk(2);
@@ -54,10 +52,7 @@ fn a_write_is_rejected_unappended_if_fewer_than_w_replicas_are_reachable() {
     cluster.run(1_500);
     let last = cluster.replica(1).last();
     let write = cluster.push(1);
-    assert_eq!(
-        cluster.outcome(write),
-        Some(&Outcome::Rejected(Rejection::TooFewReplicas))
-    );
+    assert_rejected(&cluster, write, Rejection::TooFewReplicas);
     assert_eq!(cluster.replica(1).last(), last);
     assert_no_violations(&cluster);
 }
@@ -75,19 +70,16 @@ fn an_election_with_quorums_3_1_3_needs_all_replicas() {
 
 #[test]
 fn election_by_majority_with_quorums_3_1_3_is_detected() {
-    assert_detected(
-        Mutation::ElectByMajority,
-        "leader completeness",
-        |mutation| {
-            let mut cluster = cluster((3, 1, 3), 3, mutation);
-            cluster.isolate(1);
-            let write = cluster.push(1);
-            cluster.quiesce();
-            assert!(cluster.is_done(write));
-            cluster.run(3_000);
-            cluster
-        },
-    );
+    let check = "leader completeness";
+    assert_detected(Mutation::ElectByMajority, check, |mutation| {
+        let mut cluster = cluster((3, 1, 3), 3, mutation);
+        cluster.isolate(1);
+        let write = cluster.push(1);
+        cluster.quiesce();
+        assert!(cluster.is_done(write));
+        cluster.run(3_000);
+        cluster
+    });
 }
 
 #[test]
@@ -130,14 +122,13 @@ fn a_deposed_leader_serves_no_strong_reads() {
 #[test]
 fn a_read_index_response_from_before_a_restart_is_ignored() {
     let mut cluster = cluster((3, 2, 2), 3, None);
-    let is_response = |message: &Message| matches!(message.body, Body::ReadIndexResponse { .. });
     cluster.read(3, STRONG);
-    while cluster.copy_messages(is_response).is_empty() {
+    while cluster.copy_messages(is_read_index_response).is_empty() {
         cluster.tick_all(10);
-        cluster.deliver(|message| !is_response(message));
+        cluster.deliver(|message| !is_read_index_response(message));
         cluster.drain_disks();
     }
-    let responses = cluster.copy_messages(is_response);
+    let responses = cluster.copy_messages(is_read_index_response);
     cluster.crash(3);
     cluster.restart(3);
     cluster.push(1);
@@ -157,14 +148,10 @@ fn a_weak_read_reports_its_staleness() {
     cluster.isolate(3);
     cluster.run(300);
     let read = cluster.read(3, ReadLevel::Configured);
-    let Some(Outcome::Read {
-        behind_ms: Some(behind_ms),
-        ..
-    }) = cluster.outcome(read)
-    else {
+    let Some(Outcome::Read { behind_ms, .. }) = cluster.outcome(read) else {
         panic!("{:?}", cluster.outcome(read));
     };
-    assert!(*behind_ms >= 300);
+    assert!(*behind_ms >= Some(300));
 }
 
 #[test]
@@ -175,11 +162,9 @@ fn losing_leadership_makes_pending_writes_unknown() {
         let write = cluster.push(1);
         // The leader is isolated, so it never learns the write's outcome.
         cluster.run(3_000);
-        let outcome = cluster.outcome(write).cloned();
-        assert!(
-            mutation.is_some() || outcome == Some(Outcome::Unknown),
-            "{outcome:?}"
-        );
+        if mutation.is_none() {
+            assert_outcome(&cluster, write, Outcome::Unknown);
+        }
         cluster
     });
 }
@@ -202,9 +187,7 @@ fn a_leader_with_a_stalled_disk_steps_down() {
     cluster.push(1);
     cluster.run(1_000);
     assert!(!cluster.replica(1).is_leader());
-    assert!(cluster.run_until(3_000, |cluster| {
-        cluster.leader().is_some_and(|leader| leader != 1)
-    }));
+    assert!(cluster.run_until(3_000, has_new_leader));
     assert_no_violations(&cluster);
 }
 

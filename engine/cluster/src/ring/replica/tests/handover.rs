@@ -32,11 +32,8 @@ fn the_successor_leaves_a_joint_configuration_after_a_handover() {
     cluster.quiesce();
     assert!(cluster.replica(1).configuration().is_joint());
     cluster.handover(1, Some(3));
-    let handover = cluster.copy_messages(|message| message.body == Body::Handover);
-    assert_eq!(
-        cluster.drop_messages(|message| message.body == Body::Handover),
-        1
-    );
+    let handover = cluster.take_messages(|message| message.body == Body::Handover);
+    assert_eq!(handover.len(), 1);
     let last = cluster.replica(1).last();
     cluster.resume_disk(1);
     cluster.resume_disk(2);

@@ -35,10 +35,8 @@ fn continuous_appends_suppress_heartbeats() {
     // The next scheduled heartbeat carries the last write's commit index to the followers.
     cluster.run(200);
     let last = cluster.replica(1).last();
-    assert_eq!(
-        [2, 3].map(|node| cluster.replica(node).applied()),
-        [last; 2]
-    );
+    assert_eq!(cluster.replica(2).applied(), last);
+    assert_eq!(cluster.replica(3).applied(), last);
     assert_eq!(cluster.leader(), Some(1));
     assert_no_violations(&cluster);
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::leadership::{FollowerProgress, Leadership};
-use super::super::{InvariantChecks, Replica, Role, Violations};
+use super::super::{InvariantChecks, Replica, Violations};
 use super::*;
 use crate::ring::effect::Input;
 use crate::ring::entry::{Content, Entry};
@@ -22,10 +22,7 @@ fn replica(node: u64) -> Replica {
 }
 
 fn leadership(replica: &mut Replica) -> &mut Leadership {
-    match &mut replica.role {
-        Role::Leader(leadership) => leadership,
-        _ => panic!("the replica is not the leader"),
-    }
+    replica.leadership_mut().unwrap()
 }
 
 fn progress(replica: &mut Replica) -> &mut FollowerProgress {
@@ -46,10 +43,8 @@ fn assert_violates(mut replica: Replica, invariant: &str, change: fn(&mut Replic
     assert_eq!(violations.take(), [""; 0]);
     replica.checked(change);
     let messages = violations.take();
-    assert!(
-        messages.iter().any(|it| it.contains(invariant)),
-        "{messages:?}"
-    );
+    let is_reported = messages.iter().any(|text| text.contains(invariant));
+    assert!(is_reported, "{messages:?}");
 }
 
 #[test]
@@ -165,20 +160,16 @@ fn a_later_leader_may_replace_a_committed_entry_that_is_not_applied() {
     cluster.run(200);
     let mut replica = cluster.take_replica(FOLLOWER);
     let commit = replica.commit();
-    assert_eq!(
-        (commit, replica.stored()),
-        (replica.last().index, commit - 1)
-    );
+    assert_eq!(commit, replica.last().index);
+    assert_eq!(replica.stored(), commit - 1);
 
     message.term += 1;
     if let Body::Append(append) = &mut message.body {
         Arc::make_mut(&mut append.entries[0]).term += 1;
     }
     replica.step(replica.now, Input::Message(message), &mut Vec::new());
-    assert_eq!(
-        (replica.commit(), replica.last().term),
-        (commit - 1, replica.term())
-    );
+    assert_eq!(replica.commit(), commit - 1);
+    assert_eq!(replica.last().term, replica.term());
     assert!(!replica.state().void);
 }
 
@@ -199,6 +190,6 @@ fn an_append_with_a_gap_is_ignored() {
         cluster.replay(messages);
         assert_eq!(cluster.replica(FOLLOWER).last(), last);
     }
-    assert!(cluster.run_until(500, Cluster::has_converged));
+    assert_converges(&mut cluster, 500);
     assert_no_violations(&cluster);
 }

@@ -54,18 +54,15 @@ fn a_learner_is_notified_of_its_removal_before_it_probes() {
 fn a_removed_leader_transfers_leadership_first() {
     let mut cluster = with_learners(None);
     cluster.change(1, voters(&[2, 4, 5], (3, 2, 2)));
-    assert!(
-        cluster.run_until(4_000, |cluster| cluster.leader().is_some_and(|m| m != 1)
-            && cluster.has_converged())
-    );
+    let is_settled = |cluster: &Cluster| has_new_leader(cluster) && cluster.has_converged();
+    assert!(cluster.run_until(4_000, is_settled));
     assert_no_violations(&cluster);
 }
 
 #[test]
 fn a_leader_about_to_be_removed_picks_a_current_voter_as_successor() {
     let cluster = with_learners(None);
-    let nodes = |ids: [u64; 3]| ids.map(NodeId);
-    let successor = |node: u64, ids| cluster.replica(node).successor_among(&nodes(ids));
+    let successor = |node: u64, ids: [u64; 3]| cluster.replica(node).successor_among(&nodes(&ids));
     // Node 4 is not a voter yet.
     assert_eq!(successor(1, [4, 2, 5]), Some(NodeId(2)));
     assert_eq!(successor(1, [4, 5, 3]), Some(NodeId(3)));
@@ -80,10 +77,7 @@ fn a_learner_that_lags_does_not_become_a_voter() {
     cluster.change(1, learners(&[4], &[]));
     cluster.run(200);
     let change = cluster.change(1, voters(&[1, 2, 4], (3, 2, 2)));
-    assert_eq!(
-        cluster.outcome(change),
-        Some(&Outcome::Rejected(Rejection::ChangeInProgress))
-    );
+    assert_rejected(&cluster, change, Rejection::ChangeInProgress);
     assert_no_violations(&cluster);
 }
 
@@ -107,7 +101,7 @@ fn the_first_replica_keeps_new_voters_across_a_power_loss() {
     let leaders = (1..=3).filter(|&node| cluster.replica(node).is_leader());
     assert!(leaders.count() <= 1, "{}", cluster.describe());
     cluster.heal();
-    assert!(cluster.run_until(4_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 4_000);
     assert_no_violations(&cluster);
 }
 
@@ -131,11 +125,7 @@ fn a_learner_rolls_back_entries_that_the_only_voter_lost() {
     cluster.restart(2);
     cluster.lose_power(1);
     cluster.restart(1);
-    assert!(
-        cluster.run_until(4_000, Cluster::has_converged),
-        "{}",
-        cluster.describe()
-    );
+    assert_converges(&mut cluster, 4_000);
     assert_no_violations(&cluster);
 }
 
@@ -171,20 +161,9 @@ fn w_and_r_change_through_a_configuration_change() {
 fn messages_for_a_former_incarnation_are_ignored() {
     let mut cluster = with_learners(None);
     cluster.change(1, learners(&[], &[4]));
-    let mut captured = Vec::new();
-    for _ in 0..200 {
-        cluster.tick_all(10);
-        for _ in 0..20 {
-            captured.extend(cluster.copy_messages(|m| m.to.node.0 == 4));
-            cluster.deliver(|_| true);
-            cluster.drain_disks();
-        }
-    }
-    assert!(
-        captured
-            .iter()
-            .any(|m| matches!(m.body, Body::Removed { .. }))
-    );
+    let captured = capture(&mut cluster, 200, 20, |message| message.to.node.0 == 4);
+    let is_removal = |message: &Message| matches!(message.body, Body::Removed { .. });
+    assert!(captured.iter().any(is_removal));
     cluster.change(1, learners(&[4], &[]));
     cluster.run(500);
     assert_eq!(cluster.replica(4).applied(), cluster.replica(1).applied());
@@ -204,11 +183,7 @@ fn an_incarnation_that_missed_its_removal_is_replaced_by_the_next() {
     cluster.run(100);
     cluster.change(1, learners(&[4], &[]));
     cluster.heal();
-    assert!(
-        cluster.run_until(3_000, Cluster::has_converged),
-        "{}",
-        cluster.describe()
-    );
+    assert_converges(&mut cluster, 3_000);
     assert_no_violations(&cluster);
 }
 
@@ -227,15 +202,11 @@ fn an_incarnation_whose_entry_was_overwritten_is_replaced_by_the_next() {
     cluster.run(50);
     let overwritten = cluster.replica(4).me().incarnation;
     cluster.cut(1, 4);
-    assert!(cluster.run_until(5_000, |cluster| cluster.leader().is_some_and(|id| id != 1)));
+    assert!(cluster.run_until(5_000, has_new_leader));
     let leader = cluster.leader().unwrap();
     cluster.change(leader, learners(&[4], &[]));
     cluster.heal();
-    assert!(
-        cluster.run_until(3_000, Cluster::has_converged),
-        "{}",
-        cluster.describe()
-    );
+    assert_converges(&mut cluster, 3_000);
     let me = cluster.replica(4).me();
     assert!(me.incarnation > overwritten && me.incarnation.index < overwritten.index);
     assert_no_violations(&cluster);
@@ -328,11 +299,8 @@ fn entries_are_not_resent_repeatedly_to_an_unresponsive_follower() {
         cluster.push(1);
         cluster.run(100);
     }
-    let sent_bytes = cluster.take_learner_bytes(1);
-    assert!(
-        sent_bytes < 10_000,
-        "{sent_bytes} bytes for fifty small entries"
-    );
+    let sent = cluster.take_learner_bytes(1);
+    assert!(sent < 10_000, "{sent} bytes for fifty small entries");
     cluster.heal();
     cluster.run(1_000);
     assert_eq!(cluster.replica(4).last(), cluster.replica(1).last());
@@ -349,17 +317,13 @@ fn with_removed_leader() -> (Cluster, RequestId) {
         for _ in 0..4 {
             cluster.deliver(|_| true);
             cluster.sync_without_apply(1);
-            (2..=5).for_each(|node| cluster.drain_disk(node));
+            for node in 2..=5 {
+                cluster.drain_disk(node);
+            }
         }
     }
     // The other nodes have moved to a configuration without node 1.
-    assert!(
-        cluster
-            .replica(4)
-            .configuration()
-            .member(NodeId(1))
-            .is_none()
-    );
+    assert_eq!(cluster.replica(4).configuration().member(NodeId(1)), None);
     assert_eq!(cluster.outcome(write), None);
     (cluster, write)
 }
@@ -369,9 +333,7 @@ fn a_removed_leader_completes_writes_that_it_applies_late() {
     let (mut cluster, write) = with_removed_leader();
     cluster.run(300);
     assert!(cluster.is_done(write), "{:?}", cluster.outcome(write));
-    assert!(cluster.run_until(3_000, |cluster| {
-        cluster.leader().is_some_and(|leader| leader != 1)
-    }));
+    assert!(cluster.run_until(3_000, has_new_leader));
     assert_no_violations(&cluster);
 }
 
@@ -380,9 +342,8 @@ fn a_removed_leader_completes_writes_that_it_applies_late() {
 fn a_removed_leader_rejects_configuration_changes() {
     let (mut cluster, _) = with_removed_leader();
     let change = cluster.change(1, voters(&[4, 2, 5], (3, 2, 2)));
-    let rejected = Outcome::Rejected(Rejection::ChangeInProgress);
-    assert_eq!(cluster.outcome(change), Some(&rejected));
-    assert!(cluster.run_until(3_000, Cluster::has_converged));
+    assert_rejected(&cluster, change, Rejection::ChangeInProgress);
+    assert_converges(&mut cluster, 3_000);
     assert_no_violations(&cluster);
 }
 

@@ -6,28 +6,18 @@ use super::*;
 fn concurrent_requests_to_advance_log_time_share_one_entry() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.run(300);
-    let (last, before_ms) = (
-        cluster.replica(1).last().index,
-        cluster.replica(1).applied_time_ms(),
-    );
-    let requests = [
-        cluster.advance_log_time(1),
-        cluster.advance_log_time(1),
-        cluster.advance_log_time(1),
-    ];
+    let last = cluster.replica(1).last().index;
+    let before_ms = cluster.replica(1).applied_time_ms();
+    let requests = [(); 3].map(|()| cluster.advance_log_time(1));
     cluster.run(100);
     for request in requests {
-        assert!(
-            matches!(cluster.outcome(request), Some(Outcome::Read { index, .. }) if *index == last + 1)
-        );
+        let outcome = cluster.outcome(request);
+        assert!(matches!(outcome, Some(Outcome::Read { index, .. }) if *index == last + 1));
     }
     assert_eq!(cluster.replica(1).last().index, last + 1);
     assert!(cluster.replica(1).applied_time_ms() >= before_ms + 300);
     let on_follower = cluster.advance_log_time(2);
-    assert_eq!(
-        cluster.outcome(on_follower),
-        Some(&Outcome::NotLeader(Some(NodeId(1))))
-    );
+    assert_outcome(&cluster, on_follower, Outcome::NotLeader(Some(NodeId(1))));
     assert_no_violations(&cluster);
 }
 
@@ -38,13 +28,13 @@ fn a_storage_failure_ends_leadership_and_makes_pending_writes_unknown() {
     let write = cluster.push(1);
     let read = cluster.read(1, STRONG);
     cluster.fail_storage(1);
-    assert_eq!(cluster.outcome(write), Some(&Outcome::Unknown));
-    assert_eq!(cluster.outcome(read), Some(&Outcome::NotLeader(None)));
+    assert_outcome(&cluster, write, Outcome::Unknown);
+    assert_outcome(&cluster, read, Outcome::NotLeader(None));
     assert!(cluster.replica(1).is_terminated() && !cluster.replica(1).is_leader());
     let late = cluster.push(1);
-    assert_eq!(cluster.outcome(late), Some(&Outcome::NotLeader(None)));
+    assert_outcome(&cluster, late, Outcome::NotLeader(None));
     cluster.heal();
-    assert!(cluster.run_until(3_000, |cluster| cluster.leader().is_some_and(|m| m != 1)));
+    assert!(cluster.run_until(3_000, has_new_leader));
     assert!(!cluster.replica(1).is_leader());
     assert_no_violations(&cluster);
 }
@@ -56,18 +46,18 @@ fn a_follower_read_times_out_if_its_read_index_messages_are_lost() {
         let read = cluster.read(2, STRONG);
         for _ in 0..250 {
             // Drop either the request or its response.
-            cluster.drop_messages(|m| match m.body {
+            cluster.take_messages(|message| match message.body {
                 Body::ReadIndexRequest { .. } => drops_request,
                 Body::ReadIndexResponse { .. } => !drops_request,
                 _ => false,
             });
             cluster.tick_all(10);
             for _ in 0..5 {
-                cluster.deliver(|m| !matches!(m.body, Body::ReadIndexResponse { .. }));
+                cluster.deliver(|message| !is_read_index_response(message));
                 cluster.drain_disks();
             }
         }
-        assert_eq!(cluster.outcome(read), Some(&Outcome::NotLeader(None)));
+        assert_outcome(&cluster, read, Outcome::NotLeader(None));
         cluster.run(100);
         let retry = cluster.read(2, STRONG);
         cluster.run(200);
@@ -80,17 +70,7 @@ fn a_follower_read_times_out_if_its_read_index_messages_are_lost() {
 fn a_duplicate_read_index_response_is_ignored() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     let read = cluster.read(2, STRONG);
-    let mut captured = Vec::new();
-    for _ in 0..20 {
-        cluster.tick_all(10);
-        for _ in 0..5 {
-            captured.extend(
-                cluster.copy_messages(|m| matches!(m.body, Body::ReadIndexResponse { .. })),
-            );
-            cluster.deliver(|_| true);
-            cluster.drain_disks();
-        }
-    }
+    let captured = capture(&mut cluster, 20, 5, is_read_index_response);
     assert!(cluster.is_done(read) && !captured.is_empty());
     cluster.replay(captured);
     assert_no_violations(&cluster);
@@ -112,9 +92,6 @@ fn semantics_are_raised_and_never_lowered() {
     assert_eq!(cluster.replica(1).configuration().semantics, 4);
     assert_eq!(cluster.replica(1).last(), last);
     let on_follower = cluster.change(2, ConfigChange::Semantics(5));
-    assert_eq!(
-        cluster.outcome(on_follower),
-        Some(&Outcome::NotLeader(Some(NodeId(1))))
-    );
+    assert_outcome(&cluster, on_follower, Outcome::NotLeader(Some(NodeId(1))));
     assert_no_violations(&cluster);
 }

@@ -44,12 +44,58 @@ fn cluster_with(
     cluster
 }
 
+#[track_caller]
 fn assert_no_violations(cluster: &Cluster) {
-    assert!(
-        cluster.violations().is_empty(),
-        "{:#?}",
-        cluster.violations()
-    );
+    let violations = cluster.violations();
+    assert!(violations.is_empty(), "{violations:#?}");
+}
+
+#[track_caller]
+fn assert_converges(cluster: &mut Cluster, within_ms: u64) {
+    let has_converged = cluster.run_until(within_ms, Cluster::has_converged);
+    assert!(has_converged, "{}", cluster.describe());
+}
+
+#[track_caller]
+fn assert_outcome(cluster: &Cluster, request: RequestId, expected: Outcome) {
+    assert_eq!(cluster.outcome(request), Some(&expected));
+}
+
+#[track_caller]
+fn assert_rejected(cluster: &Cluster, request: RequestId, reason: Rejection) {
+    assert_outcome(cluster, request, Outcome::Rejected(reason));
+}
+
+/// Whether a node other than the initial leader, node 1, leads.
+fn has_new_leader(cluster: &Cluster) -> bool {
+    cluster.leader().is_some_and(|leader| leader != 1)
+}
+
+fn is_read_index_response(message: &Message) -> bool {
+    matches!(message.body, Body::ReadIndexResponse { .. })
+}
+
+fn has_entries(message: &Message) -> bool {
+    matches!(&message.body, Body::Append(append) if !append.entries.is_empty())
+}
+
+/// Runs `ticks` ticks with `rounds` delivery rounds each, and returns copies of the matching messages.
+fn capture(
+    cluster: &mut Cluster,
+    ticks: u32,
+    rounds: u32,
+    filter: fn(&Message) -> bool,
+) -> Vec<Message> {
+    let mut captured = Vec::new();
+    for _ in 0..ticks {
+        cluster.tick_all(10);
+        for _ in 0..rounds {
+            captured.extend(cluster.copy_messages(filter));
+            cluster.deliver(|_| true);
+            cluster.drain_disks();
+        }
+    }
+    captured
 }
 
 /// Asserts that a schedule passes without a mutation, and fails the check `name` with `mutation`.
@@ -57,12 +103,8 @@ fn assert_detected(mutation: Mutation, name: &str, schedule: impl Fn(Option<Muta
     assert_no_violations(&schedule(None));
     let mutant = schedule(Some(mutation));
     let violations = mutant.violations();
-    assert!(
-        violations
-            .iter()
-            .any(|violation| violation.starts_with(name)),
-        "{mutation:?} is not detected: {violations:?}"
-    );
+    let is_detected = violations.iter().any(|text| text.starts_with(name));
+    assert!(is_detected, "{mutation:?} is not detected: {violations:?}");
 }
 
 fn nodes(ids: &[u64]) -> Vec<NodeId> {

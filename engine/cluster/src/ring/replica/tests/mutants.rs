@@ -61,7 +61,7 @@ fn first_detection(mutation: Mutation, seeds: u64) -> Option<(u64, String)> {
 
 #[test]
 fn random_walks_detect_every_mutation() {
-    // Random walks do not reach the schedules that these mutations need. The first two have their own tests.
+    // Random walks do not reach the schedules that these mutations need. The first three have their own tests.
     let directed = [
         Mutation::NeverStepDown,
         Mutation::ReadUnconfirmed,
@@ -90,15 +90,14 @@ fn random_walks_detect_every_mutation() {
 
 /// Lets a node win an election whose first entry reaches no other node: votes are delivered, and entries are not.
 fn elect_without_replication(cluster: &mut Cluster, node: u64) {
-    let has_entries = |message: &Message| matches!(&message.body, Body::Append(append) if !append.entries.is_empty());
     for _ in 0..500 {
         cluster.tick(node, 10);
         cluster.drain_disks();
-        cluster.drop_messages(has_entries);
+        cluster.take_messages(has_entries);
         cluster.deliver(|_| true);
         cluster.drain_disks();
         if cluster.replica(node).is_leader() {
-            cluster.drop_messages(|_| true);
+            cluster.take_messages(|_| true);
             return;
         }
     }
@@ -109,53 +108,46 @@ fn elect_without_replication(cluster: &mut Cluster, node: u64) {
 /// may still overwrite it.
 #[test]
 fn committing_older_terms_by_counting_is_detected() {
-    assert_detected(
-        Mutation::CommitOlderTerms,
-        "leader completeness",
-        |mutation| {
-            let options = Options {
-                mutation,
-                trace: true,
-                // One entry per message, so that the older entry arrives without that of the new term.
-                message_bytes: 1,
-                ..Options::default()
-            };
-            let mut cluster = Cluster::with_options((3, 2, 2), 3, options, FsyncPolicy::Always, 1);
-            cluster.elect(1);
-            cluster.run(100);
-            cluster.isolate(1);
-            cluster.push(1);
-            cluster.drain_disks();
-            cluster.crash(1);
-            elect_without_replication(&mut cluster, 3);
-            cluster.crash(3);
-            cluster.heal();
-            cluster.restart(1);
-            elect_without_replication(&mut cluster, 1);
-            // The older entry reaches node 2, whose response reaches node 1. The new term's entry is not delivered.
-            let older = cluster.replica(1).last().index - 1;
-            for _ in 0..40 {
-                cluster.tick(1, 20);
-                // Node 2 must reject the newest entry once before it is sent the older one.
-                if cluster.replica(2).last().index == older {
-                    cluster.drop_messages(|message| has_entry_after(message, older));
-                }
-                cluster.deliver(|_| true);
-                cluster.drain_disks();
+    let check = "leader completeness";
+    assert_detected(Mutation::CommitOlderTerms, check, |mutation| {
+        let options = Options {
+            mutation,
+            trace: true,
+            // One entry per message, so that the older entry arrives without that of the new term.
+            message_bytes: 1,
+            ..Options::default()
+        };
+        let mut cluster = Cluster::with_options((3, 2, 2), 3, options, FsyncPolicy::Always, 1);
+        cluster.elect(1);
+        cluster.run(100);
+        cluster.isolate(1);
+        cluster.push(1);
+        cluster.drain_disks();
+        cluster.crash(1);
+        elect_without_replication(&mut cluster, 3);
+        cluster.crash(3);
+        cluster.heal();
+        cluster.restart(1);
+        elect_without_replication(&mut cluster, 1);
+        // The older entry reaches node 2, whose response reaches node 1. The new term's entry is not delivered.
+        let older = cluster.replica(1).last().index - 1;
+        for _ in 0..40 {
+            cluster.tick(1, 20);
+            // Node 2 must reject the newest entry once before it is sent the older one.
+            if cluster.replica(2).last().index == older {
+                cluster.take_messages(|message| has_entry_after(message, older));
             }
-            assert_eq!(
-                cluster.replica(2).last().index,
-                older,
-                "{}",
-                cluster.describe()
-            );
-            cluster.crash(1);
-            cluster.restart(3);
-            cluster.elect(3);
-            cluster.run(500);
-            cluster
-        },
-    );
+            cluster.deliver(|_| true);
+            cluster.drain_disks();
+        }
+        let last = cluster.replica(2).last().index;
+        assert_eq!(last, older, "{}", cluster.describe());
+        cluster.crash(1);
+        cluster.restart(3);
+        cluster.elect(3);
+        cluster.run(500);
+        cluster
+    });
 }
 
 fn has_entry_after(message: &Message, index: Index) -> bool {
@@ -180,28 +172,25 @@ fn counting_entries_that_are_not_durable_is_detected() {
 
 #[test]
 fn counting_the_report_of_another_incarnation_is_detected() {
-    assert_detected(
-        Mutation::IgnoreIncarnation,
-        "leader completeness",
-        |mutation| {
-            let mut cluster = cluster((3, 2, 2), 3, mutation);
-            let is_report = |message: &Message| matches!(message.body, Body::Report(_));
-            while cluster.copy_messages(is_report).is_empty() {
-                cluster.tick_all(10);
-                cluster.deliver(|message| !is_report(message));
-            }
-            let mut message = cluster.copy_messages(is_report).remove(0);
-            cluster.isolate(1);
-            cluster.push(1);
-            cluster.quiesce();
-            let last = cluster.replica(1).last();
-            message.from.incarnation = last;
-            if let Body::Report(report) = &mut message.body {
-                report.stored = last.index;
-            }
-            cluster.replay(vec![message]);
-            cluster.run(3_000);
-            cluster
-        },
-    );
+    let check = "leader completeness";
+    assert_detected(Mutation::IgnoreIncarnation, check, |mutation| {
+        let mut cluster = cluster((3, 2, 2), 3, mutation);
+        let is_report = |message: &Message| matches!(message.body, Body::Report(_));
+        while cluster.copy_messages(is_report).is_empty() {
+            cluster.tick_all(10);
+            cluster.deliver(|message| !is_report(message));
+        }
+        let mut message = cluster.copy_messages(is_report).remove(0);
+        cluster.isolate(1);
+        cluster.push(1);
+        cluster.quiesce();
+        let last = cluster.replica(1).last();
+        message.from.incarnation = last;
+        if let Body::Report(report) = &mut message.body {
+            report.stored = last.index;
+        }
+        cluster.replay(vec![message]);
+        cluster.run(3_000);
+        cluster
+    });
 }

@@ -4,20 +4,23 @@ use super::*;
 
 const QUORUMS: [(u8, u8, u8); 5] = [(3, 2, 2), (3, 3, 1), (3, 1, 3), (3, 1, 1), (5, 3, 3)];
 
+#[track_caller]
+fn assert_walk_passes(walk: RandomWalk) {
+    let cluster = walk.run();
+    let violations = cluster.violations();
+    assert!(violations.is_empty(), "{walk:?}: {violations:#?}");
+}
+
 fn run_walks(nwr: (u8, u8, u8), seeds: std::ops::Range<u64>) {
     for seed in seeds {
         for policy in [FsyncPolicy::Always, FsyncPolicy::EverySecond] {
-            let mut walk = RandomWalk {
-                policy,
-                ..RandomWalk::new(nwr, seed)
-            };
+            let mut walk = RandomWalk::new(nwr, seed);
+            walk.policy = policy;
             if nwr == (3, 1, 1) {
                 // Entries committed by a single replica may be lost, including membership changes.
                 walk.faults.config_change = 0;
             }
-            let cluster = walk.run();
-            let violations = cluster.violations();
-            assert!(violations.is_empty(), "{walk:?}: {violations:#?}");
+            assert_walk_passes(walk);
         }
     }
 }
@@ -56,12 +59,7 @@ fn walks_with_full_disks_converge() {
             // Little is committed here, so a configuration may be lost. Only their nodes would remove the replicas that it
             // had added.
             walk.faults.config_change = 0;
-            let cluster = walk.run();
-            assert!(
-                cluster.violations().is_empty(),
-                "{walk:?}: {:#?}",
-                cluster.violations()
-            );
+            assert_walk_passes(walk);
             // If acknowledged writes may be lost, the guarantees for membership changes do not hold either.
             walk.faults.config_change = if nwr == (3, 1, 1) { 0 } else { 40 };
             let cluster = walk.run();
@@ -71,31 +69,22 @@ fn walks_with_full_disks_converge() {
 }
 
 fn env_or(name: &str, default: u64) -> u64 {
-    let value = std::env::var(name).ok();
-    value
-        .and_then(|value| value.parse().ok())
-        .unwrap_or(default)
+    std::env::var(name).map_or(default, |value| value.parse().unwrap_or(default))
 }
 
 /// Runs many seeds, and lists the violations by kind. Configured by `WALK_FROM`, `WALK_TO`, `WALK_STEPS` and `WALK_ROW`.
 #[test]
 #[ignore = "an open-ended search for failing seeds"]
 fn search() {
-    let mut kinds = std::collections::BTreeMap::new();
+    let mut kinds = std::collections::BTreeMap::<_, Vec<_>>::new();
     let selected = env_or("WALK_ROW", 99) as usize;
     for seed in env_or("WALK_FROM", 0)..env_or("WALK_TO", 100) {
-        let quorums = QUORUMS
-            .iter()
-            .enumerate()
-            .filter(|&(i, _)| selected == 99 || selected == i);
-        for (_, &nwr) in quorums {
+        let rows = QUORUMS.iter().enumerate();
+        for (_, &nwr) in rows.filter(|&(row, _)| selected == 99 || selected == row) {
             for policy in [FsyncPolicy::Always, FsyncPolicy::EverySecond] {
-                let actions = env_or("WALK_STEPS", 4_000);
-                let mut walk = RandomWalk {
-                    policy,
-                    actions,
-                    ..RandomWalk::new(nwr, seed)
-                };
+                let mut walk = RandomWalk::new(nwr, seed);
+                walk.policy = policy;
+                walk.actions = env_or("WALK_STEPS", 4_000);
                 walk.traced = env_or("WALK_TRACED", 0) > 0;
                 walk.faults.config_change = env_or("WALK_CHANGE", walk.faults.config_change);
                 walk.faults.power_loss = env_or("WALK_POWER", walk.faults.power_loss);
@@ -112,19 +101,14 @@ fn search() {
                         println!("{}{}", cluster.last_events(60), cluster.describe());
                     }
                     let kind = format!("{nwr:?} {policy:?} {name}");
-                    kinds
-                        .entry(kind)
-                        .or_insert_with(Vec::new)
-                        .push((seed, violation));
+                    kinds.entry(kind).or_default().push((seed, violation));
                 }
             }
         }
     }
     for (kind, failures) in kinds {
         let (seed, violation) = &failures[0];
-        println!(
-            "{} x {kind}, first by seed {seed}: {violation}",
-            failures.len()
-        );
+        let count = failures.len();
+        println!("{count} x {kind}, first by seed {seed}: {violation}");
     }
 }

@@ -2,11 +2,6 @@
 
 use super::*;
 
-fn is_nonempty_append(message: &crate::ring::message::Message, to: u64) -> bool {
-    let has_entries = matches!(&message.body, Body::Append(append) if !append.entries.is_empty());
-    has_entries && message.to.node == NodeId(to)
-}
-
 fn serves_read(cluster: &mut Cluster, node: u64) -> bool {
     let read = cluster.read(node, STRONG);
     cluster.run(200);
@@ -19,27 +14,22 @@ fn a_leader_with_a_full_disk_transfers_and_later_regains_leadership() {
     cluster.stall_disk(1);
     let pending = cluster.push(1);
     cluster.fill_disk(1);
-    assert_eq!(cluster.outcome(pending), Some(&Outcome::Unknown));
+    assert_outcome(&cluster, pending, Outcome::Unknown);
     let rejected = cluster.push(1);
-    assert!(matches!(
-        cluster.outcome(rejected),
-        Some(Outcome::NotLeader(_))
-    ));
-    assert!(cluster.run_until(1_000, |cluster| {
-        cluster.leader().is_some_and(|leader| leader != 1)
-    }));
+    let outcome = cluster.outcome(rejected);
+    assert!(matches!(outcome, Some(Outcome::NotLeader(_))));
+    assert!(cluster.run_until(1_000, has_new_leader));
     let leader = cluster.leader().unwrap();
     let write = cluster.push(leader);
     cluster.run(100);
     assert!(cluster.is_done(write));
     // The other nodes serve reads, and node 1 is sent no entries, which it could not store.
     assert!(serves_read(&mut cluster, leader) && serves_read(&mut cluster, 5 - leader));
+    let is_append_to_1 = |message: &Message| has_entries(message) && message.to.node == NodeId(1);
     let mut sent = 0;
     for _ in 0..200 {
         cluster.tick_all(10);
-        sent += cluster
-            .copy_messages(|message| is_nonempty_append(message, 1))
-            .len();
+        sent += cluster.copy_messages(is_append_to_1).len();
         cluster.quiesce();
     }
     assert_eq!(sent, 0);
@@ -47,7 +37,7 @@ fn a_leader_with_a_full_disk_transfers_and_later_regains_leadership() {
     assert!(last < cluster.replica(leader).last());
     cluster.resume_disk(1);
     assert!(cluster.run_until(5_000, |cluster| cluster.leader() == Some(1)));
-    assert!(cluster.run_until(2_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 2_000);
     cluster.check_acknowledged();
     assert_no_violations(&cluster);
 }
@@ -63,10 +53,7 @@ fn a_follower_with_a_full_disk_redirects_reads_in_a_term_it_has_not_stored() {
     // Node 3 has not stored the new term's entries, so it redirects the read to the leader.
     let read = cluster.read(3, STRONG);
     cluster.run(200);
-    assert_eq!(
-        cluster.outcome(read),
-        Some(&Outcome::NotLeader(Some(NodeId(2))))
-    );
+    assert_outcome(&cluster, read, Outcome::NotLeader(Some(NodeId(2))));
     cluster.resume_disk(3);
     cluster.run(1_000);
     assert!(serves_read(&mut cluster, 3));
@@ -93,31 +80,23 @@ fn a_leader_without_a_possible_successor_stays_and_serves_reads() {
     }
     cluster.run(200);
     let rejected = cluster.push(1);
-    assert_eq!(
-        cluster.outcome(rejected),
-        Some(&Outcome::Rejected(Rejection::TooFewReplicas))
-    );
+    assert_rejected(&cluster, rejected, Rejection::TooFewReplicas);
     cluster.fill_disk(1);
     for _ in 0..10 {
         cluster.run(500);
         assert_eq!(cluster.leader(), Some(1));
         assert!((1..=3).all(|node| serves_read(&mut cluster, node)));
         let rejected = cluster.push(1);
-        assert_eq!(
-            cluster.outcome(rejected),
-            Some(&Outcome::Rejected(Rejection::ReadOnly))
-        );
+        assert_rejected(&cluster, rejected, Rejection::ReadOnly);
     }
     // An election needs two followers with free space, not just one.
     cluster.resume_disk(2);
     cluster.run(2_000);
     assert_eq!(cluster.leader(), Some(1));
     cluster.resume_disk(3);
-    assert!(cluster.run_until(3_000, |cluster| {
-        cluster.leader().is_some_and(|leader| leader != 1)
-    }));
+    assert!(cluster.run_until(3_000, has_new_leader));
     cluster.resume_disk(1);
-    assert!(cluster.run_until(5_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 5_000);
     cluster.check_acknowledged();
     assert_no_violations(&cluster);
 }
@@ -135,9 +114,7 @@ fn a_leader_with_a_full_disk_hands_over_although_a_voter_is_in_a_newer_term() {
     assert_eq!(cluster.leader(), Some(1));
     assert!(cluster.replica(3).term() > cluster.replica(1).term());
     cluster.resume_disk(2);
-    assert!(cluster.run_until(5_000, |cluster| {
-        cluster.leader().is_some_and(|leader| leader != 1)
-    }));
+    assert!(cluster.run_until(5_000, has_new_leader));
     assert_no_violations(&cluster);
 }
 
@@ -162,7 +139,7 @@ fn leadership_is_not_lost_to_a_successor_with_an_undetected_full_disk() {
     for node in 1..=3 {
         cluster.resume_disk(node);
     }
-    assert!(cluster.run_until(5_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 5_000);
     assert_no_violations(&cluster);
 }
 
@@ -180,12 +157,8 @@ fn a_term_that_cannot_be_stored_does_not_depose_the_leader() {
     cluster.run(2_000);
     assert_eq!(cluster.leader(), Some(1));
     assert_eq!(cluster.replica(1).term(), term, "there was a new election");
-    assert!(
-        [1, 2]
-            .into_iter()
-            .all(|node| serves_read(&mut cluster, node))
-    );
+    assert!((1..=2).all(|node| serves_read(&mut cluster, node)));
     cluster.resume_disk(3);
-    assert!(cluster.run_until(5_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 5_000);
     assert_no_violations(&cluster);
 }

@@ -47,11 +47,7 @@ fn a_recovered_range_grows_and_returning_nodes_get_new_incarnations() {
     let change = cluster.change(3, voters(&[3, 4, 1], (3, 2, 2)));
     cluster.run(1_000);
     assert!(cluster.is_done(change), "{:?}", cluster.outcome(change));
-    assert!(
-        cluster.run_until(3_000, Cluster::has_converged),
-        "{}",
-        cluster.describe()
-    );
+    assert_converges(&mut cluster, 3_000);
     cluster.check_acknowledged();
     assert_no_violations(&cluster);
 }
@@ -77,10 +73,8 @@ fn recovery_takes_effect_only_once_synced() {
     assert_eq!((cluster.leader(), cluster.is_done(request)), (None, false));
     cluster.resume_disk(3);
     cluster.run(100);
-    assert_eq!(
-        (cluster.leader(), cluster.is_done(request)),
-        (Some(3), true)
-    );
+    assert_eq!(cluster.leader(), Some(3));
+    assert!(cluster.is_done(request));
     assert_no_violations(&cluster);
 }
 
@@ -89,10 +83,7 @@ fn recovery_is_rejected_while_there_is_a_leader() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     for node in [1, 3] {
         let request = cluster.recover(node);
-        assert_eq!(
-            cluster.outcome(request),
-            Some(&Outcome::Rejected(Rejection::HasLeader))
-        );
+        assert_rejected(&cluster, request, Rejection::HasLeader);
     }
     assert_eq!(cluster.leader(), Some(1));
     assert_no_violations(&cluster);

@@ -23,10 +23,8 @@ fn a_follower_forwards_a_non_members_probe_to_the_leader() {
         body: Body::Probe { forwarded: false },
     };
     cluster.replay(vec![probe]);
-    assert_eq!(
-        cluster.deliver(|message| message.from == non_member && message.to.node == NodeId(1)),
-        1
-    );
+    let is_forwarded = |probe: &Message| probe.from == non_member && probe.to.node == NodeId(1);
+    assert_eq!(cluster.deliver(is_forwarded), 1);
 }
 
 /// A void voter cannot campaign, which is how other voters discover that they were removed.
@@ -34,13 +32,8 @@ fn a_follower_forwards_a_non_members_probe_to_the_leader() {
 fn a_voter_that_has_lost_its_state_probes() {
     let cluster = cluster((3, 1, 1), 3, None);
     let voter = cluster.replica(2);
-    let mut replica = Replica::bootstrap(
-        voter.id(),
-        voter.me(),
-        voter.configuration().clone(),
-        Options::default(),
-        1,
-    );
+    let (me, configuration) = (voter.me(), voter.configuration().clone());
+    let mut replica = Replica::bootstrap(voter.id(), me, configuration, Options::default(), 1);
     replica.state.void = true;
     let mut effects = Vec::new();
     for now_ms in (1..5_000).step_by(50) {
@@ -51,14 +44,9 @@ fn a_voter_that_has_lost_its_state_probes() {
         replica.step(now, Input::Tick, &mut effects);
         replica.flush(now, &mut effects);
     }
-    let is_probe = |effect: &Effect| {
-        matches!(
-            effect,
-            Effect::Send(Message {
-                body: Body::Probe { .. },
-                ..
-            })
-        )
+    let is_probe = |effect: &Effect| match effect {
+        Effect::Send(message) => matches!(message.body, Body::Probe { .. }),
+        _ => false,
     };
     assert!(effects.iter().any(is_probe));
 }

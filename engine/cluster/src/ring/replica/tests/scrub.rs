@@ -8,6 +8,10 @@ fn traced_cluster(nwr: (u8, u8, u8)) -> Cluster {
     cluster
 }
 
+fn is_replace(message: &Message) -> bool {
+    matches!(message.body, Body::Replace { .. })
+}
+
 /// Compares the replicas' states while clients write.
 fn scrub(cluster: &mut Cluster) {
     let leader = cluster.leader().unwrap();
@@ -22,7 +26,7 @@ fn identical_replicas_are_not_replaced() {
     let mut cluster = traced_cluster((3, 2, 2));
     scrub(&mut cluster);
     assert_eq!(cluster.mismatches(), Vec::<u64>::new());
-    let snapshots = cluster.copy_messages(|m| matches!(m.body, Body::SnapshotPart(_)));
+    let snapshots = cluster.copy_messages(|message| matches!(message.body, Body::SnapshotPart(_)));
     assert_eq!((snapshots.len(), cluster.leader()), (0, Some(1)));
     assert!(cluster.has_converged());
     assert_no_violations(&cluster);
@@ -48,11 +52,8 @@ fn a_corrupt_leader_is_detected_and_replaced() {
         cluster.corrupt_state(1);
         scrub(&mut cluster);
         assert_eq!(cluster.mismatches(), [1]);
-        assert!(
-            cluster.run_until(5_000, Cluster::has_converged),
-            "{nwr:?} {}",
-            cluster.describe()
-        );
+        let has_converged = cluster.run_until(5_000, Cluster::has_converged);
+        assert!(has_converged, "{nwr:?} {}", cluster.describe());
         cluster.check_acknowledged();
     }
 }
@@ -99,8 +100,7 @@ fn a_late_scrub_request_causes_no_mismatch() {
     let mut cluster = traced_cluster((3, 2, 2));
     cluster.corrupt_state(2);
     cluster.scrub(1);
-    let requests = cluster.copy_messages(|m| matches!(m.body, Body::Scrub { .. }));
-    cluster.drop_messages(|m| matches!(m.body, Body::Scrub { .. }));
+    let requests = cluster.take_messages(|message| matches!(message.body, Body::Scrub { .. }));
     cluster.run(200);
     cluster.replay(requests);
     cluster.run(3_000);
@@ -115,13 +115,13 @@ fn a_replica_being_replaced_stays_flagged_until_it_has_caught_up() {
     for _ in 0..300 {
         cluster.tick_all(10);
         for _ in 0..5 {
-            cluster.deliver(|m| !matches!(m.body, Body::SnapshotPart(_)));
+            cluster.deliver(|message| !matches!(message.body, Body::SnapshotPart(_)));
             cluster.drain_disks();
         }
     }
     let state = cluster.replica(2).state();
     assert!(state.void && state.flagged);
-    assert!(cluster.run_until(5_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 5_000);
     let state = cluster.replica(2).state();
     assert!(!state.void && !state.flagged);
     cluster.check_acknowledged();
@@ -132,15 +132,7 @@ fn a_duplicate_replace_message_is_ignored() {
     let mut cluster = traced_cluster((3, 2, 2));
     cluster.corrupt_state(2);
     cluster.scrub(1);
-    let mut captured = Vec::new();
-    for _ in 0..400 {
-        cluster.tick_all(10);
-        for _ in 0..10 {
-            captured.extend(cluster.copy_messages(|m| matches!(m.body, Body::Replace { .. })));
-            cluster.deliver(|_| true);
-            cluster.drain_disks();
-        }
-    }
+    let captured = capture(&mut cluster, 400, 10, is_replace);
     assert!(!captured.is_empty() && cluster.has_converged());
     cluster.replay(captured);
     assert!(!cluster.replica(2).state().void);
@@ -152,14 +144,13 @@ fn a_candidate_found_to_be_divergent_stops_campaigning() {
     let mut cluster = traced_cluster((3, 2, 2));
     cluster.corrupt_state(2);
     cluster.scrub(1);
-    let is_replace = |message: &Message| matches!(message.body, Body::Replace { .. });
     while cluster.copy_messages(is_replace).is_empty() {
         cluster.tick_all(10);
         cluster.deliver(|_| true);
         cluster.drain_disks();
     }
     let replace = cluster.copy_messages(is_replace);
-    cluster.drop_messages(|_| true);
+    cluster.take_messages(|_| true);
     // The leader restarts, so that both other replicas grant their votes.
     cluster.crash(1);
     cluster.restart(1);
@@ -170,5 +161,5 @@ fn a_candidate_found_to_be_divergent_stops_campaigning() {
     assert!(cluster.replica(2).state().void);
     cluster.quiesce();
     assert!(!cluster.replica(2).is_leader());
-    assert!(cluster.run_until(5_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 5_000);
 }

@@ -8,20 +8,15 @@ fn a_vote_is_sent_only_once_it_is_synced() {
     cluster.crash(1);
     cluster.stall_disk(3);
     cluster.run(3_000);
-    let grants = |cluster: &mut Cluster| {
-        let votes = cluster.copy_messages(|m| {
-            matches!(
-                m.body,
-                Body::VoteResponse {
-                    is_pre_vote: false,
-                    granted: true,
-                    ..
-                }
-            )
-        });
-        votes.len()
-    };
-    assert_eq!((cluster.leader(), grants(&mut cluster)), (None, 0));
+    let grants = cluster.copy_messages(|message| match message.body {
+        Body::VoteResponse {
+            is_pre_vote,
+            granted,
+            ..
+        } => granted && !is_pre_vote,
+        _ => false,
+    });
+    assert_eq!((cluster.leader(), grants.len()), (None, 0));
     cluster.resume_disk(3);
     assert!(cluster.run_until(3_000, |cluster| cluster.leader().is_some()));
     assert_no_violations(&cluster);
@@ -40,7 +35,7 @@ fn a_process_crash_loses_no_acknowledged_writes() {
         cluster.restart(node);
         assert!(!cluster.replica(node).state().flagged);
     }
-    assert!(cluster.run_until(3_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 3_000);
     cluster.check_acknowledged();
     assert_no_violations(&cluster);
 }
@@ -79,7 +74,7 @@ fn a_flagged_replica_counts_again_once_it_has_caught_up() {
     cluster.run(2_000);
     assert!(cluster.replica(2).state().flagged);
     cluster.heal();
-    assert!(cluster.run_until(4_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 4_000);
     assert!(!cluster.replica(2).state().flagged);
     cluster.check_acknowledged();
     assert_no_violations(&cluster);
@@ -96,11 +91,7 @@ fn an_election_after_a_total_power_loss_needs_all_replicas() {
     cluster.run(4_000);
     assert_eq!(cluster.leader(), None);
     cluster.restart(3);
-    assert!(
-        cluster.run_until(4_000, Cluster::has_converged),
-        "{}",
-        cluster.describe()
-    );
+    assert_converges(&mut cluster, 4_000);
     assert_no_violations(&cluster);
 }
 
@@ -185,11 +176,9 @@ fn after_snapshot_catch_up(mutation: Option<Mutation>) -> Cluster {
 fn a_snapshot_replaces_the_state_and_merges_nothing() {
     assert_detected(Mutation::MergeSnapshot, "equal state", |mutation| {
         let cluster = after_snapshot_catch_up(mutation);
-        assert!(
-            mutation.is_some() || cluster.has_converged(),
-            "{}",
-            cluster.describe()
-        );
+        if mutation.is_none() {
+            assert!(cluster.has_converged(), "{}", cluster.describe());
+        }
         cluster
     });
 }
@@ -216,7 +205,7 @@ fn an_isolated_leader_reports_lost_writes_beyond_its_retention_limit() {
     cluster.flush(1, 0);
     cluster.push(cluster.leader().unwrap());
     cluster.heal();
-    assert!(cluster.run_until(3_000, Cluster::has_converged));
+    assert_converges(&mut cluster, 3_000);
     let reported = cluster.disk(1).lost().iter().map(|(lost, _)| lost.len());
     assert_eq!(reported.sum::<usize>(), 20);
     cluster.check_acknowledged();
@@ -242,15 +231,14 @@ fn a_read_index_dropped_during_a_snapshot_is_requested_again() {
     assert!(cluster.run_until(500, |cluster| cluster.replica(3).leader().is_some()));
 
     let read = cluster.read(3, STRONG);
-    let is_response = |message: &Message| matches!(message.body, Body::ReadIndexResponse { .. });
     let is_installing = |cluster: &Cluster| cluster.replica(3).following.is_installing();
     for _ in 0..100 {
         cluster.tick_all(10);
-        cluster.deliver(|message| !is_response(message));
+        cluster.deliver(|message| !is_read_index_response(message));
         cluster.drain_disks();
         if !is_installing(&cluster) {
             cluster.sync_stalled_disk(3);
-        } else if cluster.deliver(is_response) > 0 {
+        } else if cluster.deliver(is_read_index_response) > 0 {
             assert_eq!(cluster.outcome(read), None);
             cluster.resume_disk(3);
             cluster.run(200);
@@ -258,8 +246,6 @@ fn a_read_index_dropped_during_a_snapshot_is_requested_again() {
             return assert_no_violations(&cluster);
         }
     }
-    panic!(
-        "no response arrived during a snapshot: {}",
-        cluster.describe()
-    );
+    let state = cluster.describe();
+    panic!("no response arrived during a snapshot: {state}");
 }

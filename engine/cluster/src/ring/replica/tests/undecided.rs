@@ -16,9 +16,8 @@ fn with_deposed_leader(nwr: (u8, u8, u8), is_replicated: bool) -> (Cluster, Requ
     }
     cluster.isolate(1);
     cluster.quiesce();
-    assert!(cluster.run_until(2_000, |cluster| {
-        cluster.leader().is_some_and(|leader| leader != 1) && !cluster.replica(1).is_leader()
-    }));
+    let is_deposed = |cluster: &Cluster| has_new_leader(cluster) && !cluster.replica(1).is_leader();
+    assert!(cluster.run_until(2_000, is_deposed));
     assert_eq!(cluster.outcome(write), None);
     (cluster, write)
 }
@@ -39,7 +38,7 @@ fn a_write_overwritten_by_a_successor_can_be_retried() {
     let leader = cluster.leader().map(NodeId);
     cluster.heal();
     cluster.run(300);
-    assert_eq!(cluster.outcome(write), Some(&Outcome::NotLeader(leader)));
+    assert_outcome(&cluster, write, Outcome::NotLeader(leader));
     assert_no_violations(&cluster);
 }
 
@@ -49,6 +48,6 @@ fn the_outcome_is_unknown_if_w_exceeds_the_commit_quorum() {
     let (mut cluster, write) = with_deposed_leader((3, 3, 1), true);
     cluster.heal();
     cluster.run(300);
-    assert_eq!(cluster.outcome(write), Some(&Outcome::Unknown));
+    assert_outcome(&cluster, write, Outcome::Unknown);
     assert_no_violations(&cluster);
 }
