@@ -1,135 +1,11 @@
-//! Command-line arguments.
-
-use std::path::PathBuf;
+//! The command-line arguments that `restore` and `import` share.
 
 use trilith_cluster::ring::Mode;
 
 use crate::server::parse_size;
-use crate::server::process::timestamp::parse_time;
-
-const BACKUP_NOTES: &str = "\
-    The backup contains every write acknowledged before it started. Each range is a consistent\n\
-    snapshot; on a single node or in standalone mode, so is the whole backup. Ranges unchanged\n\
-    since the previous backup are hard-linked from it, or copied if that is not possible.\n\
-    To resume an interrupted backup, run the same command again.";
-
-/// Back up a running cluster to a directory of RDB files.
-#[derive(Clone, Debug, clap::Args)]
-#[command(after_help = BACKUP_NOTES)]
-pub struct BackupArgs {
-    /// Address of any node in the cluster. Defaults to TRILITH_AT if set, otherwise 127.0.0.1:6379.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["host", "port"])]
-    pub at: Option<String>,
-
-    /// Host of the node (alternative to --at).
-    #[arg(long, value_name = "HOST", default_value = "127.0.0.1")]
-    pub host: String,
-
-    /// Client port of the node (alternative to --at).
-    #[arg(long, value_name = "PORT", default_value_t = 6379)]
-    pub port: u16,
-
-    /// Backup directory to create.
-    #[arg(long, value_name = "DIR")]
-    pub to: PathBuf,
-
-    /// Previous backup to reuse unchanged ranges from. Defaults to the newest backup in the parent directory of --to.
-    #[arg(long, value_name = "DIR", conflicts_with = "full")]
-    pub from_last: Option<PathBuf>,
-
-    /// Make a full backup without reusing files from a previous one.
-    #[arg(long)]
-    pub full: bool,
-
-    /// Number of ranges to transfer concurrently. A single node is always read sequentially.
-    #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=16))]
-    pub parallel: u8,
-
-    /// Target size of each file of a cluster in standalone mode. An interrupted backup resumes after the last complete
-    /// file.
-    #[arg(long, value_name = "SIZE", default_value = "256mb", value_parser = parse_size)]
-    pub file_size: u64,
-
-    /// Print the report as JSON.
-    #[arg(long)]
-    pub json: bool,
-}
-
-/// Check AOF files, RDB snapshots or a backup for corruption, and list their contents.
-#[derive(Clone, Debug, clap::Args)]
-pub struct CheckArchiveArgs {
-    /// Data directory, backup, AOF directory or single file to check.
-    #[arg(value_name = "DIR|FILE")]
-    pub path: PathBuf,
-
-    /// Print the report as JSON.
-    #[arg(long)]
-    pub json: bool,
-
-    /// Truncate the newest AOF at a torn tail or at the first corruption.
-    ///
-    /// The removed bytes are saved in FILE.cut-OFFSET. Stop any server that writes to the file first.
-    #[arg(long, alias = "mend")]
-    pub fix: bool,
-}
 
 /// The flags that select a target server instead of a directory.
-const SERVER_FLAGS: [&str; 3] = ["at", "host", "port"];
-
-const RESTORE_NOTES: &str = "\
-    When several data directories are given, each range is restored from its most complete\n\
-    archive. The target cluster can have any number of nodes.";
-
-/// Restore a backup, or archives at a point in time, into a new data directory or an empty cluster.
-#[derive(Clone, Debug, clap::Args)]
-#[command(after_help = RESTORE_NOTES)]
-pub struct RestoreArgs {
-    /// Data directory, backup, or directory with AOF files or an RDB snapshot to restore from.
-    ///
-    /// To restore a cluster from its archives, repeat --from for every node, or pass the parent of their data
-    /// directories.
-    #[arg(long, value_name = "DIR", required = true)]
-    pub from: Vec<PathBuf>,
-
-    /// Point in time to restore to, such as 2026-11-22T10:00:00Z or 1795341600. Defaults to the latest state.
-    ///
-    /// Writes made during that second are included. Requires an AOF with timestamps; a backup has no history.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    pub to: Option<u64>,
-
-    /// Data directory to create. Start it with `trilith serve --data DIR`; other nodes can then join.
-    #[arg(long, value_name = "DIR", required_unless_present_any = SERVER_FLAGS, conflicts_with_all = SERVER_FLAGS)]
-    pub into: Option<PathBuf>,
-
-    /// Address of any node in the target cluster, which must be empty (alternative to --into).
-    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["host", "port"])]
-    pub at: Option<String>,
-
-    /// Host of that node (alternative to --at). Requires --port.
-    #[arg(
-        long,
-        value_name = "HOST",
-        default_value = "127.0.0.1",
-        requires = "port"
-    )]
-    pub host: String,
-
-    /// Client port of that node (alternative to --at).
-    #[arg(long, value_name = "PORT")]
-    pub port: Option<u16>,
-
-    /// Restore the available ranges and list the missing ones, instead of failing.
-    #[arg(long)]
-    pub partial: bool,
-
-    /// Options for the ACL users and settings in a backup.
-    #[command(flatten)]
-    pub carried: MetadataArgs,
-
-    /// Options shared by `restore` and `import`.
-    #[command(flatten)]
-    pub loading: LoadingArgs,
-}
+pub const SERVER_FLAGS: [&str; 3] = ["at", "host", "port"];
 
 /// Options for the ACL users and settings in a backup.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -179,100 +55,6 @@ pub struct LoadingArgs {
     pub json: bool,
 }
 
-/// Load Redis or Trilith files into a new data directory or a running server.
-#[derive(Clone, Debug, clap::Args)]
-pub struct ImportArgs {
-    /// Backup, .rdb file, .aof file, or directory with AOF files or an RDB snapshot to import.
-    pub source: PathBuf,
-
-    /// Data directory to create. Start it with `trilith serve --data DIR`.
-    #[arg(long, value_name = "DIR", required_unless_present_any = SERVER_FLAGS, conflicts_with_all = SERVER_FLAGS)]
-    pub into: Option<PathBuf>,
-
-    /// Address of the target server, or of any node in the target cluster.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["host", "port"])]
-    pub at: Option<String>,
-
-    /// Host of the target server (alternative to --at). Requires --port.
-    #[arg(
-        long,
-        value_name = "HOST",
-        default_value = "127.0.0.1",
-        requires = "port"
-    )]
-    pub host: String,
-
-    /// Client port of the target server (alternative to --at).
-    #[arg(long, value_name = "PORT")]
-    pub port: Option<u16>,
-
-    /// Allow FLUSHALL and FLUSHDB commands in the source to delete existing keys on the target.
-    #[arg(long, conflicts_with = "into")]
-    pub allow_flush: bool,
-
-    /// Options for the ACL users and settings in a backup.
-    #[command(flatten)]
-    pub carried: MetadataArgs,
-
-    /// Options shared by `restore` and `import`.
-    #[command(flatten)]
-    pub loading: LoadingArgs,
-}
-
-/// Export the keys of a stopped node to an RDB snapshot or an AOF directory that Redis can load.
-#[derive(Clone, Debug, clap::Args)]
-pub struct ExportArgs {
-    /// Data directory of a stopped node.
-    #[arg(long, value_name = "DIR")]
-    pub from: PathBuf,
-
-    /// RDB file to create. A path that does not end in .rdb creates a directory containing appendonlydir instead.
-    #[arg(long, value_name = "FILE.rdb|DIR")]
-    pub to: PathBuf,
-
-    /// RDB version to write: 9 (Redis 5 and later), 10 (7.0 and later), 11 (7.2 and later), 12 (Redis 8.8)
-    /// or 80 (Valkey 9).
-    ///
-    /// Streams and function libraries require Redis 7.0 or later in every version, and TTLs on hash fields
-    /// require Redis 7.4 or version 80.
-    #[arg(long, value_name = "VERSION", default_value_t = 9, value_parser = crate::server::parse_rdb_version)]
-    pub rdb_version: u16,
-
-    /// Memory budget for the data directory, such as 512mb or 2gb.
-    #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_size)]
-    pub memory: u64,
-
-    /// Print the report as JSON.
-    #[arg(long)]
-    pub json: bool,
-}
-
-impl BackupArgs {
-    /// The address of the node to connect to.
-    pub fn address(&self) -> String {
-        let is_explicit = (self.host.as_str(), self.port) != ("127.0.0.1", 6379);
-        let from_env = || std::env::var("TRILITH_AT").ok().filter(|_| !is_explicit);
-        let at = self.at.clone().or_else(from_env);
-        at.unwrap_or_else(|| format!("{}:{}", self.host, self.port))
-    }
-}
-
-impl RestoreArgs {
-    /// The address of a node in the target cluster; unused with `--into`.
-    pub fn address(&self) -> String {
-        let by_port = || format!("{}:{}", self.host, self.port.unwrap_or(6379));
-        self.at.clone().unwrap_or_else(by_port)
-    }
-}
-
-impl ImportArgs {
-    /// The address of the target server; unused with `--into`.
-    pub fn address(&self) -> String {
-        let by_port = || format!("{}:{}", self.host, self.port.unwrap_or(6379));
-        self.at.clone().unwrap_or_else(by_port)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -319,20 +101,6 @@ mod tests {
             );
             assert!(address(&format!("{command} --into e")).is_ok());
         }
-    }
-
-    #[test]
-    fn fix_keeps_its_old_name_as_a_hidden_alias() {
-        let parse = |flag| Cli::try_parse_from(["trilith", "check-archive", "dir", flag]);
-        for flag in ["--fix", "--mend"] {
-            let action = parse(flag).unwrap().action;
-            assert!(
-                matches!(action, Some(Action::CheckArchive(args)) if args.fix),
-                "{flag}"
-            );
-        }
-        let help = parse("--help").err().unwrap().to_string();
-        assert!(help.contains("--fix") && !help.contains("--mend"), "{help}");
     }
 
     #[test]

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
+use super::data_dir::read_only::ReadOnlyDir;
 use super::data_dir::{MEMORY_BYTES, check_directory};
+use super::error::CliError;
+use super::output::print_line;
 use crate::block_on;
 use crate::embedded::files::draft::Draft;
 use crate::server::data_dir::node_files;
-use crate::tools::data_dir::read_only::ReadOnlyDir;
-use crate::tools::error::CliError;
-use crate::tools::output::print_line;
 
 const AFTER_HELP: &str = "\
     On the same file system, hard links make a checkpoint fast and save disk space.\n\

@@ -15,10 +15,7 @@ pub struct CliError {
 impl CliError {
     /// Returns an error for an operation that was attempted and failed.
     pub fn failed(message: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self {
-            failure: Failure::new(message, remedy),
-            exit_code: 1,
-        }
+        Self::from_failure(Failure::new(message, remedy))
     }
 
     /// Returns an error for invalid usage; the operation was not attempted.

@@ -1,45 +1,65 @@
-//! `trilith export`.
+//! `trilith export`: writes the keys of a stopped node to files that Redis can load.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use trilith::{Durability, Error, Object, Result, Runtime, Storage, Writer};
+use trilith::{Durability, Error, ErrorKind, Object, Result, Runtime, Storage, Writer};
 use trilith_cluster::restore::{ExportStats, export_rdb};
 use trilith_cluster::ring::entry::EntryExt as _;
 use trilith_cluster::ring::replica::Replica;
 use trilith_redis::archive::aof::{File, Kind, Manifest, names};
 use trilith_redis::archive::rdb::EncodeOptions;
 
-use super::args::ExportArgs;
+use super::data_dir::check_directory;
 use super::data_dir::node::Node;
 use super::data_dir::read_only::ReadOnlyDir;
+use super::error::CliError;
 use super::output::progress::Bar;
+use super::output::{count, print_line};
 use crate::embedded::files::archive_dir::ArchiveDir;
 use crate::embedded::files::draft::Draft;
 use crate::embedded::files::durable::parent_dir;
 use crate::embedded::files::failure;
 use crate::embedded::sys;
 use crate::server::data_dir::saved_map;
-use crate::server::format_size;
-use crate::tools::error::CliError;
-use crate::tools::output::{count, print_line};
+use crate::server::{format_size, parse_rdb_version, parse_size};
 use crate::{NativeRuntime, block_on};
+
+/// Export the keys of a stopped node to an RDB snapshot or an AOF directory that Redis can load.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ExportArgs {
+    /// Data directory of a stopped node.
+    #[arg(long, value_name = "DIR")]
+    pub from: PathBuf,
+
+    /// RDB file to create. A path that does not end in .rdb creates a directory containing appendonlydir instead.
+    #[arg(long, value_name = "FILE.rdb|DIR")]
+    pub to: PathBuf,
+
+    /// RDB version to write: 9 (Redis 5 and later), 10 (7.0 and later), 11 (7.2 and later), 12 (Redis 8.8)
+    /// or 80 (Valkey 9).
+    ///
+    /// Streams and function libraries require Redis 7.0 or later in every version, and TTLs on hash fields
+    /// require Redis 7.4 or version 80.
+    #[arg(long, value_name = "VERSION", default_value_t = 9, value_parser = parse_rdb_version)]
+    pub rdb_version: u16,
+
+    /// Memory budget for the data directory, such as 512mb or 2gb.
+    #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_size)]
+    pub memory: u64,
+
+    /// Print the report as JSON.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Runs `trilith export` and prints the report.
 ///
 /// # Errors
 /// The data directory cannot be read, or the destination cannot be created.
 pub fn export(args: &ExportArgs) -> Result<(), CliError> {
-    if !args.from.join("META").is_file() {
-        return Err(CliError::failed(
-            format!("{} is not a Trilith data directory", args.from.display()),
-            "specify the directory that was passed to trilith serve --data",
-        ));
-    }
-    let to_file = args
-        .to
-        .extension()
-        .is_some_and(|extension| extension == "rdb");
+    check_directory(&args.from)?;
+    let to_file = args.to.extension() == Some("rdb".as_ref());
     if to_file && args.to.exists() {
         return Err(CliError::failed(
             format!("{} already exists", args.to.display()),
@@ -70,8 +90,8 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<ExportStats, CliError> 
         true => None,
         false => Some(Draft::begin(&args.to).map_err(CliError::from_failure)?),
     };
-    let read_only_dir = ReadOnlyDir::new(&args.from)?;
-    let node = read_only_dir.open(args.memory).await?;
+    let source = ReadOnlyDir::new(&args.from)?;
+    let node = source.open(args.memory).await?;
     if has_unapplied_writes(&node) {
         if let Err(error) = node.close().await {
             tracing::debug!(%error, "cannot close the store cleanly");
@@ -125,31 +145,18 @@ async fn export_to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Expo
     // The store has the cluster map only if the node held a replica of the meta range, and that replica may be stale.
     let (view, last) = (node.view(), saved_map::read(&args.from));
     let map = view.map.iter().chain(&last).max_by_key(|map| map.version);
-    let libraries: Vec<_> = map
-        .iter()
-        .flat_map(|map| map.libraries.values().cloned())
-        .collect();
-    export_rdb(
-        node.store(),
-        &libraries,
-        ArchiveDir::new(parent_dir(to)),
-        &name,
-        options,
-        now_ms,
-        on_progress,
-    )
-    .await
+    let sources = map.iter().flat_map(|map| map.libraries.values());
+    let libraries: Vec<_> = sources.cloned().collect();
+    let (store, dir) = (node.store(), ArchiveDir::new(parent_dir(to)));
+    export_rdb(store, &libraries, dir, &name, options, now_ms, on_progress).await
 }
 
 /// Writes an AOF directory: a base file, an empty incremental file, and finally the manifest.
 async fn export_to_aof(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats> {
     let dir = to.join(names::DIRECTORY);
     fs::create_dir_all(&dir).map_err(|error| {
-        Error::new(
-            trilith::ErrorKind::Failed,
-            "creating the AOF directory",
-            error.to_string(),
-        )
+        let detail = error.to_string();
+        Error::new(ErrorKind::Failed, "creating the AOF directory", detail)
     })?;
     let (base, increment) = (names::base(1), names::incremental(1));
     let seconds = NativeRuntime::new().wall_ms() / 1000;
@@ -165,12 +172,8 @@ async fn export_to_aof(node: &Node, args: &ExportArgs, to: &Path) -> Result<Expo
         history: Vec::new(),
         incrementals: vec![File::new(increment, 1, Kind::Incremental)],
     };
-    write(
-        &storage,
-        &names::manifest_name(names::STEM),
-        &manifest.encode(),
-    )
-    .await?;
+    let manifest_name = names::manifest_name(names::STEM);
+    write(&storage, &manifest_name, &manifest.encode()).await?;
     sys::sync_dir(&dir).map_err(|error| failure("syncing the AOF directory", &error))?;
     Ok(exported)
 }

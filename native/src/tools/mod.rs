@@ -37,13 +37,12 @@ mod verify;
 
 #[cfg(feature = "operate")]
 pub use {
-    args::{BackupArgs, CheckArchiveArgs, ExportArgs, ImportArgs, RestoreArgs},
-    backup::backup,
-    check_archive::check,
+    backup::{BackupArgs, backup},
+    check_archive::{CheckArchiveArgs, check},
     checkpoint::{CheckpointArgs, checkpoint},
     error::CliError,
-    export::export,
-    import::import,
-    restore::restore,
+    export::{ExportArgs, export},
+    import::{ImportArgs, import},
+    restore::{RestoreArgs, restore},
     verify::{VerifyArgs, verify},
 };

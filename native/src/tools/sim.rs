@@ -3,16 +3,17 @@
 use std::io::Read;
 use std::time::Instant;
 
-use crate::output::try_println;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use trilith::Sync;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_cluster::ring::{Mode, Quorum};
 use trilith_sim::live::{Ring, Script, Verdict};
 use trilith_sim::{
-    Fault, FaultKind, Progress, Report, Scenario, Setup, Simulation, TransactionCounts,
+    FaultKind, Progress, Report, Scenario, Setup, Simulation, TransactionCounts,
     parse_mutation_name, shrink,
 };
+
+use crate::output::try_println;
 
 /// Run a deterministic cluster simulation with fault injection and check the results for consistency.
 #[derive(Clone, Debug, clap::Args)]
@@ -156,10 +157,7 @@ fn parse_sync(text: &str) -> Result<Sync, String> {
 
 fn parse_mutation(name: &str) -> Result<Mutation, String> {
     parse_mutation_name(name).ok_or_else(|| {
-        let names: Vec<String> = Mutation::ALL
-            .into_iter()
-            .map(trilith_sim::mutation_name)
-            .collect();
+        let names = Mutation::ALL.map(trilith_sim::mutation_name);
         format!("expected one of: {}", names.join(", "))
     })
 }
@@ -174,11 +172,7 @@ impl SimArgs {
         let schedule = match self.schedule.as_deref() {
             None => None,
             Some("none") => Some(Vec::new()),
-            Some(list) => Some(
-                list.split(',')
-                    .map(str::parse)
-                    .collect::<Result<Vec<Fault>, _>>()?,
-            ),
+            Some(list) => Some(list.split(',').map(str::parse).collect::<Result<_, _>>()?),
         };
         Ok(Setup {
             scenario: self.scenario,
@@ -373,11 +367,8 @@ fn print(setup: &Setup, report: &Report) -> Result<(), String> {
     if setup.transactions > 0 {
         print_transactions(&report.transactions)?;
     }
-    let faults: Vec<String> = report
-        .faults
-        .iter()
-        .map(|(kind, count)| format!("{count} {kind}"))
-        .collect();
+    let describe = |(kind, count)| format!("{count} {kind}");
+    let faults: Vec<String> = report.faults.iter().map(describe).collect();
     if !faults.is_empty() {
         try_println!("  faults: {}", faults.join(", "))?;
     }
@@ -429,10 +420,8 @@ fn shrink_and_print(setup: &Setup) -> Result<(), String> {
     bar.set_message("shrinking");
     let minimised = shrink(setup, |setup| {
         let faults = setup.schedule.as_ref().map_or(0, Vec::len);
-        bar.set_message(format!(
-            "shrinking: fails with {faults} faults in {} ms",
-            setup.duration_ms
-        ));
+        let ms = setup.duration_ms;
+        bar.set_message(format!("shrinking: fails with {faults} faults in {ms} ms"));
         bar.tick();
     });
     bar.finish_and_clear();

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use super::data_dir::read_only::ReadOnlyDir;
 use super::data_dir::{MEMORY_BYTES, check_directory};
+use super::error::CliError;
+use super::output::{count, print_line};
 use crate::block_on;
-use crate::tools::data_dir::read_only::ReadOnlyDir;
-use crate::tools::error::CliError;
-use crate::tools::output::{count, print_line};
 
 const AFTER_HELP: &str = "\
     The exit code is 0 if the data directory is intact, and 1 if it is corrupt or cannot be read.";
@@ -51,26 +51,21 @@ pub fn verify(args: &VerifyArgs) -> Result<(), CliError> {
         Ok::<_, CliError>((report, mode))
     })?;
     let problems: Vec<String> = report.problems.iter().map(ToString::to_string).collect();
+    let is_intact = report.is_sound();
     if args.json {
-        print_line(
-            serde_json::json!({
-                "sound": report.is_sound(),
-                "mode": mode,
-                "tables": report.tables,
-                "values_files": report.values_files,
-                "segments": report.segments,
-                "records": report.records,
-                "entries": report.entries,
-                "problems": problems,
-            })
-            .to_string(),
-        )?;
+        let json = serde_json::json!({
+            "sound": is_intact,
+            "mode": mode,
+            "tables": report.tables,
+            "values_files": report.values_files,
+            "segments": report.segments,
+            "records": report.records,
+            "entries": report.entries,
+            "problems": problems,
+        });
+        print_line(json.to_string())?;
     } else {
-        let verdict = if report.is_sound() {
-            "intact"
-        } else {
-            "corrupt"
-        };
+        let verdict = if is_intact { "intact" } else { "corrupt" };
         print_line(format!(
             "Checked {} in {}, {}, and {} in {}.\nThe store is in {mode} mode, and is {verdict}.",
             count(report.records, "record"),
@@ -80,7 +75,7 @@ pub fn verify(args: &VerifyArgs) -> Result<(), CliError> {
             count(report.segments as u64, "WAL segment")
         ))?;
     }
-    if report.is_sound() {
+    if is_intact {
         return Ok(());
     }
     Err(CliError::failed(

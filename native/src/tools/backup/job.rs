@@ -13,19 +13,15 @@ use trilith_store::sorted::SortedMap;
 use super::locator::ReplicaLocator;
 use super::manifest::RangeFile;
 use super::previous::{PreviousBackup, Reuse};
-use super::target::{self, BackupDir, write_error};
-use super::transfer::{self, SnapshotKind, TransferError};
-use crate::tools::client::{Client, Timeouts, describe_io_error};
+use super::target::{BackupDir, matches_entry, write_error};
+use super::transfer::{self, SnapshotKind, TransferError, connect};
+use crate::tools::client::Client;
 use crate::tools::error::CliError;
 use crate::tools::output::progress::Bar;
 
 /// How long to retry a range that no node can serve. Longer than a leader election.
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 pub const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-const NODE_TIMEOUTS: Timeouts = Timeouts {
-    connect: Duration::from_secs(2),
-    reply: Duration::from_secs(30),
-};
 
 /// The origin of a range file.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -102,8 +98,7 @@ impl<'a> BackupJob<'a> {
         }
         for range in 0..u32::from(RANGE_COUNT) {
             let (file, origin) = self.fetch(range, SnapshotKind::Pinned, &mut client)?;
-            self.record_file(file, origin)
-                .map_err(TransferError::Local)?;
+            self.record(file, origin).map_err(TransferError::Local)?;
         }
         Ok(true)
     }
@@ -125,24 +120,20 @@ impl<'a> BackupJob<'a> {
             let Some(range) = self.queue.lock().pop_front() else {
                 return;
             };
-            if let Err(error) = self.back_up_range(range, &mut clients) {
+            if let Err(error) = self.back_up(range, &mut clients) {
                 self.first_error.lock().get_or_insert(error);
                 self.aborted.store(true, Relaxed);
             }
         }
     }
 
-    fn back_up_range(
-        &self,
-        back_up_range: u32,
-        clients: &mut SortedMap<String, Client>,
-    ) -> Result<(), CliError> {
+    fn back_up(&self, range: u32, clients: &mut SortedMap<String, Client>) -> Result<(), CliError> {
         let mut reason = "no reachable node has a replica".to_owned();
         let mut failing_since = None;
         while !self.aborted.load(Relaxed) {
-            for node in self.locator.nodes_for(back_up_range) {
-                match self.fetch_from(back_up_range, &node, clients) {
-                    Ok((file, origin)) => return self.record_file(file, origin),
+            for node in self.locator.nodes_for(range) {
+                match self.fetch_from(range, &node, clients) {
+                    Ok((file, origin)) => return self.record(file, origin),
                     Err(TransferError::Local(error)) => return Err(error),
                     Err(TransferError::Node(message)) => {
                         clients.remove(&node);
@@ -151,7 +142,7 @@ impl<'a> BackupJob<'a> {
                 }
             }
             if failing_since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT {
-                return Err(self.unavailable_error(back_up_range, &reason));
+                return Err(self.unavailable_error(range, &reason));
             }
             thread::sleep(RETRY_INTERVAL);
             self.locator.refresh();
@@ -174,21 +165,18 @@ impl<'a> BackupJob<'a> {
         self.fetch(range, SnapshotKind::Newest, client)
     }
 
-    /// Produces a range's file. Reuses an existing file if the range is unchanged, and otherwise transfers it from the
-    /// node.
+    /// Produces a range's file: reuses an existing one if the range is unchanged, and otherwise transfers it.
     fn fetch(
         &self,
         range: u32,
-        state: SnapshotKind,
+        snapshot: SnapshotKind,
         client: &mut Client,
     ) -> Result<(RangeFile, Origin), TransferError> {
-        let header = transfer::open(client, range, state)?;
+        let header = transfer::open(client, range, snapshot)?;
         let dir = self.target.dir();
-        let resumable = self.target.completed_file(range);
-        if let Some(file) = resumable
-            .as_ref()
-            .filter(|file| file.changed == header.changed)
-            && target::matches_entry(&file.path(dir), file).unwrap_or(false)
+        if let Some(file) = &self.target.completed_file(range)
+            && file.changed == header.changed
+            && matches_entry(dir, file)
         {
             transfer::close(client)?;
             return Ok((header.entry_for(file), Origin::Resumed));
@@ -204,7 +192,7 @@ impl<'a> BackupJob<'a> {
         Ok((transfer::write(client, &header, dir, None)?, Origin::Node))
     }
 
-    fn record_file(&self, file: RangeFile, origin: Origin) -> Result<(), CliError> {
+    fn record(&self, file: RangeFile, origin: Origin) -> Result<(), CliError> {
         self.target.record_file(&file)?;
         let mut completed = self.completed.lock();
         completed.push((file, origin));
@@ -227,9 +215,4 @@ impl<'a> BackupJob<'a> {
             ),
         )
     }
-}
-
-pub fn connect(node: &str) -> Result<Client, TransferError> {
-    Client::connect(node, NODE_TIMEOUTS)
-        .map_err(|error| TransferError::Node(describe_io_error(&error)))
 }

@@ -22,9 +22,8 @@ pub fn write(
     manifest: &mut Manifest,
 ) -> Result<Option<String>, CliError> {
     let warning = |reason: &str| {
-        Some(format!(
-            "Function libraries are NOT in the backup: {reason}."
-        ))
+        let text = format!("Function libraries are NOT in the backup: {reason}.");
+        Some(text)
     };
     let client = Client::connect(address, Timeouts::default());
     let payload = match client.and_then(|mut client| client.request(&["FUNCTION", "DUMP"])) {
@@ -43,9 +42,8 @@ pub fn write(
         file.write_all(&payload)?;
         file.sync_all()
     });
-    written
-        .map(|()| None)
-        .map_err(|error| write_error(dir, &error))
+    written.map_err(|error| write_error(dir, &error))?;
+    Ok(None)
 }
 
 /// Reads and validates a backup's function libraries.
@@ -54,9 +52,8 @@ pub fn read(dir: &Path, manifest: &Manifest) -> Result<Libraries, CliError> {
     if manifest.libraries == 0 {
         return Ok(libraries);
     }
-    let sources = fs::read(&path)
-        .ok()
-        .and_then(|payload| read_libraries(&payload).ok());
+    let payload = fs::read(&path).ok();
+    let sources = payload.and_then(|payload| read_libraries(&payload).ok());
     if sources.is_some_and(|sources| {
         sources.len() == manifest.libraries && sources.iter().all(|source| libraries.add(source))
     }) {

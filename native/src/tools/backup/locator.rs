@@ -1,10 +1,10 @@
 //! Finds the nodes that hold a replica of each range.
 
 use parking_lot::Mutex;
-
 use trilith_store::sorted::SortedMap;
 
-use crate::tools::cluster::{ClusterClient, ConnectArgs, Status};
+use crate::tools::client::ClusterClient;
+use crate::tools::client::status::Status;
 use crate::tools::error::CliError;
 
 /// Caches the replica locations of each range. Refreshed when all nodes of a range have failed.
@@ -26,36 +26,24 @@ impl ReplicaLocator {
     }
 
     fn refresh_from(&self, address: &str) -> Result<Status, CliError> {
-        let cluster = ClusterClient::at(&ConnectArgs {
-            at: address.to_owned(),
-            json: false,
-        });
+        let cluster = ClusterClient::new(address);
         let status = cluster.status()?;
         let mut by_range: SortedMap<u32, Vec<String>> = SortedMap::new();
         let mut nodes = Vec::new();
         for (id, replicas) in cluster.replicas(&status) {
-            let member = status.members.iter().find(|member| member.id == id);
-            let announced = member.map(|member| member.address.clone());
-            let is_queried_node = id == status.me;
-            let Some(node) = announced
-                .filter(|_| !is_queried_node)
-                .or(is_queried_node.then(|| address.to_owned()))
-            else {
-                continue;
+            let node = match status.member(id) {
+                _ if id == status.me => address.to_owned(),
+                Some(member) => member.address.clone(),
+                None => continue,
             };
-            for replica in replicas
-                .iter()
-                .flatten()
-                .filter(|replica| !replica.is_void())
-            {
-                let replica_nodes = by_range.entry(replica.range.0).or_default();
+            let replicas = replicas.iter().flatten();
+            for replica in replicas.filter(|replica| !replica.is_void()) {
+                let holders = by_range.entry(replica.range.0).or_default();
                 // Prefer the leader, which needs no read index from another node.
-                let position = if replica.is_leader() {
-                    0
-                } else {
-                    replica_nodes.len()
-                };
-                replica_nodes.insert(position, node.clone());
+                match replica.is_leader() {
+                    true => holders.insert(0, node.clone()),
+                    false => holders.push(node.clone()),
+                }
             }
             nodes.push(node);
         }
@@ -78,10 +66,7 @@ impl ReplicaLocator {
 
     /// Returns the nodes with a replica of `range`, leader first.
     pub fn nodes_for(&self, range: u32) -> Vec<String> {
-        self.by_range
-            .lock()
-            .get(&range)
-            .cloned()
-            .unwrap_or_default()
+        let by_range = self.by_range.lock();
+        by_range.get(&range).cloned().unwrap_or_default()
     }
 }

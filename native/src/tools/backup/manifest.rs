@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use trilith_cluster::ring::Mode;
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold_by_key};
 
-use crate::tools::cluster::RebalanceSettings;
+use crate::tools::client::status::RebalanceSettings;
 use crate::tools::error::CliError;
 use crate::tools::output::count;
 
@@ -23,9 +23,7 @@ const CLUSTER_FORMAT: u32 = 2;
 /// Describes a complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The format version of the manifest.
     pub format: u32,
-    /// The mode of the cluster.
     #[serde(default)]
     pub mode: Mode,
     /// The version of Trilith that wrote the backup.
@@ -63,7 +61,6 @@ pub struct Manifest {
 pub struct UsersFile {
     /// The file name within the backup directory.
     pub file: String,
-    /// The number of users.
     pub users: usize,
     /// The file's SHA-256, in hexadecimal.
     pub sha256: String,
@@ -86,7 +83,6 @@ pub struct RangeFile {
     pub time_ms: u64,
     /// The last entry that modified the range's keys, or a later one. The next backup compares it to detect changes.
     pub changed: ChangeMarker,
-    /// The number of keys in the file.
     pub keys: u64,
     pub bytes: u64,
     /// The checksum in the file's trailer, in hexadecimal.
@@ -142,9 +138,6 @@ impl Manifest {
     }
 
     /// Reads the manifest of the backup in `dir`.
-    ///
-    /// # Errors
-    /// The manifest is missing or invalid.
     pub fn read(dir: &Path) -> Result<Self, CliError> {
         let path = dir.join(MANIFEST_FILE);
         let bytes = fs::read(&path).map_err(|error| match error.kind() {
@@ -196,16 +189,11 @@ impl Manifest {
         let total = |field: fn(&RangeFile) -> u64| {
             self.ranges.iter().map(field).try_fold(0, u64::checked_add)
         };
-        if total(|file| file.keys)
-            .and(total(|file| file.bytes))
-            .is_none()
-        {
+        if total(|file| file.keys).is_none() || total(|file| file.bytes).is_none() {
             return Err("key or byte counts are impossibly large".into());
         }
-        if let Some(users) = self
-            .users
-            .as_ref()
-            .filter(|users| !is_safe_file_name(&users.file))
+        if let Some(users) = &self.users
+            && !is_safe_file_name(&users.file)
         {
             return Err(format!("invalid users file name {:?}", users.file));
         }
@@ -226,7 +214,6 @@ impl Manifest {
         }
     }
 
-    /// Serialises the manifest as JSON.
     pub fn encode(&self) -> Vec<u8> {
         // Serialisation cannot fail: there are only numbers and strings, and all map keys are strings.
         let mut bytes = serde_json::to_vec_pretty(self).unwrap_or_default();
@@ -234,7 +221,6 @@ impl Manifest {
         bytes
     }
 
-    /// Returns the manifest entry for `range`.
     pub fn file(&self, range: u32) -> Option<&RangeFile> {
         self.ranges.iter().find(|file| file.range == range)
     }
@@ -247,12 +233,10 @@ impl Manifest {
         }
     }
 
-    /// The total number of keys.
     pub fn keys(&self) -> u64 {
         self.ranges.iter().map(|file| file.keys).sum()
     }
 
-    /// The total size of the range files.
     pub fn bytes(&self) -> u64 {
         self.ranges.iter().map(|file| file.bytes).sum()
     }
@@ -278,13 +262,11 @@ impl RangeFile {
     /// Counts the leading `files` that are contiguous spans of the same state, starting at the first key.
     pub fn contiguous_spans(files: &[Self]) -> usize {
         let mut next = Some("");
-        let is_same_state = |file: &&Self| file.changed == files[0].changed;
-        let mut count = 0;
-        for span in files
+        let same_state = files
             .iter()
-            .take_while(is_same_state)
-            .map_while(|file| file.span.as_ref())
-        {
+            .take_while(|file| file.changed == files[0].changed);
+        let mut count = 0;
+        for span in same_state.map_while(|file| file.span.as_ref()) {
             if next != Some(&span.start) {
                 break;
             }
@@ -293,7 +275,6 @@ impl RangeFile {
         count
     }
 
-    /// The file's path in the backup in `dir`.
     pub fn path(&self, dir: &Path) -> PathBuf {
         dir.join(RANGES_DIR).join(&self.file)
     }
@@ -403,10 +384,8 @@ mod tests {
             "a\\b.rdb",
         ] {
             let reason = decode_error(|manifest| manifest.ranges[0].file = name.into());
-            assert!(
-                reason.contains("invalid range file name"),
-                "{name}: {reason}"
-            );
+            let is_name_error = reason.contains("invalid range file name");
+            assert!(is_name_error, "{name}: {reason}");
         }
     }
 

@@ -10,19 +10,18 @@
 //! serves all ranges from one snapshot, because its transactions span ranges. Unchanged files are hard-linked from the
 //! previous backup.
 
-mod apply;
-mod check;
+mod args;
 pub mod fuzz;
 mod job;
-mod libraries;
-mod load;
+pub(super) mod libraries;
 mod locator;
-mod manifest;
+pub(super) mod manifest;
 mod previous;
-mod settings;
+pub(super) mod settings;
 mod spans;
 mod target;
 mod transfer;
+pub(super) mod verify;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -31,17 +30,11 @@ use serde_json::json;
 use trilith::Runtime;
 use trilith_cluster::ring::Mode;
 
-use super::args::BackupArgs;
+use super::error::CliError;
+use super::output::{count, print_line};
 use crate::NativeRuntime;
 use crate::server::format_size;
-use crate::tools::error::CliError;
-use crate::tools::output::{count, print_line};
-
-pub use apply::read_metadata;
-pub use check::check;
-pub use load::load;
-pub use target::is_backup;
-
+pub use args::BackupArgs;
 use job::{BackupJob, Origin};
 use locator::ReplicaLocator;
 use manifest::{Manifest, RangeFile};
@@ -49,6 +42,7 @@ use previous::{PreviousBackup, Reuse};
 use settings::Settings;
 use spans::SpanBackup;
 use target::BackupDir;
+pub use target::is_backup;
 
 const NOT_ATOMIC_WARNING: &str = "The backup is NOT a single point-in-time snapshot and may contain part of a \
     concurrent transaction: the node runs an older version, or another node has joined it.";
@@ -109,11 +103,6 @@ pub fn backup(args: &BackupArgs) -> Result<(), CliError> {
     })
 }
 
-/// Returns the mode of the backed-up cluster, or `None` if the manifest is unreadable.
-pub fn mode_of(dir: &Path) -> Option<Mode> {
-    Some(Manifest::read(dir).ok()?.mode)
-}
-
 /// The number of range files and their total size.
 #[derive(Clone, Copy, Default)]
 struct Totals {
@@ -157,42 +146,27 @@ impl<'a> Summary<'a> {
             format_size(manifest.bytes()),
             elapsed.as_secs_f64(),
         );
-        let previous_dir = self.previous.map(|dir| dir.display().to_string());
-        let previous_dir = previous_dir.unwrap_or_default();
-        for (totals, description) in [
-            (self.transferred, "transferred from the cluster".to_owned()),
-            (
-                self.linked,
-                format!("unchanged, hard-linked from {previous_dir}"),
-            ),
-            (
-                self.copied,
-                format!("unchanged, copied from {previous_dir}"),
-            ),
-            (
-                self.resumed,
-                "reused from an interrupted attempt".to_owned(),
-            ),
-        ] {
+        let base = self.previous.unwrap_or(Path::new("")).display();
+        let mut add_line = |totals: Totals, origin: &str| {
             if totals.ranges > 0 {
                 let ranges = manifest.count_files(totals.ranges);
-                text.push_str(&format!(
-                    "{ranges} ({}) {description}.\n",
-                    format_size(totals.bytes)
-                ));
+                let size = format_size(totals.bytes);
+                text += &format!("{ranges} ({size}) {origin}.\n");
             }
-        }
-        if let Some(users) = &manifest.users {
-            text.push_str(&format!(
-                "The backup includes the cluster settings and {}.\n",
-                crate::tools::output::count(users.users as u64, "user")
-            ));
+        };
+        add_line(self.transferred, "transferred from the cluster");
+        add_line(self.linked, &format!("unchanged, hard-linked from {base}"));
+        add_line(self.copied, &format!("unchanged, copied from {base}"));
+        add_line(self.resumed, "reused from an interrupted attempt");
+        if let Some(file) = &manifest.users {
+            let users = count(file.users as u64, "user");
+            text += &format!("The backup includes the cluster settings and {users}.\n");
         }
         text
     }
 
     fn json(&self, args: &BackupArgs, manifest: &Manifest, elapsed: Duration) -> serde_json::Value {
-        let to_json = |to_json: Totals| json!({ "ranges": to_json.ranges, "bytes": to_json.bytes });
+        let to_json = |totals: Totals| json!({ "ranges": totals.ranges, "bytes": totals.bytes });
         json!({
             "to": args.to.display().to_string(),
             "from_last": self.previous.map(|dir| dir.display().to_string()),

@@ -6,6 +6,7 @@ use std::{fs, io};
 use super::manifest::{ChangeMarker, MANIFEST_FILE, Manifest, RANGES_DIR, RangeFile};
 use super::target::matches_entry;
 use crate::embedded::files::durable::{parent_dir, rename_durably};
+use crate::tools::error::CliError;
 
 /// A complete earlier backup, the base of an incremental one.
 pub struct PreviousBackup {
@@ -13,7 +14,6 @@ pub struct PreviousBackup {
     manifest: Manifest,
 }
 
-/// The method by which a file of the previous backup was reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reuse {
     HardLinked,
@@ -21,8 +21,7 @@ pub enum Reuse {
 }
 
 impl PreviousBackup {
-    /// Opens the backup in `dir`.
-    pub fn open(dir: &Path) -> Result<Self, crate::tools::error::CliError> {
+    pub fn open(dir: &Path) -> Result<Self, CliError> {
         Ok(Self {
             dir: dir.to_owned(),
             manifest: Manifest::read(dir)?,
@@ -43,16 +42,13 @@ impl PreviousBackup {
     pub fn unchanged(&self, range: u32, marker: ChangeMarker) -> Option<&RangeFile> {
         let file = self.manifest.file(range)?;
         let is_same = file.changed == marker && file.span.is_none();
-        let matches_manifest = || matches_entry(&file.path(&self.dir), file).unwrap_or(false);
-        (is_same && matches_manifest()).then_some(file)
+        (is_same && matches_entry(&self.dir, file)).then_some(file)
     }
 
     /// Returns the span files of a standalone backup, if the data is unchanged and all files match the manifest.
     pub fn unchanged_spans(&self, marker: ChangeMarker) -> Option<&[RangeFile]> {
         let is_unchanged = |file: &RangeFile| {
-            file.span.is_some()
-                && file.changed == marker
-                && matches_entry(&file.path(&self.dir), file).unwrap_or(false)
+            file.span.is_some() && file.changed == marker && matches_entry(&self.dir, file)
         };
         let files = &self.manifest.ranges;
         files.iter().all(is_unchanged).then_some(files)

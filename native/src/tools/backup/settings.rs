@@ -12,8 +12,8 @@ use trilith_store::sorted::SortedMap;
 use super::manifest::{Manifest, UsersFile};
 use super::target::write_error;
 use crate::server::{defaults, read_users, write_users};
+use crate::tools::client::status::Status;
 use crate::tools::client::{Client, Timeouts, describe_io_error};
-use crate::tools::cluster::Status;
 use crate::tools::error::CliError;
 
 /// The users file, in the format that `--aclfile` reads.
@@ -44,16 +44,11 @@ impl Settings {
         let defaults = defaults();
         let mut common: Option<SortedMap<String, String>> = None;
         let others = status.peer_addresses();
-        for node in [address]
-            .into_iter()
-            .chain(others.iter().map(String::as_str))
-        {
-            match fetch_config(node, defaults.keys().copied()) {
+        for node in [address.to_owned()].into_iter().chain(others) {
+            match fetch_config(&node, defaults.keys().copied()) {
                 Ok(config) => match &mut common {
                     None => common = Some(config),
-                    Some(common) => {
-                        common.retain(|name, value| config.get(name) == Some(value));
-                    }
+                    Some(common) => common.retain(|name, value| config.get(name) == Some(value)),
                 },
                 Err(reason) => {
                     this.warnings.push(format!(
@@ -111,8 +106,7 @@ pub fn read(dir: &Path, manifest: &Manifest) -> Result<Option<SortedMap<String, 
 /// Returns ACL rules with the password hashes replaced by their count.
 pub fn without_passwords(rules: &str) -> String {
     let tokens = rules.split_ascii_whitespace();
-    let (passwords, rules): (Vec<&str>, Vec<&str>) =
-        tokens.partition(|token| token.starts_with('#'));
+    let (passwords, rules): (Vec<_>, Vec<_>) = tokens.partition(|token| token.starts_with('#'));
     match passwords.len() {
         0 => rules.join(" "),
         1 => format!("{} (1 password)", rules.join(" ")),
@@ -120,16 +114,17 @@ pub fn without_passwords(rules: &str) -> String {
     }
 }
 
-fn query_strings(address: &str, args: &[&str]) -> Result<Vec<String>, String> {
+/// Sends one command on a new connection.
+pub fn send_command(address: &str, args: &[&str]) -> Result<Reply, String> {
     let describe = |error| format!("{address}: {}", describe_io_error(&error));
     let mut client = Client::connect(address, Timeouts::default()).map_err(describe)?;
-    let reply = client.request(args).map_err(describe)?;
-    let elements = match reply {
+    client.request(args).map_err(describe)
+}
+
+fn query_strings(address: &str, args: &[&str]) -> Result<Vec<String>, String> {
+    let elements = match send_command(address, args)? {
         Reply::Array(elements) => elements,
-        Reply::Map(pairs) => pairs
-            .into_iter()
-            .flat_map(|(name, value)| [name, value])
-            .collect(),
+        Reply::Map(pairs) => pairs.into_iter().flat_map(<[Reply; 2]>::from).collect(),
         Reply::Error(reason) => return Err(format!("{address} replied: {reason}")),
         _ => return Err(format!("unexpected reply from {address}")),
     };
@@ -168,10 +163,6 @@ fn fetch_config(
 mod tests {
     use super::*;
 
-    fn manifest() -> Manifest {
-        Manifest::new(1, 2, Vec::new())
-    }
-
     #[test]
     fn users_round_trip_through_an_owner_only_file() {
         let dir = tempfile::tempdir().unwrap();
@@ -182,13 +173,10 @@ mod tests {
             users: Some(users.clone()),
             ..Settings::default()
         };
-        let mut manifest = manifest();
+        let mut manifest = Manifest::new(1, 2, Vec::new());
         settings.write(dir.path(), &mut manifest).unwrap();
-        assert!(
-            !String::from_utf8(manifest.encode())
-                .unwrap()
-                .contains(&hash)
-        );
+        let json = String::from_utf8(manifest.encode()).unwrap();
+        assert!(!json.contains(&hash));
         assert_eq!(read(dir.path(), &manifest), Ok(Some(users)));
         let path = dir.path().join(USERS_FILE);
         #[cfg(unix)]

@@ -9,12 +9,12 @@ use std::time::Instant;
 use trilith::Runtime as _;
 use trilith_cluster::restore::Progress;
 
-use super::job::{Origin, RETRY_INTERVAL, RETRY_TIMEOUT, connect};
+use super::job::{Origin, RETRY_INTERVAL, RETRY_TIMEOUT};
 use super::locator::ReplicaLocator;
 use super::manifest::{RangeFile, Span};
 use super::previous::PreviousBackup;
 use super::target::{BackupDir, write_error};
-use super::transfer::{self, RangeHeader, SnapshotKind, TransferError};
+use super::transfer::{self, RangeHeader, SnapshotKind, TransferError, connect};
 use crate::NativeRuntime;
 use crate::tools::client::Client;
 use crate::tools::error::CliError;
@@ -88,12 +88,8 @@ impl<'a> SpanBackup<'a> {
             None => transfer::close(&mut client)?,
         }
         while let Some(span) = next {
-            let file = transfer::write(
-                &mut client,
-                &header,
-                self.target.dir(),
-                Some((span, self.file_bytes)),
-            )?;
+            let span = Some((span, self.file_bytes));
+            let file = transfer::write(&mut client, &header, self.target.dir(), span)?;
             self.record_file(file, Origin::Node)?;
             next = self.next_span(now_ms);
         }
@@ -130,11 +126,8 @@ impl<'a> SpanBackup<'a> {
 
     /// The span to read next; `None` after the last.
     fn next_span(&self, now_ms: u64) -> Option<Span> {
-        let Some(last) = self
-            .completed
-            .last()
-            .and_then(|(file, _)| file.span.as_ref())
-        else {
+        let last = self.completed.last();
+        let Some(last) = last.and_then(|(file, _)| file.span.as_ref()) else {
             return Some(Span {
                 begun_ms: now_ms,
                 ..Span::default()
@@ -167,9 +160,8 @@ impl<'a> SpanBackup<'a> {
     }
 
     fn record_file(&mut self, file: RangeFile, origin: Origin) -> Result<(), TransferError> {
-        self.target
-            .record_file(&file)
-            .map_err(TransferError::Local)?;
+        let recorded = self.target.record_file(&file);
+        recorded.map_err(TransferError::Local)?;
         self.completed.push((file, origin));
         let files = || self.completed.iter().map(|(file, _)| file);
         self.bar.update(Progress {

@@ -80,15 +80,9 @@ impl BackupDir {
 
     /// Returns the longest intact, contiguous prefix of the spans that an earlier attempt completed.
     pub fn completed_spans(&self) -> Vec<RangeFile> {
-        let is_intact =
-            |file: &RangeFile| matches_entry(&file.path(&self.dir), file).unwrap_or(false);
-        let mut spans: Vec<RangeFile> = self
-            .completed
-            .lock()
-            .values()
-            .cloned()
-            .take_while(is_intact)
-            .collect();
+        let is_intact = |file: &RangeFile| matches_entry(&self.dir, file);
+        let completed = self.completed.lock();
+        let mut spans: Vec<_> = completed.values().cloned().take_while(is_intact).collect();
         spans.truncate(RangeFile::contiguous_spans(&spans));
         spans
     }
@@ -142,9 +136,11 @@ pub(super) fn parse_journal(bytes: &[u8]) -> SortedMap<(u32, u32), RangeFile> {
     files.map(|file| (file.key(), file)).collect()
 }
 
-/// Whether a file's length and trailing checksum match its manifest entry. The contents are not verified.
-pub fn matches_entry(path: &Path, file: &RangeFile) -> io::Result<bool> {
-    Ok(fs::metadata(path)?.len() == file.bytes && read_checksum(path)? == file.crc64)
+/// Whether the file in the backup `dir` has the length and trailing checksum of its entry. The contents are not verified.
+pub fn matches_entry(dir: &Path, file: &RangeFile) -> bool {
+    let path = file.path(dir);
+    fs::metadata(&path).is_ok_and(|metadata| metadata.len() == file.bytes)
+        && read_checksum(&path).is_ok_and(|checksum| checksum == file.crc64)
 }
 
 /// Reads the checksum at the end of an RDB file, in hexadecimal.
@@ -157,7 +153,6 @@ pub fn read_checksum(path: &Path) -> io::Result<String> {
     Ok(format!("{:016x}", u64::from_le_bytes(bytes)))
 }
 
-/// Builds the error for a failed write to the backup directory.
 pub fn write_error(dir: &Path, error: &io::Error) -> CliError {
     CliError::failed(
         format!("cannot write to {}: {error}", dir.display()),

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use serde::Deserialize;
 use trilith_cluster::ring::Mode;
@@ -13,8 +14,13 @@ use super::manifest::{ChangeMarker, RANGES_DIR, RangeFile, Span};
 use super::target::{read_checksum, write_error};
 use crate::block_on;
 use crate::embedded::files::archive_dir::ArchiveDir;
-use crate::tools::client::{Client, describe_io_error};
+use crate::tools::client::{Client, Timeouts, describe_io_error};
 use crate::tools::error::CliError;
+
+const NODE_TIMEOUTS: Timeouts = Timeouts {
+    connect: Duration::from_secs(2),
+    reply: Duration::from_secs(30),
+};
 
 /// A failure to transfer a range.
 pub enum TransferError {
@@ -56,8 +62,16 @@ impl RangeHeader {
     }
 }
 
-fn connection_error(error: &io::Error) -> TransferError {
-    TransferError::Node(describe_io_error(error))
+pub fn connect(node: &str) -> Result<Client, TransferError> {
+    Client::connect(node, NODE_TIMEOUTS).map_err(connection_error)
+}
+
+fn request(client: &mut Client, args: &[&str]) -> Result<Reply, TransferError> {
+    client.request(args).map_err(connection_error)
+}
+
+fn connection_error(error: io::Error) -> TransferError {
+    TransferError::Node(describe_io_error(&error))
 }
 
 fn reply_error(reply: &Reply) -> TransferError {
@@ -83,8 +97,7 @@ pub enum SnapshotKind {
 
 /// Pins all ranges of a single node atomically. Returns false if the node has peers, or its version lacks the command.
 pub fn pin_all(client: &mut Client) -> Result<bool, TransferError> {
-    let reply = client.request(&["RING", "BACKUP", "PIN"]);
-    match reply.map_err(|error| connection_error(&error))? {
+    match request(client, &["RING", "BACKUP", "PIN"])? {
         Reply::Int(pinned) => Ok(pinned == 1),
         reply if reply == Reply::SYNTAX => Ok(false),
         reply => Err(reply_error(&reply)),
@@ -98,14 +111,13 @@ pub fn open(
     snapshot: SnapshotKind,
 ) -> Result<RangeHeader, TransferError> {
     let range = range.to_string();
-    let mut request = vec!["RING", "BACKUP", "OPEN", &range];
-    request.extend(match snapshot {
+    let mut args = vec!["RING", "BACKUP", "OPEN", &range];
+    args.extend(match snapshot {
         SnapshotKind::Newest => None,
         SnapshotKind::Pinned => Some("PINNED"),
         SnapshotKind::Retained => Some("KEPT"),
     });
-    let reply = client.request(&request);
-    let reply = reply.map_err(|error| connection_error(&error))?;
+    let reply = request(client, &args)?;
     let header = match &reply {
         Reply::Bulk(text) => serde_json::from_slice(text).ok(),
         _ => None,
@@ -124,19 +136,15 @@ pub fn seek(client: &mut Client, boundary: &str) -> Result<(), TransferError> {
 }
 
 fn command(client: &mut Client, args: &[&str]) -> Result<(), TransferError> {
-    match client.request(args) {
-        Ok(Reply::Error(text)) => Err(reply_error(&Reply::Error(text))),
-        Ok(_) => Ok(()),
-        Err(error) => Err(connection_error(&error)),
+    match request(client, args)? {
+        reply @ Reply::Error(_) => Err(reply_error(&reply)),
+        _ => Ok(()),
     }
 }
 
 /// Ends the current span and returns its boundary; `None` if a span cannot end at this position.
 fn split(client: &mut Client) -> Result<Option<String>, TransferError> {
-    match client
-        .request(&["RING", "BACKUP", "SPLIT"])
-        .map_err(|error| connection_error(&error))?
-    {
+    match request(client, &["RING", "BACKUP", "SPLIT"])? {
         Reply::Bulk(boundary) => Ok(Some(String::from_utf8_lossy(&boundary).into_owned())),
         Reply::Null => Ok(None),
         reply => Err(reply_error(&reply)),
@@ -186,13 +194,13 @@ async fn write_file(
         TransferError::Local(write_error(dir, &error))
     };
     // The number of keys in a span is not known in advance.
-    let sizes = span_bytes.map_or(
-        KeyCounts {
+    let sizes = match span_bytes {
+        Some(_) => KeyCounts::default(),
+        None => KeyCounts {
             keys: header.keys,
             keys_with_deadline: header.keys_with_deadline,
         },
-        |_| KeyCounts::default(),
-    );
+    };
     let time_s = (header.time_ms / 1000).to_string();
     let position = format!("{}={}", header.range, header.index);
     let mut aux: Vec<(&str, &[u8])> = vec![
@@ -204,7 +212,7 @@ async fn write_file(
     let storage = ArchiveDir::new(dir.join(RANGES_DIR));
     let writer = Writer::create(storage, name, EncodeOptions::default(), &aux, sizes);
     let mut writer = writer.await.map_err(local_error)?;
-    let request = ["RING", "BACKUP", if header.rdb { "RDB" } else { "NEXT" }];
+    let args = ["RING", "BACKUP", if header.rdb { "RDB" } else { "NEXT" }];
     let mut bytes = 0;
     loop {
         if span_bytes.is_some_and(|span_bytes| bytes > span_bytes)
@@ -212,9 +220,7 @@ async fn write_file(
         {
             return Ok((writer.finish().await.map_err(local_error)?, Some(end)));
         }
-        let reply = client
-            .request(&request)
-            .map_err(|error| connection_error(&error))?;
+        let reply = request(client, &args)?;
         let Reply::Array(elements) = &reply else {
             return Err(reply_error(&reply));
         };

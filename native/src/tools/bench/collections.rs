@@ -10,8 +10,9 @@ use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::{Command, Parsed, parse};
 
 use super::command::{clear_dir, parse_bytes, scratch_dir};
+use super::error_text;
 use super::keys::mix;
-use super::reopen::{error_text, node_options};
+use super::reopen::node_options;
 use super::report::format_bytes;
 use crate::block_on;
 use crate::embedded::single_node::{Node, open};
@@ -79,9 +80,8 @@ async fn measure_all(args: &CollectionsArgs, path: &Path) -> Result<(), String> 
         memory_bytes: usize::try_from(args.memory).unwrap_or(usize::MAX),
         ..Options::default()
     };
-    let node = open(path, node_options(options))
-        .await
-        .map_err(error_text)?;
+    let opened = open(path, node_options(options)).await;
+    let node = opened.map_err(error_text)?;
     for workload in WORKLOADS {
         measure(args, &node, workload).await?;
     }
@@ -98,11 +98,8 @@ async fn measure(args: &CollectionsArgs, node: &Node, workload: Workload) -> Res
     for from in (0..count).step_by(args.pipeline.into()) {
         let numbers = from..count.min(from + u64::from(args.pipeline));
         let batch = numbers.map(|number| {
-            parse_command(&format!(
-                "{name} {prefix}:{} {}",
-                number % keys,
-                make_args(number)
-            ))
+            let (key, rest) = (number % keys, make_args(number));
+            parse_command(&format!("{name} {prefix}:{key} {rest}"))
         });
         let batch = batch.collect::<Result<_, _>>()?;
         let start = Instant::now();
@@ -112,9 +109,8 @@ async fn measure(args: &CollectionsArgs, node: &Node, workload: Workload) -> Res
             return Err(format!("{name} failed: {error:?}"));
         }
         total += elapsed;
-        latencies
-            .record(elapsed.as_nanos() as u64)
-            .map_err(error_text)?;
+        let elapsed_ns = elapsed.as_nanos() as u64;
+        latencies.record(elapsed_ns).map_err(error_text)?;
     }
     let per_second = count as f64 / total.as_secs_f64();
     let [p50, p99] = [0.5, 0.99].map(|quantile| latencies.value_at_quantile(quantile) as f64 / 1e3);
@@ -123,10 +119,8 @@ async fn measure(args: &CollectionsArgs, node: &Node, workload: Workload) -> Res
 }
 
 fn parse_command(line: &str) -> Result<Command, String> {
-    let args = line.split_whitespace();
-    let mut args: Vec<Bytes> = args
-        .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
-        .collect();
+    let to_bytes = |arg: &str| Bytes::copy_from_slice(arg.as_bytes());
+    let mut args: Vec<Bytes> = line.split_whitespace().map(to_bytes).collect();
     match parse(&mut args) {
         Ok(Parsed::Store(command)) => Ok(command),
         _ => Err(format!(

@@ -7,6 +7,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::driver::{RunLimits, Session, Settings};
+use super::error_text;
 use super::report::{PhaseReport, format_bytes};
 use super::target::{OpenFn, Sync, Target, TargetOptions};
 use super::workload::Workload;
@@ -158,10 +159,9 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
             ));
         }
     };
-    let number = digits.parse::<u64>().map_err(|error| error.to_string())?;
-    number
-        .checked_mul(1 << shift)
-        .ok_or_else(|| format!("size {text} is too large"))
+    let number = digits.parse::<u64>().map_err(error_text)?;
+    let bytes = number.checked_mul(1 << shift);
+    bytes.ok_or_else(|| format!("size {text} is too large"))
 }
 
 /// Runs `trilith bench`.
@@ -171,16 +171,16 @@ pub fn run(args: &BenchArgs, open: &OpenFn<'_>) -> Result<(), String> {
         Some(BenchCommand::Collections(args)) => return super::collections::run(args),
         None => {}
     }
-    let directory = BenchDir::choose(args)?;
-    let result = Bench::new(args, open, &directory).and_then(|mut bench| bench.run());
-    directory.remove();
+    let dir = BenchDir::choose(args)?;
+    let result = Bench::new(args, open, &dir).and_then(|mut bench| bench.run());
+    dir.remove();
     result
 }
 
 struct Bench<'a> {
     args: &'a BenchArgs,
     open: &'a OpenFn<'a>,
-    directory: &'a BenchDir,
+    dir: &'a BenchDir,
     session: Session,
     target: Option<Box<dyn Target>>,
     /// Whether the store holds every key.
@@ -188,19 +188,14 @@ struct Bench<'a> {
 }
 
 impl<'a> Bench<'a> {
-    fn new(
-        args: &'a BenchArgs,
-        open: &'a OpenFn<'a>,
-        directory: &'a BenchDir,
-    ) -> Result<Self, String> {
-        let session = Session::new(args.size.settings())?;
+    fn new(args: &'a BenchArgs, open: &'a OpenFn<'a>, dir: &'a BenchDir) -> Result<Self, String> {
         Ok(Self {
             args,
             open,
-            directory,
-            session,
+            dir,
+            session: Session::new(args.size.settings())?,
             target: None,
-            filled: directory.has_existing_store,
+            filled: dir.has_existing_store,
         })
     }
 
@@ -228,9 +223,9 @@ impl<'a> Bench<'a> {
         workload: Workload,
         label: &'static str,
     ) -> Result<PhaseReport, String> {
-        let path = &self.directory.path;
+        let path = &self.dir.path;
         if workload.fills() {
-            if self.directory.has_existing_store {
+            if self.dir.has_existing_store {
                 return Err(not_empty_error(path));
             }
             self.target = None;
@@ -242,11 +237,9 @@ impl<'a> Bench<'a> {
         };
         let limits = self.args.size.limits(self.args.threads);
         let bar = progress_bar(self.session.operations(workload, &limits), label);
-        let report = self
-            .session
-            .run(&**target, path, workload, &limits, &mut |done| {
-                bar.set_position(done)
-            });
+        let mut progress = |done| bar.set_position(done);
+        let session = &self.session;
+        let report = session.run(&**target, path, workload, &limits, &mut progress);
         bar.finish_and_clear();
         self.filled = true;
         report
@@ -268,7 +261,7 @@ impl<'a> Bench<'a> {
 
     fn print(&self, report: &PhaseReport) -> Result<(), String> {
         if self.args.json {
-            let line = serde_json::to_string(report).map_err(|error| error.to_string())?;
+            let line = serde_json::to_string(report).map_err(error_text)?;
             try_println!("{line}")?;
         } else {
             try_println!("{}", report.line())?;
@@ -283,10 +276,9 @@ impl<'a> Bench<'a> {
 /// Creates a workload's progress bar, which is hidden if stderr is not a terminal.
 #[must_use]
 pub fn progress_bar(operations: u64, label: &'static str) -> ProgressBar {
-    let bar = if operations == u64::MAX {
-        ProgressBar::no_length()
-    } else {
-        ProgressBar::new(operations)
+    let bar = match operations {
+        u64::MAX => ProgressBar::no_length(),
+        _ => ProgressBar::new(operations),
     };
     bar.set_draw_target(ProgressDrawTarget::stderr());
     let template = "{msg:<16} {wide_bar} {human_pos}/{human_len} {per_sec} {eta}";
@@ -298,10 +290,10 @@ pub fn progress_bar(operations: u64, label: &'static str) -> ProgressBar {
     bar
 }
 
-fn not_empty_error(directory: &Path) -> String {
+fn not_empty_error(dir: &Path) -> String {
     format!(
         "cannot run a fill workload in {}: the directory is not empty; pass an empty directory to --data",
-        directory.display()
+        dir.display()
     )
 }
 
@@ -341,23 +333,22 @@ impl BenchDir {
 #[must_use]
 pub fn scratch_dir(label: &str) -> PathBuf {
     let target = Path::new("target");
-    let parent = if target.is_dir() {
-        target.to_owned()
-    } else {
-        std::env::temp_dir()
+    let parent = match target.is_dir() {
+        true => target.to_owned(),
+        false => std::env::temp_dir(),
     };
     parent.join(format!("trilith-{label}-{}", std::process::id()))
 }
 
 /// Empties a directory, creating it if necessary.
-pub fn clear_dir(directory: &Path) -> Result<(), String> {
+pub fn clear_dir(dir: &Path) -> Result<(), String> {
     let describe =
-        |error: std::io::Error| format!("cannot clear directory {}: {error}", directory.display());
-    match fs::remove_dir_all(directory) {
+        |error: std::io::Error| format!("cannot clear directory {}: {error}", dir.display());
+    match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(describe(error)),
         _ => {}
     }
-    fs::create_dir_all(directory).map_err(describe)
+    fs::create_dir_all(dir).map_err(describe)
 }
 
 #[cfg(test)]
@@ -374,27 +365,27 @@ mod tests {
     }
 
     fn bench(label: &str, options: &[&str]) -> (PathBuf, Result<(), String>) {
-        let directory = scratch_dir(label);
-        let data = directory.to_string_lossy().into_owned();
+        let dir = scratch_dir(label);
+        let data = dir.to_string_lossy().into_owned();
         let argv = ["bench", "--keys", "100", "--json", "--data", &data];
         let args = CommandLine::parse_from(argv.iter().chain(options)).bench;
         let open = |_: &Path, _: &TargetOptions| Ok(Box::<Model>::default() as Box<dyn Target>);
         let result = run(&args, &open);
-        (directory, result)
+        (dir, result)
     }
 
     #[test]
     fn the_data_directory_is_removed_after_a_run() {
-        let (directory, result) = bench("test-clean", &["--workloads", "fillseq,readrandom"]);
+        let (dir, result) = bench("test-clean", &["--workloads", "fillseq,readrandom"]);
         assert_eq!(result, Ok(()));
-        assert!(!directory.exists());
+        assert!(!dir.exists());
     }
 
     #[test]
     fn existing_files_are_never_removed() {
-        let directory = scratch_dir("test-occupied");
-        fs::create_dir_all(&directory).unwrap();
-        fs::write(directory.join("letter"), "dear").unwrap();
+        let dir = scratch_dir("test-occupied");
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("letter"), "dear").unwrap();
         for workloads in [
             "fillseq",
             "readrandom,fillrandom",
@@ -403,9 +394,9 @@ mod tests {
         ] {
             let (_, result) = bench("test-occupied", &["--workloads", workloads]);
             assert_eq!(result.is_ok(), workloads == "readrandom", "{workloads}");
-            assert!(directory.join("letter").exists(), "{workloads}");
+            assert!(dir.join("letter").exists(), "{workloads}");
         }
-        fs::remove_dir_all(&directory).unwrap();
+        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Runs workloads one after the other and reports on each.
 
+use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +15,7 @@ use super::target::{Target, WriteStats};
 use super::values::Values;
 use super::worker::{Shared, Worker, WorkerStats};
 use super::workload::Workload;
-use super::{gaps, process};
+use super::{error_text, gaps, process};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -116,6 +117,7 @@ impl Session {
         }
         let written_before = process::bytes_written();
         let stats_before = target.write_stats();
+        let seconds = limits.seconds.filter(|_| !workload.fills());
         let shared = Shared {
             session: self,
             target,
@@ -123,10 +125,7 @@ impl Session {
             start: Instant::now(),
             stop: AtomicBool::new(false),
             done: AtomicU64::new(0),
-            limit_ns: limits
-                .seconds
-                .filter(|_| !workload.fills())
-                .map(|seconds| (seconds * 1e9) as u64),
+            limit_ns: seconds.map(|seconds| (seconds * 1e9) as u64),
         };
         let (worker_stats, background) = self.run_threads(&shared, limits, progress)?;
 
@@ -165,14 +164,11 @@ impl Session {
                     result
                 })
             };
-            let workers = (0..threads)
-                .map(|index| {
-                    let boundary = |index| {
-                        (u128::from(operations) * u128::from(index) / u128::from(threads)) as u64
-                    };
-                    spawn(shared.workload, index, boundary(index)..boundary(index + 1))
-                })
-                .collect::<Vec<_>>();
+            let boundary =
+                |index| (u128::from(operations) * u128::from(index) / u128::from(threads)) as u64;
+            let workers: Vec<_> = (0..threads)
+                .map(|index| spawn(shared.workload, index, boundary(index)..boundary(index + 1)))
+                .collect();
             let writer = (shared.workload == Workload::ReadWhileWriting)
                 .then(|| spawn(Workload::Overwrite, threads, 0..u64::MAX));
 
@@ -182,9 +178,7 @@ impl Session {
             }
             shared.stop.store(true, Ordering::Relaxed);
             let join = |worker: thread::ScopedJoinHandle<'_, Result<WorkerStats, String>>| {
-                worker
-                    .join()
-                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+                worker.join().unwrap_or_else(|panic| resume_unwind(panic))
             };
             let worker_stats = workers.into_iter().map(join).collect::<Result<_, _>>()?;
             Ok((worker_stats, writer.map(join).transpose()?))
@@ -194,43 +188,32 @@ impl Session {
     fn summarise(
         &self,
         shared: &Shared<'_>,
-        worker_stats: Vec<WorkerStats>,
+        workers: Vec<WorkerStats>,
         background: Option<WorkerStats>,
     ) -> Result<PhaseReport, String> {
-        let sum = |field: fn(&WorkerStats) -> u64| worker_stats.iter().map(field).sum::<u64>();
-        let end_ns = worker_stats
-            .iter()
-            .map(|stats| stats.end_ns)
-            .max()
-            .unwrap_or(0)
-            .max(1);
+        let sum = |field: fn(&WorkerStats) -> u64| workers.iter().map(field).sum::<u64>();
+        let end_ns = workers.iter().map(|stats| stats.end_ns).fold(1, u64::max);
         let seconds = end_ns as f64 / 1e9;
         let operations = sum(|stats| stats.operations);
         let written = sum(|stats| stats.written_bytes);
         let read = sum(|stats| stats.read_bytes);
         let (mut reads, mut writes) = (empty_histogram(), empty_histogram());
-        for stats in worker_stats.iter().chain(&background) {
-            reads.add(&stats.reads).map_err(|error| error.to_string())?;
-            writes
-                .add(&stats.writes)
-                .map_err(|error| error.to_string())?;
+        for stats in workers.iter().chain(&background) {
+            reads.add(&stats.reads).map_err(error_text)?;
+            writes.add(&stats.writes).map_err(error_text)?;
         }
         let is_mixed = shared.workload.is_mixed();
-        let (read_latency, write_latency) = (
-            Latency::from_histogram(&reads),
-            Latency::from_histogram(&writes),
-        );
+        let read_latency = Latency::from_histogram(&reads);
+        let write_latency = Latency::from_histogram(&writes);
         if background.is_none() {
-            reads.add(&writes).map_err(|error| error.to_string())?;
+            reads.add(&writes).map_err(error_text)?;
         }
         let background_writes = background.as_ref().map_or(0, |stats| stats.operations);
         let background_bytes = background.as_ref().map_or(0, |stats| stats.written_bytes);
         let found = sum(|stats| stats.found);
-        let threads = worker_stats.len();
-        let gaps = gaps::common(
-            worker_stats.into_iter().map(|stats| stats.gaps).collect(),
-            end_ns,
-        );
+        let threads = workers.len();
+        let thread_gaps = workers.into_iter().map(|stats| stats.gaps).collect();
+        let gaps = gaps::common(thread_gaps, end_ns);
         let window_ns = self.settings.stall_window_ms * 1_000_000;
         let lengths = || gaps.iter().map(|(from, to)| to - from);
         Ok(PhaseReport {
@@ -294,9 +277,17 @@ mod tests {
             operations: None,
             seconds: None,
         };
-        session
-            .run(model, Path::new("nowhere"), workload, &limits, &mut |_| ())
-            .unwrap()
+        run_with(session, model, workload, limits)
+    }
+
+    fn run_with(
+        session: &Session,
+        model: &Model,
+        workload: Workload,
+        limits: RunLimits,
+    ) -> PhaseReport {
+        let report = session.run(model, Path::new("nowhere"), workload, &limits, &mut |_| ());
+        report.unwrap()
     }
 
     #[test]
@@ -309,11 +300,8 @@ mod tests {
                 }
                 let report = run(&session, &model, workload, threads);
                 let scans = u64::from(workload == Workload::ReadSeq);
-                assert_eq!(
-                    report.operations,
-                    1000 * (1 + scans * (threads as u64 - 1)),
-                    "{workload}"
-                );
+                let expected = 1000 * (1 + scans * (threads as u64 - 1));
+                assert_eq!(report.operations, expected, "{workload}");
             }
         }
     }
@@ -351,15 +339,7 @@ mod tests {
             operations: None,
             seconds: Some(0.05),
         };
-        let report = session
-            .run(
-                &model,
-                Path::new("nowhere"),
-                Workload::ReadWhileWriting,
-                &limits,
-                &mut |_| (),
-            )
-            .unwrap();
+        let report = run_with(&session, &model, Workload::ReadWhileWriting, limits);
         assert!(report.seconds >= 0.05 && report.operations > 0);
         assert!(report.background_writes > 0);
     }

@@ -69,11 +69,8 @@ mod tests {
     fn a_stall_is_a_gap_common_to_all_threads() {
         let first = gaps(&[(10, 50), (60, 70)], 100);
         let second = gaps(&[(0, 20), (40, 65)], 100);
-        let common = common(vec![first, second], 100 * MS);
-        assert_eq!(
-            common,
-            [(10 * MS, 20 * MS), (40 * MS, 50 * MS), (60 * MS, 65 * MS)]
-        );
+        let expected = [(10 * MS, 20 * MS), (40 * MS, 50 * MS), (60 * MS, 65 * MS)];
+        assert_eq!(common(vec![first, second], 100 * MS), expected);
     }
 
     #[test]

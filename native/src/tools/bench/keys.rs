@@ -96,9 +96,7 @@ impl Zipfian {
     #[must_use]
     pub fn new(count: u64, theta: f64) -> Self {
         let count = count.max(2);
-        let zeta = (1..=count)
-            .map(|rank| (rank as f64).powf(-theta))
-            .sum::<f64>();
+        let zeta: f64 = (1..=count).map(|rank| (rank as f64).powf(-theta)).sum();
         let zeta_of_two = 1.0 + 2f64.powf(-theta);
         Self {
             count,
@@ -140,9 +138,7 @@ mod tests {
     fn a_permutation_has_every_number_once() {
         for count in [1, 2, 3, 100, 1000, 4097] {
             let permutation = Permutation::new(count, 42);
-            let mut seen = (0..count)
-                .map(|index| permutation.at(index))
-                .collect::<Vec<_>>();
+            let mut seen: Vec<_> = (0..count).map(|index| permutation.at(index)).collect();
             assert!(count < 100 || seen.windows(2).any(|pair| pair[0] > pair[1]));
             seen.sort_unstable();
             assert_eq!(seen, (0..count).collect::<Vec<_>>());
@@ -153,9 +149,8 @@ mod tests {
     fn the_hottest_thousandth_of_zipfian_keys_gets_half_the_accesses() {
         let zipfian = Zipfian::new(1_000_000, Zipfian::THETA);
         let mut rng = Random::new(1);
-        let hot = (0..100_000)
-            .filter(|_| zipfian.next(&mut rng) < 1000)
-            .count();
+        let ranks = (0..100_000).map(|_| zipfian.next(&mut rng));
+        let hot = ranks.filter(|&rank| rank < 1000).count();
         assert!((45_000..60_000).contains(&hot), "{hot}");
     }
 

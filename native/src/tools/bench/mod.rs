@@ -1,8 +1,8 @@
 //! `trilith bench`: workloads modelled on db_bench and YCSB, with their timing and reports.
 //!
-//! Everything is measured through [`Target`], so that tests/bench/embedded runs the same code against other stores. This code must
-//! not depend on or favour any store: a target that does not support an operation must fail instead of substituting a
-//! cheaper one.
+//! Everything is measured through [`Target`], so that tests/bench/embedded runs the same code against other stores. This
+//! code must not depend on or favour any store: a target that does not support an operation must fail instead of
+//! substituting a cheaper one.
 
 pub mod collections;
 pub mod command;
@@ -26,3 +26,7 @@ pub use report::PhaseReport;
 pub use target::{Sync, Target, TargetOptions, WriteStats};
 pub use trilith::open as open_trilith;
 pub use workload::Workload;
+
+fn error_text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}

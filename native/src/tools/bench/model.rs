@@ -8,7 +8,6 @@ use parking_lot::RwLock;
 
 use super::target::Target;
 
-/// An in-memory target with no persistence.
 #[derive(Default)]
 pub struct Model {
     map: RwLock<BTreeMap<Bytes, Bytes>>,
@@ -20,9 +19,8 @@ impl Target for Model {
     }
 
     fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String> {
-        self.map
-            .write()
-            .insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        self.map.write().insert(key, value);
         Ok(())
     }
 

@@ -22,13 +22,10 @@ pub fn peak_resident_bytes_of(pid: u32) -> u64 {
 }
 
 fn read_proc_field(file: &str, name: &str) -> u64 {
-    fs::read_to_string(file)
-        .ok()
-        .and_then(|text| {
-            let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-            line.split_whitespace().next()?.parse().ok()
-        })
-        .unwrap_or(0)
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let line = text.lines().find_map(|line| line.strip_prefix(name));
+    let value = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
+    value.unwrap_or(0)
 }
 
 /// The total size of the files under `directory`. Files that are deleted during the walk count as 0.

@@ -5,6 +5,7 @@
 //! processes are killed, through their handles.
 
 use std::any::Any;
+use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use trilith_cluster::ring::driver::{Consistency, DriverOptions, StartMode};
 use trilith_redis::command::{Command, Condition, Expiry, Reply, Set};
 
 use super::command::{clear_dir, parse_bytes, scratch_dir};
+use super::error_text;
 use super::keys::{Permutation, Random, mix, write_key};
 use super::process::{disk_bytes, peak_resident_bytes_of};
 use super::report::format_bytes;
@@ -121,8 +123,7 @@ pub fn run(args: &ReopenArgs) -> Result<(), String> {
         }
         clear_dir(&path)?;
         let measured = (1..=args.rounds).try_for_each(|round| measure(args, kind, round, &path));
-        let removed =
-            clear_dir(&path).and_then(|()| std::fs::remove_dir(&path).map_err(error_text));
+        let removed = clear_dir(&path).and_then(|()| fs::remove_dir(&path).map_err(error_text));
         measured.and(removed)?;
     }
     Ok(())
@@ -130,9 +131,9 @@ pub fn run(args: &ReopenArgs) -> Result<(), String> {
 
 fn measure(args: &ReopenArgs, kind: StoreKind, round: u32, data: &Path) -> Result<(), String> {
     let mut filler = spawn_child(args, ChildTask::Fill, kind, data)?;
-    let memtable_summary = filler.read_line()?;
+    let memtables = filler.read_line()?;
     let fill_peak_bytes = filler.kill();
-    let wal_bytes = log_bytes(data);
+    let wal_bytes = wal_bytes(data);
     let (elapsed, reopen_peak_bytes) = match kind {
         StoreKind::Embedded => {
             let mut opener = spawn_child(args, ChildTask::Open, kind, data)?;
@@ -147,7 +148,7 @@ fn measure(args: &ReopenArgs, kind: StoreKind, round: u32, data: &Path) -> Resul
         }
     };
     try_println!(
-        "{}, round {round}: first reply after {:.0} ms; {memtable_summary}; WAL: {}; peak resident memory: {} while filling, {} \
+        "{}, round {round}: first reply after {:.0} ms; {memtables}; WAL: {}; peak resident memory: {} while filling, {} \
          after restart",
         kind.name(),
         elapsed * 1000.0,
@@ -237,10 +238,7 @@ impl FillTarget for Node {
         };
         let sets = pairs.into_iter().map(set).collect();
         let replies = self.execute(sets, Consistency::default()).await;
-        match replies
-            .iter()
-            .find(|reply| **reply != Reply::Simple("OK".into()))
-        {
+        match replies.iter().find(|reply| **reply != Reply::OK) {
             Some(reply) => Err(format!("SET failed: {reply:?}")),
             None => Ok(()),
         }
@@ -263,14 +261,14 @@ fn fill_and_wait(args: &ReopenArgs, kind: StoreKind, data: &Path) -> Result<(), 
             StoreKind::Embedded => {
                 let store = Db::open(storage.clone(), NativeRuntime::new(), options).await;
                 let store = store.map_err(error_text)?;
-                let memtable_summary = fill(args, &store, &storage).await?;
-                Ok::<_, String>((Box::new(store) as Box<dyn Any>, memtable_summary))
+                let memtables = fill(args, &store, &storage).await?;
+                Ok::<_, String>((Box::new(store) as Box<dyn Any>, memtables))
             }
             StoreKind::Server => {
                 let node = open_in(storage.clone(), node_options(options)).await;
                 let node = node.map_err(error_text)?;
-                let memtable_summary = fill(args, &node, &storage).await?;
-                Ok((Box::new(node) as Box<dyn Any>, memtable_summary))
+                let memtables = fill(args, &node, &storage).await?;
+                Ok((Box::new(node) as Box<dyn Any>, memtables))
             }
         }
     })?;
@@ -278,7 +276,7 @@ fn fill_and_wait(args: &ReopenArgs, kind: StoreKind, data: &Path) -> Result<(), 
     wait_to_be_killed()
 }
 
-/// The store options, which match those of the server.
+/// The store options, which match the server's.
 fn options(args: &ReopenArgs) -> Options {
     Options {
         memory_bytes: usize::try_from(args.memory).unwrap_or(usize::MAX),
@@ -347,7 +345,6 @@ impl Drop for Process {
     }
 }
 
-/// The key in the middle of the data set.
 fn middle_key(args: &ReopenArgs) -> Vec<u8> {
     let mut key = Vec::new();
     write_key(args.keys / 2, args.key_bytes, &mut key);
@@ -377,7 +374,6 @@ fn spawn_child(
     Process::start(&mut command)
 }
 
-/// A server running as a child process.
 struct ServerProcess {
     process: Process,
     address: SocketAddr,
@@ -412,9 +408,8 @@ fn get(address: SocketAddr, key: &[u8]) -> Result<(), String> {
             Err(_) => std::thread::sleep(Duration::from_millis(1)),
         }
     };
-    stream
-        .set_read_timeout(Some(SERVER_TIMEOUT))
-        .map_err(error_text)?;
+    let configured = stream.set_read_timeout(Some(SERVER_TIMEOUT));
+    configured.map_err(error_text)?;
     let mut request = format!("*2\r\n$3\r\nGET\r\n${}\r\n", key.len()).into_bytes();
     request.extend_from_slice(key);
     request.extend_from_slice(b"\r\n");
@@ -428,9 +423,8 @@ fn get(address: SocketAddr, key: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// The total size of the WAL segments.
-fn log_bytes(data: &Path) -> u64 {
-    let entries = std::fs::read_dir(data).into_iter().flatten().flatten();
+fn wal_bytes(data: &Path) -> u64 {
+    let entries = fs::read_dir(data).into_iter().flatten().flatten();
     entries
         .filter(|entry| entry.path().extension().is_some_and(|ext| ext == "segment"))
         .filter_map(|entry| Some(entry.metadata().ok()?.len()))
@@ -441,8 +435,4 @@ fn wait_to_be_killed() -> ! {
     loop {
         std::thread::park();
     }
-}
-
-pub(super) fn error_text(error: impl std::fmt::Display) -> String {
-    error.to_string()
 }

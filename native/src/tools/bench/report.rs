@@ -89,13 +89,9 @@ impl PhaseReport {
     /// or the store's own if that is unavailable.
     #[must_use]
     pub fn write_amplification(&self) -> Option<f64> {
-        let store_count = self
-            .write_stats
-            .map_or(0, |stats| stats.log_bytes + stats.table_bytes);
-        let written = if self.written_bytes > 0 {
-            self.written_bytes
-        } else {
-            store_count
+        let written = match (self.written_bytes, self.write_stats) {
+            (0, Some(stats)) => stats.log_bytes + stats.table_bytes,
+            (bytes, _) => bytes,
         };
         (self.user_bytes > 0 && written > 0).then(|| written as f64 / self.user_bytes as f64)
     }
@@ -129,25 +125,18 @@ impl PhaseReport {
     /// Formats the results as one table row.
     #[must_use]
     pub fn line(&self) -> String {
-        let latency = self.latency.map_or_else(
-            || {
-                format!(
-                    "{:>8} {:>8} {:>8} {:>8} {:>8} {:>9}",
-                    "-", "-", "-", "-", "-", "-"
-                )
-            },
-            |latency| {
-                format!(
-                    "{:>8.2} {:>8.2} {:>8.2} {:>8.1} {:>8.1} {:>9.1}",
-                    latency.p50_us,
-                    latency.p95_us,
-                    latency.p99_us,
-                    latency.p99_9_us,
-                    latency.p99_99_us,
-                    latency.max_us
-                )
-            },
-        );
+        let latency = match self.latency {
+            None => format!("{0:>8} {0:>8} {0:>8} {0:>8} {0:>8} {0:>9}", "-"),
+            Some(latency) => format!(
+                "{:>8.2} {:>8.2} {:>8.2} {:>8.1} {:>8.1} {:>9.1}",
+                latency.p50_us,
+                latency.p95_us,
+                latency.p99_us,
+                latency.p99_9_us,
+                latency.p99_99_us,
+                latency.max_us
+            ),
+        };
         format!(
             "{:<16} {:>11.0} {:>8.1} {latency} {:>8.1} {:>6}",
             self.workload,
@@ -178,14 +167,12 @@ impl PhaseReport {
             notes.push(format!("concurrent writes: {rate:.0}/s"));
         }
         if let Some(amplification) = self.write_amplification() {
-            let tables = self
-                .table_write_amplification()
-                .map_or_else(String::new, |tables| {
-                    format!(" ({tables:.2} excluding the WAL)")
-                });
+            let tables = match self.table_write_amplification() {
+                Some(tables) => format!(" ({tables:.2} excluding the WAL)"),
+                None => String::new(),
+            };
             notes.push(format!(
-                "write amplification: {amplification:.2}{tables}; final flush and compaction: {:.2} s; size on disk: \
-                 {}",
+                "write amplification: {amplification:.2}{tables}; final flush and compaction: {:.2} s; size on disk: {}",
                 self.settle_seconds,
                 format_bytes(self.disk_bytes)
             ));

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use trilith::{Options, Range};
 
+use super::error_text;
 use super::target::{Sync, Target, TargetOptions, WriteStats};
 use crate::{Store, open_with};
 
@@ -27,14 +28,8 @@ pub fn open(directory: &Path, options: &TargetOptions) -> Result<Box<dyn Target>
         compaction_bytes_per_second: options.compaction_bytes_per_second,
         ..Options::default()
     };
-    match open_with(directory, options) {
-        Ok(store) => Ok(Box::new(Trilith(store))),
-        Err(error) => Err(describe(error)),
-    }
-}
-
-fn describe(error: trilith::Error) -> String {
-    error.to_string()
+    let store = open_with(directory, options).map_err(error_text)?;
+    Ok(Box::new(Trilith(store)))
 }
 
 impl Target for Trilith {
@@ -43,13 +38,13 @@ impl Target for Trilith {
     }
 
     fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String> {
-        self.0.put(key, value).map_err(describe)
+        self.0.put(key, value).map_err(error_text)
     }
 
     fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
         VALUE.with_borrow_mut(|value| {
             value.clear();
-            let found = self.0.get_into(key, value).map_err(describe)?;
+            let found = self.0.get_into(key, value).map_err(error_text)?;
             if found {
                 visit(value);
             }
@@ -58,7 +53,7 @@ impl Target for Trilith {
     }
 
     fn delete(&self, key: &[u8]) -> Result<(), String> {
-        self.0.delete(key).map_err(describe)
+        self.0.delete(key).map_err(error_text)
     }
 
     fn scan(
@@ -68,10 +63,10 @@ impl Target for Trilith {
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<u64, String> {
         let range = from.map_or_else(Range::all, Range::from);
-        let mut pairs = self.0.scan(range).map_err(describe)?;
+        let mut pairs = self.0.scan(range).map_err(error_text)?;
         let mut count = 0;
         while count < limit
-            && let Some((key, value)) = pairs.next_pair().map_err(describe)?
+            && let Some((key, value)) = pairs.next_pair().map_err(error_text)?
         {
             visit(key, value);
             count += 1;
@@ -80,8 +75,8 @@ impl Target for Trilith {
     }
 
     fn quiesce(&self) -> Result<(), String> {
-        self.0.flush().map_err(describe)?;
-        self.0.quiesce().map_err(describe)
+        self.0.flush().map_err(error_text)?;
+        self.0.quiesce().map_err(error_text)
     }
 
     fn write_stats(&self) -> Option<WriteStats> {

@@ -101,9 +101,8 @@ impl<'a> Worker<'a> {
                 }
             }
         }
-        self.shared
-            .done
-            .fetch_add(self.stats.operations % STRIDE, Ordering::Relaxed);
+        let unreported = self.stats.operations % STRIDE;
+        self.shared.done.fetch_add(unreported, Ordering::Relaxed);
         self.stats.end_ns = self.last_ns;
         self.stats.gaps.finish(self.last_ns);
         Ok(self.stats)
@@ -202,11 +201,8 @@ impl<'a> Worker<'a> {
     }
 
     fn set_key(&mut self, number: u64) {
-        write_key(
-            number,
-            self.shared.session.settings.key_bytes,
-            &mut self.key,
-        );
+        let key_bytes = self.shared.session.settings.key_bytes;
+        write_key(number, key_bytes, &mut self.key);
     }
 
     fn put(&mut self, number: u64) -> Result<OperationKind, String> {
@@ -252,10 +248,8 @@ impl<'a> Worker<'a> {
         self.set_key(number);
         let mut bytes = 0;
         let mut visit = |key: &[u8], value: &[u8]| bytes += touch(key, value);
-        let pairs = self
-            .shared
-            .target
-            .scan(Some(&self.key), limit, &mut visit)?;
+        let target = self.shared.target;
+        let pairs = target.scan(Some(&self.key), limit, &mut visit)?;
         self.stats.found += u64::from(pairs > 0);
         self.stats.read_bytes += bytes;
         Ok(OperationKind::Read)

@@ -73,9 +73,8 @@ impl Workload {
     /// The name on the command line and in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
-        ALL.iter()
-            .find(|(workload, _)| *workload == self)
-            .map_or("?", |(_, name)| name)
+        let entry = ALL.iter().find(|(workload, _)| *workload == self);
+        entry.map_or("?", |(_, name)| name)
     }
 
     /// Whether the workload starts from an empty store and writes every key once.
@@ -144,10 +143,8 @@ mod tests {
     fn workload_names_parse_and_match_their_json_names() {
         for (workload, name) in ALL {
             assert_eq!(name.parse(), Ok(workload));
-            assert_eq!(
-                serde_json::to_string(&workload).unwrap(),
-                format!("{name:?}")
-            );
+            let json = serde_json::to_string(&workload).unwrap();
+            assert_eq!(json, format!("{name:?}"));
         }
         assert!("fillqueue".parse::<Workload>().is_err());
     }

@@ -7,8 +7,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use trilith_redis::archive::aof::encode;
 use trilith_redis::command::Reply;
 
+use super::Link;
 use crate::resp::read_reply;
-use crate::tools::client::Link;
 
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Generous, because a server with a slow disk can take long to execute a large batch.
@@ -34,7 +34,6 @@ impl<L: Read + Write> Connection<L> {
         }
     }
 
-    /// Sends one command.
     pub fn send(&mut self, args: &[impl AsRef<[u8]>]) -> io::Result<()> {
         let mut request = Vec::new();
         encode::command(&mut request, args);
@@ -64,10 +63,8 @@ impl<L: Read + Write> Connection<L> {
                 None => self.fill()?,
                 Some(0) => self.input.advance(1),
                 Some(end) => {
-                    return Ok(String::from_utf8_lossy(
-                        self.input.split_to(end + 1).trim_ascii_end(),
-                    )
-                    .into());
+                    let line = self.input.split_to(end + 1);
+                    return Ok(String::from_utf8_lossy(line.trim_ascii_end()).into());
                 }
             }
         }

@@ -21,15 +21,10 @@ const ARCHIVE_DEPTH: usize = 3;
 /// A node's `cluster.json` is synced before a change is acknowledged, so it is preferred for the newest state of a whole
 /// directory. It is also the fallback for archives of older versions.
 pub fn to_restore(from: &Path, archived: &Libraries, is_newest: bool) -> Option<Libraries> {
-    let from_cluster_map =
-        |directory| saved_map::read(directory).map(|map| Libraries::from_map(&map));
-    let newest = is_newest.then(|| from_cluster_map(from)).flatten();
+    let from_map = |dir| saved_map::read(dir).map(|map| Libraries::from_map(&map));
+    let newest = is_newest.then(|| from_map(from)).flatten();
     let archived = || archived.is_recorded().then(|| archived.clone());
-    let from_ancestor = || {
-        from.ancestors()
-            .take(1 + ARCHIVE_DEPTH)
-            .find_map(from_cluster_map)
-    };
+    let from_ancestor = || from.ancestors().take(1 + ARCHIVE_DEPTH).find_map(from_map);
     newest.or_else(archived).or_else(from_ancestor)
 }
 
@@ -38,9 +33,7 @@ pub fn list(connection: &mut Connection) -> io::Result<Result<Libraries, String>
     let mut libraries = Libraries::default();
     let listed = match connection.request(&["FUNCTION", "LIST", "WITHCODE"])? {
         Reply::Array(listed) => listed,
-        Reply::Error(reason) if !reason.contains("unknown command") => {
-            return Ok(Err(reason.into()));
-        }
+        Reply::Error(text) if !text.contains("unknown command") => return Ok(Err(text.into())),
         _ => Vec::new(),
     };
     for library in listed {
@@ -62,9 +55,8 @@ pub fn list(connection: &mut Connection) -> io::Result<Result<Libraries, String>
 pub fn load(connection: &mut Connection, libraries: &Libraries) -> io::Result<Vec<String>> {
     let mut rejections = Vec::new();
     for (name, code) in libraries.iter() {
-        if let Reply::Error(reason) =
-            connection.request(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", code])?
-        {
+        let args = [&b"FUNCTION"[..], b"LOAD", b"REPLACE", code];
+        if let Reply::Error(reason) = connection.request(&args)? {
             rejections.push(format!("library {name} ({reason})"));
         }
     }

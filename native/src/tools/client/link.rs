@@ -14,6 +14,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use trilith_redis::command::Reply;
 
+use super::connection::unexpected;
 use super::pin::PinnedVerifier;
 use crate::resp::read_reply;
 use crate::server::failure::Failure;
@@ -30,8 +31,8 @@ const NO_PASSWORD_ERROR: &str = "without any password configured";
 
 /// Names the CA certificate that verifies the nodes. Setting this variable enables TLS.
 const CA_VAR: &str = "TRILITH_TLS_CA";
-const CLIENT_CERT_VAR: &str = "TRILITH_TLS_CERT";
-const CLIENT_KEY_VAR: &str = "TRILITH_TLS_KEY";
+const CERT_VAR: &str = "TRILITH_TLS_CERT";
+const KEY_VAR: &str = "TRILITH_TLS_KEY";
 
 const NODE_TLS_FILES: PemLoader = PemLoader {
     component: "this connection",
@@ -170,8 +171,7 @@ impl Link {
         self.write_all(&request)?;
         let mut input = Vec::new();
         loop {
-            let parsed = read_reply(&input);
-            match parsed.map_err(|message| io::Error::new(io::ErrorKind::InvalidData, message))? {
+            match read_reply(&input).map_err(unexpected)? {
                 None => {}
                 Some((Reply::Error(text), _)) if !text.contains(NO_PASSWORD_ERROR) => {
                     return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
@@ -207,9 +207,7 @@ fn tls_config(peer: Peer, trusted: &Path) -> Result<ClientConfig, Failure> {
             })),
         None => config.with_root_certificates(files.root_store(&trusted)?),
     };
-    let (Some(certificate), Some(key)) =
-        (peer.env_var(CLIENT_CERT_VAR), peer.env_var(CLIENT_KEY_VAR))
-    else {
+    let Some((certificate, key)) = peer.env_var(CERT_VAR).zip(peer.env_var(KEY_VAR)) else {
         return Ok(config.with_no_client_auth());
     };
     let certificate = FileContent::read(Path::new(&certificate))?;

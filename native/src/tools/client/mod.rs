@@ -1,12 +1,16 @@
-//! Connections from the tools to a server. `Client` is a blocking RESP client without pipelining.
+//! Connections from the tools to a server. `Client` is a blocking RESP client without pipelining, and `ClusterClient` sends
+//! `RING` commands with it.
 
+mod cluster;
 pub(crate) mod connection;
 #[doc(hidden)]
 pub mod fuzz;
+pub(crate) mod id;
 pub(crate) mod libraries;
 pub(crate) mod link;
 mod pin;
 pub(crate) mod server_sink;
+pub(crate) mod status;
 
 use std::io::{self, Read, Write};
 use std::time::Duration;
@@ -15,6 +19,8 @@ use bytes::Bytes;
 use trilith_redis::command::Reply;
 
 use crate::resp::read_reply;
+pub(crate) use cluster::ClusterClient;
+use connection::unexpected;
 pub(crate) use link::{Link, Peer, password, user};
 
 /// Exceeds the combined size of the largest key and value.
@@ -60,10 +66,7 @@ impl Client {
         Reply::Array(args.iter().map(arg).collect()).encode(&mut request);
         self.stream.write_all(&request)?;
         loop {
-            let parsed = read_reply(&self.input);
-            let parsed =
-                parsed.map_err(|message| io::Error::new(io::ErrorKind::InvalidData, message))?;
-            if let Some((reply, len)) = parsed {
+            if let Some((reply, len)) = read_reply(&self.input).map_err(unexpected)? {
                 self.input.drain(..len);
                 return Ok(reply);
             }

@@ -32,11 +32,8 @@ impl ServerCertVerifier for PinnedVerifier {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self
-            .certificates
-            .iter()
-            .any(|pinned| pinned[..] == certificate[..])
-        {
+        let mut pinned = self.certificates.iter();
+        match pinned.any(|pinned| pinned[..] == certificate[..]) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(MISMATCH.into()),
         }

@@ -5,7 +5,6 @@ use trilith_cluster::ring::Quorum;
 
 use crate::tools::output::count;
 
-/// Describes the consistency guarantee of `quorum`.
 pub fn consistency(quorum: Quorum) -> &'static str {
     match (quorum.reads_are_strong(), quorum.writes_survive()) {
         (true, _) => "linearizable: reads see every acknowledged write",
@@ -21,13 +20,10 @@ pub fn fault_tolerance(quorum: Quorum) -> String {
         0 => "need every follower".to_owned(),
         down => format!("tolerate {} down", count(down.into(), "follower")),
     };
+    let (writes, reads) = (followers(tolerated.writes), followers(tolerated.reads));
     let availability = match tolerated.writes == tolerated.reads {
-        true => format!("writes and reads {}", followers(tolerated.writes)),
-        false => format!(
-            "writes {}, reads {}",
-            followers(tolerated.writes),
-            followers(tolerated.reads)
-        ),
+        true => format!("writes and reads {writes}"),
+        false => format!("writes {writes}, reads {reads}"),
     };
     let failover = match tolerated.elections {
         0 => "failover needs every node, so a range is unavailable while its leader is down"
@@ -68,10 +64,8 @@ mod tests {
             let start = format!("| {n}, {w}, {r} |");
             let row = GUARANTEES_DOC.lines().find(|line| line.starts_with(&start));
             let cells: Vec<&str> = row.unwrap().split('|').map(str::trim).collect();
-            assert_eq!(
-                cells[3..5],
-                [consistency(quorum), fault_tolerance(quorum).as_str()]
-            );
+            let tolerance = fault_tolerance(quorum);
+            assert_eq!(cells[3..5], [consistency(quorum), &tolerance]);
             let (e, c, k) = (quorum.elect(), quorum.commit(), quorum.confirm());
             let row = format!("{start} {e} | {c} | {k} |");
             assert!(RING_DOC.contains(&row), "{row}");

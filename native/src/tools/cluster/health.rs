@@ -5,9 +5,9 @@
 
 use trilith_cluster::ring::health::Condition;
 
-use super::id::Id;
-use super::node_status::{Member, Status, StorageFault};
-use super::query::ClusterReport;
+use super::report::ClusterReport;
+use crate::tools::client::id::Id;
+use crate::tools::client::status::{Member, Status, StorageFault};
 
 impl ClusterReport {
     /// Returns a node's status reply, if it replied.
@@ -17,14 +17,12 @@ impl ClusterReport {
 
     /// Returns the name of a node's condition, from its own reply or else as relayed by the queried node.
     pub fn condition(&self, node: Id) -> Option<&str> {
-        let relayed = || self.status.members.iter().find(|member| member.id == node);
         match self.reply(node) {
             Some(status) => status.condition.as_deref(),
-            None => relayed()?.condition.as_deref(),
+            None => self.status.member(node)?.condition.as_deref(),
         }
     }
 
-    /// Whether a node reports this condition.
     pub fn has_condition(&self, node: Id, condition: Condition) -> bool {
         self.condition(node) == Some(condition.name())
     }
@@ -41,18 +39,14 @@ impl ClusterReport {
         let is_cause = self.condition(member).is_none()
             || self.has_condition(member, Condition::Failed)
             || self.has_condition(member, Condition::ReadOnly);
-        self.reply(member)?
-            .storage_fault
-            .as_ref()
-            .filter(|_| is_cause)
+        let fault = self.reply(member)?.storage_fault.as_ref();
+        fault.filter(|_| is_cause)
     }
 
     /// Returns the number of members that reject writes because of a storage fault.
     pub fn faulty_count(&self) -> u64 {
-        let members = self.replies.keys();
-        members
-            .filter(|&&id| self.storage_fault(id).is_some())
-            .count() as u64
+        let ids = self.replies.keys();
+        ids.filter(|&&id| self.storage_fault(id).is_some()).count() as u64
     }
 
     /// Returns the number of members that have an [abnormal condition](Self::abnormal_condition) but no storage fault.
@@ -64,11 +58,7 @@ impl ClusterReport {
 
     /// Whether any node has put `member` on probation. Each node counts only the failures that it has observed in others.
     pub fn is_on_probation(&self, member: Id) -> bool {
-        let mut rows = self
-            .replies
-            .values()
-            .flatten()
-            .flat_map(|status| &status.members);
+        let mut rows = self.statuses().flat_map(|status| &status.members);
         rows.any(|row| row.id == member && row.on_probation)
     }
 
@@ -76,11 +66,9 @@ impl ClusterReport {
     /// counts even if it is not a member yet.
     pub fn is_healthy(&self) -> bool {
         let is_reachable = |member: &Member| !member.silent && self.reply(member.id).is_some();
+        let is_normal = |&node: &Id| self.abnormal_condition(node).is_none();
         self.faulty_count() == 0
-            && self
-                .replies
-                .keys()
-                .all(|&node| self.abnormal_condition(node).is_none())
+            && self.replies.keys().all(is_normal)
             && self.has_converged()
             && self.status.members.iter().all(is_reachable)
     }
@@ -90,11 +78,10 @@ impl ClusterReport {
 mod tests {
     use serde_json::json;
 
-    use crate::tools::cluster::render::{status, status_json};
-    use crate::tools::cluster::testing::{self, reply_mut};
-    use crate::tools::output::table::Palette;
-
     use super::*;
+    use crate::tools::cluster::status::render::{status, status_json};
+    use crate::tools::cluster::testing::{NODES, assert_contains, healthy_report, reply_mut};
+    use crate::tools::output::table::Palette;
 
     fn set_condition(report: &mut ClusterReport, index: usize, condition: &str) {
         reply_mut(report, index).condition = Some(condition.into());
@@ -110,7 +97,7 @@ mod tests {
             ("clock_skewed", "clock skewed"),
             ("of_a_later_version", "of a later version"),
         ] {
-            let mut report = testing::healthy_report();
+            let mut report = healthy_report();
             assert!(report.is_healthy());
             set_condition(&mut report, 1, condition);
             let text = status(&report, Palette::OFF);
@@ -119,7 +106,7 @@ mod tests {
                 format!("  active, {state}  "),
                 format!("\nnode 2b0000 is not ready: the reason for {condition}\n"),
             ] {
-                assert!(text.contains(&expected), "{expected}: {text}");
+                assert_contains(&text, &expected);
             }
             let json = status_json(&report);
             let member = &json["members"][1];
@@ -131,49 +118,44 @@ mod tests {
 
     #[test]
     fn the_condition_of_a_member_that_does_not_reply_comes_from_the_queried_node() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         report.status.members[1].condition = Some("stalled".into());
-        assert_eq!(report.condition(testing::NODES[1]), Some("ready"));
-        (report.replies).insert(testing::NODES[1], Err("timed out".into()));
+        assert_eq!(report.condition(NODES[1]), Some("ready"));
+        (report.replies).insert(NODES[1], Err("timed out".into()));
         let text = status(&report, Palette::OFF);
-        assert!(text.contains("  active, no reply, stalled  "), "{text}");
+        assert_contains(&text, "  active, no reply, stalled  ");
     }
 
     #[test]
     fn drained_members_and_probation_leave_the_cluster_healthy() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         report.status.members[1].state = "draining".into();
         set_condition(&mut report, 1, "drained");
         // A node's probation is reported only by the other nodes.
         reply_mut(&mut report, 2).members[0].on_probation = true;
         let (text, json) = (status(&report, Palette::OFF), status_json(&report));
         assert!(!text.contains("not ready"), "{text}");
-        assert!(text.contains("  active, on probation  "), "{text}");
-        assert!(
-            text.contains("\nnode 1a0000 has failed repeatedly"),
-            "{text}"
-        );
+        assert_contains(&text, "  active, on probation  ");
+        assert_contains(&text, "\nnode 1a0000 has failed repeatedly");
         assert_eq!(json["members"][0]["on_probation"], true);
         assert_eq!(json["complete"], true);
     }
 
     #[test]
     fn a_pending_replacement_node_is_not_reported_as_removed() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         report.status.members.remove(0);
         set_condition(&mut report, 0, "replacing");
         let text = status(&report, Palette::OFF);
         let warning = "1a00000000000001, is not a member yet: the reason for replacing\n";
-        assert!(
-            text.contains(warning) && !text.contains("removed"),
-            "{text}"
-        );
+        assert_contains(&text, warning);
+        assert!(!text.contains("removed"), "{text}");
         assert!(!report.is_healthy());
     }
 
     #[test]
     fn the_tool_checks_clock_skew_only_for_older_nodes() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         for (index, offset_ms) in [60_000, 0, 1].into_iter().enumerate() {
             reply_mut(&mut report, index).clock_offset_ms = Some(offset_ms);
         }
@@ -188,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_cluster_of_an_older_version_can_be_healthy() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         report.status.replace_after_s = None;
         (0..3).for_each(|index| reply_mut(&mut report, index).condition = None);
         let json = status_json(&report);

@@ -4,11 +4,28 @@
 //! access.
 
 use std::io;
+use std::path::PathBuf;
 
-use super::args::PasswordArgs;
 use crate::server::request_password_reset;
 use crate::tools::error::CliError;
 use crate::tools::output::print_line;
+
+/// The arguments of `trilith cluster password`, which needs write access to a node's data directory.
+#[derive(Clone, Debug, clap::Args)]
+pub struct PasswordArgs {
+    /// Data directory of any node in the cluster, running or stopped.
+    #[arg(
+        long,
+        value_name = "DIR",
+        default_value = "trilith-data",
+        env = "TRILITH_DATA"
+    )]
+    pub data: PathBuf,
+
+    /// Read the new password from standard input instead of generating one.
+    #[arg(long)]
+    pub stdin: bool,
+}
 
 /// Writes a reset file, which makes the node replace the password of the user `default` on all nodes.
 pub fn reset(args: &PasswordArgs) -> Result<(), CliError> {

@@ -3,29 +3,69 @@
 //! One available replica becomes the range's only replica. A range with no replica left is recreated: a data range without
 //! keys, and the meta range from the newest cluster map on any reachable node.
 
+use std::cmp::Reverse;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use trilith_cluster::ring::Quorum;
-use trilith_store::sorted::{SortedMap, SortedSet, sort_cold_by_key};
+use trilith_store::sorted::{SortedMap, sort_cold_by_key};
 
 use super::Output;
-use super::args::{RecoverArgs, RecoverTarget};
-use super::id::{Id, RangeName, resolve};
-use super::node_status::Status;
-use super::query::ClusterClient;
-use super::ranges::{RangeView, Ranges, format_ranges};
-use super::transfer::{LEADER_CHANGE_TIMEOUT, address_of, await_leader};
+use super::args::ConnectArgs;
+use super::ranges::view::{RangeView, Ranges};
+use super::report::ClusterReport;
+use super::selector::resolve;
+use super::transfer::{LEADER_CHANGE_TIMEOUT, await_leader, client_for};
+use crate::tools::client::ClusterClient;
+use crate::tools::client::id::{Id, RangeName, format_ranges};
+use crate::tools::client::status::Status;
 use crate::tools::error::CliError;
 use crate::tools::output::count;
 
 /// The time in which a leader without a quorum detects that, and every range with a quorum elects a leader.
 const ELECTION_WAIT: Duration = Duration::from_millis(1500);
 
+/// The arguments of `trilith cluster recover`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct RecoverArgs {
+    /// Range number, `meta`, or `all` for every range without a leader.
+    #[arg(value_name = "RANGE", value_parser = parse_recover_target)]
+    pub range: RecoverTarget,
+
+    /// Node whose replica to keep (ID, ID prefix or address); by default, the most up-to-date replica.
+    #[arg(long, value_name = "ID")]
+    pub keep: Option<String>,
+
+    /// Confirm the recovery; without this flag, only report what would be lost.
+    #[arg(long)]
+    pub yes: bool,
+
+    /// The node to ask.
+    #[command(flatten)]
+    pub at: ConnectArgs,
+}
+
+/// The ranges that `trilith cluster recover` acts on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecoverTarget {
+    One(RangeName),
+    /// Every range without a leader.
+    All,
+}
+
+fn parse_recover_target(text: &str) -> Result<RecoverTarget, String> {
+    match text {
+        "all" => Ok(RecoverTarget::All),
+        _ => text
+            .parse()
+            .map(RecoverTarget::One)
+            .map_err(|_| "expected a range number, `meta` or `all`".to_owned()),
+    }
+}
+
 /// Reconfigures each selected range to a single replica.
 pub fn recover(args: &RecoverArgs) -> Result<Output, CliError> {
-    let cluster = ClusterClient::at(&args.at);
+    let cluster = args.at.client();
     let mut recovered = Vec::new();
     loop {
         let status = cluster.status()?;
@@ -33,9 +73,8 @@ pub fn recover(args: &RecoverArgs) -> Result<Output, CliError> {
             RecoverTarget::All => stable_ranges(&cluster, &status),
             RecoverTarget::One(_) => Ranges::query(&cluster, &status),
         };
-        let selector = args.keep.as_deref();
-        let survivor =
-            selector.map(|selector| resolve(selector, &status.members, &cluster.address));
+        let keep = args.keep.as_deref();
+        let survivor = keep.map(|node| resolve(node, &status.members, &cluster.address));
         let plans = Planner {
             cluster: &cluster,
             status: &status,
@@ -55,14 +94,9 @@ pub fn recover(args: &RecoverArgs) -> Result<Output, CliError> {
         for plan in &plans {
             let number = plan.name.0.to_string();
             let operation = format!("recovering {}", ranges.title(plan.name));
-            let address = address_of(&cluster, &status, plan.survivor);
-            let command = ["RING", "RECOVER", &number, "ANEW"];
-            let command = if plan.range.is_some() {
-                &command[..3]
-            } else {
-                &command[..]
-            };
-            cluster.execute(&address, command, &operation)?;
+            let mut command = vec!["RING", "RECOVER", &number];
+            command.extend(plan.range.is_none().then_some("ANEW"));
+            client_for(&cluster, &status, plan.survivor).execute(&command, &operation)?;
         }
         for plan in &plans {
             await_leader(&cluster, &status, plan.name, |_| true)?;
@@ -110,24 +144,16 @@ fn summary(
         let text = "Nothing to recover: every range has a leader.".to_owned();
         return Output { text, json };
     }
-    let mut text = format!(
-        "Recovered {}, with one replica each.\n",
-        format_ranges(recovered)
-    );
-    let unreachable: SortedSet<Id> = ranges.unreachable().collect();
-    let unreachable = status
-        .members
-        .iter()
-        .filter(|member| unreachable.contains(&member.id));
-    let mut has_header = false;
-    for member in unreachable {
-        if !std::mem::replace(&mut has_header, true) {
-            text.push_str("Next, remove the nodes that are permanently lost:\n");
-        }
-        text.push_str(&format!(
-            "  trilith cluster remove {} --yes --no-wait --at {}\n",
-            member.id, cluster.address
-        ));
+    let names = format_ranges(recovered);
+    let mut text = format!("Recovered {names}, with one replica each.\n");
+    let mut lost: Vec<Id> = status.members.iter().map(|member| member.id).collect();
+    lost.retain(|&id| ranges.unreachable().any(|other| other == id));
+    if !lost.is_empty() {
+        text.push_str("Next, remove the nodes that are permanently lost:\n");
+    }
+    let at = &cluster.address;
+    for id in lost {
+        text += &format!("  trilith cluster remove {id} --yes --no-wait --at {at}\n");
     }
     text.push_str("Start replacement nodes with --join; the cluster rebuilds the missing replicas automatically.");
     Output { text, json }
@@ -170,11 +196,9 @@ impl<'a> Planner<'a> {
                     return Ok(vec![self.plan_recreation(name)?]);
                 };
                 if let Some((leader, _)) = range.leader() {
+                    let title = self.ranges.title(name);
                     return Err(CliError::failed(
-                        format!(
-                            "nothing to recover: {} has a leader, node {leader}",
-                            self.ranges.title(name)
-                        ),
+                        format!("nothing to recover: {title} has a leader, node {leader}"),
                         "no action is needed",
                     ));
                 }
@@ -187,18 +211,13 @@ impl<'a> Planner<'a> {
     fn plan_recreation(&self, name: RangeName) -> Result<RecoveryPlan<'a>, CliError> {
         let title = self.ranges.title(name);
         if !self.ranges.lost.contains(&name) {
+            let at = &self.cluster.address;
             return Err(CliError::usage(
                 format!("{title} does not exist"),
-                format!(
-                    "list the ranges: trilith cluster ranges --at {}",
-                    self.cluster.address
-                ),
+                format!("list the ranges: trilith cluster ranges --at {at}"),
             ));
         }
-        let is_silent = |id: Id| {
-            let mut members = self.status.members.iter();
-            members.any(|member| member.id == id && member.silent)
-        };
+        let is_silent = |id| self.status.member(id).is_some_and(|member| member.silent);
         if let Some(other) = self.ranges.unreachable().find(|&id| !is_silent(id)) {
             return Err(CliError::failed(
                 format!(
@@ -209,16 +228,11 @@ impl<'a> Planner<'a> {
                  node as unreachable",
             ));
         }
-        let report = self.cluster.report()?;
-        let mut versions: Vec<(u64, Id)> = report
-            .replies
-            .iter()
-            .filter_map(|(id, reply)| Some((reply.as_ref().ok()?.version, *id)))
-            .collect();
+        let report = ClusterReport::query(self.cluster)?;
+        let statuses = report.statuses();
+        let mut versions: Vec<_> = statuses.map(|status| (status.version, status.me)).collect();
         // Recreate the meta range on the node with the newest cluster map, and the empty data ranges round-robin.
-        sort_cold_by_key(&mut versions, |&(version, id)| {
-            (std::cmp::Reverse(version), id)
-        });
+        sort_cold_by_key(&mut versions, |&(version, id)| (Reverse(version), id));
         let index = match name {
             RangeName::META => 0,
             RangeName(number) => number as usize % versions.len().max(1),
@@ -242,41 +256,35 @@ impl<'a> Planner<'a> {
             "inspect the replicas: trilith cluster ranges {} --at {}",
             range.name, self.cluster.address
         );
-        let usable: SortedMap<Id, (u64, u64)> = range
-            .replicas
-            .iter()
+        let replicas = range.replicas.iter();
+        let usable: SortedMap<Id, (u64, u64)> = replicas
             .filter(|(_, replica)| !replica.is_void())
             .map(|(id, replica)| (*id, (replica.commit, replica.last)))
             .collect();
         if let Some(survivor) = self.survivor {
-            return match usable.contains_key(&survivor) {
-                true => Ok(plan(survivor)),
-                false => Err(CliError::failed(
-                    format!(
-                        "cannot recover {title} from node {survivor}: it has no usable replica"
-                    ),
-                    remedy,
-                )),
-            };
+            if usable.contains_key(&survivor) {
+                return Ok(plan(survivor));
+            }
+            return Err(CliError::failed(
+                format!("cannot recover {title} from node {survivor}: it has no usable replica"),
+                remedy,
+            ));
         }
         // One replica may have the higher commit index and another the longer log. The tool cannot determine which of them
         // has the acknowledged writes.
         let max_of = |field: fn(&(u64, u64)) -> u64| usable.values().map(field).max().unwrap_or(0);
         let best = (max_of(|replica| replica.0), max_of(|replica| replica.1));
-        let best = usable.iter().find(|(_, replica)| **replica == best);
-        match best {
+        match usable.iter().find(|(_, replica)| **replica == best) {
             Some((&survivor, _)) => Ok(plan(survivor)),
             None if usable.is_empty() => Err(CliError::failed(
                 format!(
-                    "cannot recover {title}: every reachable replica is void (waiting to be replaced by a \
-                     snapshot)"
+                    "cannot recover {title}: every reachable replica is void (waiting to be replaced by a snapshot)"
                 ),
                 "start a node that has an intact replica, or restore the keys from a backup",
             )),
             None => Err(CliError::usage(
                 format!(
-                    "cannot choose a replica of {title}: none has both the longest log and the highest commit \
-                     index"
+                    "cannot choose a replica of {title}: none has both the longest log and the highest commit index"
                 ),
                 format!("choose one with --keep ID; {remedy}"),
             )),
@@ -287,35 +295,27 @@ impl<'a> Planner<'a> {
 /// Describes the data that would be lost, for an invocation without `--yes`.
 fn describe_loss(plans: &[RecoveryPlan<'_>], ranges: &Ranges, status: &Status) -> String {
     let mut text = String::from("recovery requires --yes; nothing was changed\n");
-    match plans {
-        [
-            RecoveryPlan {
-                range: Some(range), ..
-            },
-        ] => {
-            let best = range.best_replica();
-            let voters = best.map_or(0, |best| best.voters.len() as u64);
-            text.push_str(&format!(
-                "No leader for {}; {} of {} available.",
-                ranges.title(range.name),
-                range.available_voters().len(),
-                count(voters, "voter")
-            ));
-        }
-        _ => {
-            let names: Vec<RangeName> = plans.iter().map(|plan| plan.name).collect();
-            text.push_str(&format!("No leader for {}.", format_ranges(&names)));
-        }
+    if let [plan] = plans
+        && let Some(range) = plan.range
+    {
+        text.push_str(&format!(
+            "No leader for {}; {} of {} available.",
+            ranges.title(range.name),
+            range.available_voters().len(),
+            count(range.voters().len() as u64, "voter")
+        ));
+    } else {
+        let names: Vec<RangeName> = plans.iter().map(|plan| plan.name).collect();
+        text.push_str(&format!("No leader for {}.", format_ranges(&names)));
     }
     let mut ranges_per_node: SortedMap<Id, u64> = SortedMap::new();
     for plan in plans.iter().filter(|plan| plan.range.is_some()) {
         *ranges_per_node.entry(plan.survivor).or_default() += 1;
     }
     for (node, range_count) in ranges_per_node {
-        let member = status.members.iter().find(|member| member.id == node);
         text.push_str(&format!(
             "\nNode {node} ({}) would hold the only replica of {}.",
-            member.map_or("", |member| &member.address),
+            status.member(node).map_or("", |member| &member.address),
             count(range_count, "range")
         ));
     }
@@ -353,7 +353,7 @@ fn describe_loss(plans: &[RecoveryPlan<'_>], ranges: &Ranges, status: &Status) -
 
 fn could_elect(range: &RangeView) -> bool {
     range.best_replica().is_some_and(|best| {
-        let quorum = Quorum::new(best.quorum.n, best.quorum.w, best.quorum.r);
+        let quorum = best.quorum.validate();
         quorum.is_ok_and(|quorum| range.available_voters().len() >= usize::from(quorum.elect()))
     })
 }
@@ -361,7 +361,9 @@ fn could_elect(range: &RangeView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::cluster::testing::{FakeCluster, NODES};
+    use crate::tools::cluster::testing::{FakeCluster, NODES, assert_contains};
+
+    const RANGE_1: RecoverTarget = RecoverTarget::One(RangeName(1));
 
     fn run_recover(
         cluster: &FakeCluster,
@@ -379,12 +381,8 @@ mod tests {
     #[test]
     fn a_range_with_a_leader_is_not_recovered() {
         let cluster = FakeCluster::new(3);
-        let target = RecoverTarget::One(RangeName(1));
-        let error = run_recover(&cluster, target, true).map(drop).unwrap_err();
-        assert!(
-            error.failure.message.contains("nothing to recover"),
-            "{error}"
-        );
+        let error = run_recover(&cluster, RANGE_1, true).unwrap_err();
+        assert_contains(&error.failure.message, "nothing to recover");
         assert!(run_recover(&cluster, RecoverTarget::All, true).is_ok());
         assert_eq!(cluster.commands(), [""; 0]);
     }
@@ -393,19 +391,15 @@ mod tests {
     fn recover_without_yes_only_reports_the_data_loss() {
         let cluster = FakeCluster::new(3);
         cluster.stop(1);
-        let target = RecoverTarget::One(RangeName(1));
-        let error = run_recover(&cluster, target, false).map(drop).unwrap_err();
+        let error = run_recover(&cluster, RANGE_1, false).unwrap_err();
         assert_eq!(error.exit_code(), 2);
-        let message = error.failure.message;
-        assert!(
-            message.contains("No leader for range 1 (slots 8192-16383); 2 of 3 voters available."),
-            "{message}"
-        );
-        assert!(message.contains("will be lost permanently"), "{message}");
-        assert!(
-            message.contains("Enough voters are available in 1 range"),
-            "{message}"
-        );
+        for expected in [
+            "No leader for range 1 (slots 8192-16383); 2 of 3 voters available.",
+            "will be lost permanently",
+            "Enough voters are available in 1 range",
+        ] {
+            assert_contains(&error.failure.message, expected);
+        }
         assert_eq!(cluster.commands(), [""; 0]);
     }
 
@@ -414,7 +408,7 @@ mod tests {
         let cluster = FakeCluster::new(3);
         cluster.stop(1);
         cluster.set_last_index(2, 99);
-        let output = run_recover(&cluster, RecoverTarget::One(RangeName(1)), true).unwrap();
+        let output = run_recover(&cluster, RANGE_1, true).unwrap();
         assert_eq!(cluster.commands(), ["2: RING RECOVER 1"]);
         assert_eq!(output.json["recovered"], json!([1]));
     }
@@ -426,19 +420,13 @@ mod tests {
         cluster.stop(1);
         cluster.stop(2);
         let output = run_recover(&cluster, RecoverTarget::All, true).unwrap();
-        assert_eq!(
-            cluster.commands(),
-            [
-                "0: RING RECOVER 4294967295",
-                "0: RING RECOVER 0",
-                "0: RING RECOVER 1"
-            ]
-        );
-        assert!(
-            output.text.contains("ranges meta, 0, 1, with"),
-            "{}",
-            output.text
-        );
+        let expected = [
+            "0: RING RECOVER 4294967295",
+            "0: RING RECOVER 0",
+            "0: RING RECOVER 1",
+        ];
+        assert_eq!(cluster.commands(), expected);
+        assert_contains(&output.text, "ranges meta, 0, 1, with");
     }
 
     #[test]
@@ -447,12 +435,11 @@ mod tests {
         cluster.stop(1);
         cluster.set_last_index(2, 99);
         cluster.set_commit_index(0, 50);
-        let target = RecoverTarget::One(RangeName(1));
-        let error = run_recover(&cluster, target, true).map(drop).unwrap_err();
+        let error = run_recover(&cluster, RANGE_1, true).unwrap_err();
         assert_eq!(error.exit_code(), 2);
         assert!(error.failure.remedy.contains("--keep ID"), "{error}");
         let args = RecoverArgs {
-            range: target,
+            range: RANGE_1,
             keep: Some(NODES[0].to_string()),
             yes: true,
             at: cluster.connect_args(),

@@ -2,12 +2,12 @@
 //!
 //! This follows `target_voters` in the ring's `meta/mover.rs`: N voters if there are N active members, and otherwise one.
 
-use trilith_cluster::ring::{Mode, Quorum};
+use trilith_cluster::ring::Mode;
 
 use super::guarantees::fault_tolerance;
-use super::id::Id;
-use super::node_status::{Member, QuorumSizes, Status};
-use super::query::ClusterReport;
+use super::report::ClusterReport;
+use crate::tools::client::id::Id;
+use crate::tools::client::status::{Member, QuorumSizes, Status};
 use crate::tools::output::count;
 
 /// Returns the number of members that can hold replicas.
@@ -47,6 +47,11 @@ pub fn shortage_warning(status: &Status) -> Option<String> {
     })
 }
 
+/// Like [`shortage_warning`], but as a line of a subcommand's output.
+pub fn shortage_line(report: &ClusterReport) -> Option<String> {
+    shortage_warning(&report.status).map(|text| format!("{text}\n"))
+}
+
 /// The redundancy that remains after a member is drained or removed.
 pub struct RedundancyForecast {
     /// The number of active members that remain.
@@ -75,8 +80,7 @@ impl RedundancyForecast {
                 "Unreachable among them: {down}. The cluster tolerates that many fewer failures."
             )),
         });
-        let leaving = before.members.iter().find(|member| member.id == node);
-        if let Some(member) = leaving.filter(|_| loses_voters && members > 0) {
+        if let Some(member) = before.member(node).filter(|_| loses_voters && members > 0) {
             lines.push(alternatives(report, member, members));
         }
         Self {
@@ -94,19 +98,12 @@ impl RedundancyForecast {
 }
 
 fn describe(after: &Status) -> String {
-    let (members, QuorumSizes { n, w, r }) = (active_members(after), after.quorum);
-    let remaining = format!(
-        "the cluster will have {}",
-        count(members as u64, "active member")
-    );
+    let (members, quorum, n) = (active_members(after), after.quorum, after.quorum.n);
+    let remaining = count(members as u64, "active member");
+    let remaining = format!("the cluster will have {remaining}");
     if members >= usize::from(n) {
-        let tolerance = Quorum::new(n, w, r)
-            .map(fault_tolerance)
-            .unwrap_or_default();
-        return format!(
-            "Afterwards {remaining}, enough for {}: {tolerance}.",
-            after.quorum
-        );
+        let tolerance = quorum.validate().map(fault_tolerance).unwrap_or_default();
+        return format!("Afterwards {remaining}, enough for {quorum}: {tolerance}.");
     }
     let risk = match (members, after.mode) {
         (0 | 1, _) => "Losing the remaining node's disk loses all data",
@@ -147,7 +144,7 @@ mod tests {
     use trilith_cluster::ring::meta::{ClusterMap, Proposal};
 
     use super::*;
-    use crate::tools::cluster::testing::{NODES, grow, healthy_report, kill};
+    use crate::tools::cluster::testing::{NODES, assert_contains, grow, healthy_report, kill};
 
     fn cluster(members: usize, n: u8) -> ClusterReport {
         let mut report = healthy_report();
@@ -164,18 +161,12 @@ mod tests {
 
     #[test]
     fn the_forecast_matches_placement_for_every_size_and_mode() {
-        let quorum_of = |sizes: QuorumSizes| Quorum::new(sizes.n, sizes.w, sizes.r).unwrap();
         let cases = (2..=6).flat_map(|members| [1, 2, 3, 5].map(|n| (members, n)));
         for ((members, n), mode) in cases.flat_map(|size| Mode::ALL.map(|mode| (size, mode))) {
             let report = cluster(members, n);
-            let ids = Vec::from_iter(
-                report
-                    .status
-                    .members
-                    .iter()
-                    .map(|member| NodeId(member.id.0)),
-            );
-            let configured = quorum_of(report.status.quorum);
+            let listed = report.status.members.iter();
+            let ids: Vec<NodeId> = listed.map(|member| NodeId(member.id.0)).collect();
+            let configured = report.status.quorum.validate().unwrap();
             let mut map = ClusterMap::single_node(ids[0], "0:1".into(), "a".into(), configured)
                 .with_mode(mode);
             for &id in &ids[1..] {
@@ -188,13 +179,11 @@ mod tests {
             let (wanted, quorum) = map.target_placement(0);
             let voters = &wanted[..forecast.quorum.n.into()];
             let mut predicted = Configuration::initial(&wanted, configured);
-            let voters_only = Configuration::initial(voters, quorum_of(forecast.quorum));
+            let voters_only = Configuration::initial(voters, forecast.quorum.validate().unwrap());
             predicted.learners = predicted.voters.members.split_off(voters.len());
             predicted.voters = voters_only.voters;
-            assert!(
-                is_at_target(&predicted, &wanted, quorum),
-                "{members} {n} {mode}"
-            );
+            let matches = is_at_target(&predicted, &wanted, quorum);
+            assert!(matches, "{members} {n} {mode}");
             assert_eq!(forecast.loses_voters, members == usize::from(n));
         }
     }
@@ -209,12 +198,12 @@ mod tests {
             "one voter and no failover. Losing any node",
             "start an empty node at 127.0.0.1:7003 with --replace yes",
         ] {
-            assert!(text.contains(expected), "{expected}: {text}");
+            assert_contains(&text, expected);
         }
         report.status.mode = Mode::Standalone;
         report.status.replace_after_s = None;
         let text = RedundancyForecast::without(&report, NODES[2]).text;
-        assert!(text.contains("all keys unavailable"), "{text}");
+        assert_contains(&text, "all keys unavailable");
         assert!(!text.contains("--replace"), "an older version: {text}");
     }
 
@@ -227,11 +216,11 @@ mod tests {
             (2, 3, "disk loses all data"),
         ] {
             let text = RedundancyForecast::without(&cluster(members, n), NODES[1]).text;
-            assert!(text.contains(expected), "{expected}: {text}");
+            assert_contains(&text, expected);
         }
         let mut report = cluster(4, 3);
         kill(&mut report, 2);
         let text = RedundancyForecast::without(&report, NODES[1]).text;
-        assert!(text.contains("Unreachable among them: 1."), "{text}");
+        assert_contains(&text, "Unreachable among them: 1.");
     }
 }

@@ -7,9 +7,9 @@ use serde_json::json;
 use trilith_frontend::units::parse_seconds;
 
 use super::Output;
-use super::node_status::Status;
-use super::query::ClusterClient;
 use super::redundancy::{active_members, has_spare};
+use crate::tools::client::ClusterClient;
+use crate::tools::client::status::Status;
 use crate::tools::error::CliError;
 
 /// The value of `replace-after` in seconds; 0 means off.
@@ -45,16 +45,14 @@ impl fmt::Display for Delay {
 /// Sets `replace-after` in the cluster that `status` describes.
 pub fn set(cluster: &ClusterClient, status: &Status, delay: Delay) -> Result<Output, CliError> {
     if status.replace_after_s.is_none() {
+        let address = &cluster.address;
         return Err(CliError::failed(
-            format!(
-                "cannot set replace-after: the node at {} runs an older version",
-                cluster.address
-            ),
+            format!("cannot set replace-after: the node at {address} runs an older version"),
             "upgrade every member first; nothing was changed",
         ));
     }
     let args = ["RING", "REPLACE-AFTER", &delay.0.to_string()];
-    cluster.execute(&cluster.address, &args, "setting replace-after")?;
+    cluster.execute(&args, "setting replace-after")?;
     let text = match (delay, no_spare_warning(status)) {
         (Delay(0), _) => "Unreachable members are not removed automatically.\n".to_owned(),
         (_, None) => format!(

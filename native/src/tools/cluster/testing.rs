@@ -9,12 +9,14 @@ use parking_lot::Mutex;
 use trilith_redis::command::Reply;
 
 use super::args::ConnectArgs;
-use super::id::{Id, RangeName};
-use super::node_status::{Member, Progress, QuorumSizes, RebalanceSettings, ReplicaStatus, Status};
-use super::query::ClusterReport;
+use super::report::ClusterReport;
 use crate::resp::read_reply;
+use crate::tools::client::id::{Id, RangeName};
+use crate::tools::client::status::{
+    Member, Progress, QuorumSizes, RebalanceSettings, ReplicaStatus, Status,
+};
 
-/// The members' ids.
+/// The members' IDs.
 pub const NODES: [Id; 3] = [
     Id(0x1a00_0000_0000_0001),
     Id(0x2b00_0000_0000_0002),
@@ -28,6 +30,24 @@ const REBALANCE_SETTINGS: RebalanceSettings = RebalanceSettings {
     bytes_per_second: 64 << 20,
     concurrency: 4,
 };
+
+#[track_caller]
+pub fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in: {text}");
+}
+
+#[track_caller]
+pub fn assert_starts_with(text: &str, prefix: &str) {
+    assert!(
+        text.starts_with(prefix),
+        "{prefix:?} does not start: {text}"
+    );
+}
+
+#[track_caller]
+pub fn assert_ends_with(text: &str, suffix: &str) {
+    assert!(text.ends_with(suffix), "{suffix:?} does not end: {text}");
+}
 
 /// Returns a healthy member without replicas.
 pub fn member(id: u64, address: &str) -> Member {
@@ -45,57 +65,55 @@ pub fn member(id: u64, address: &str) -> Member {
     }
 }
 
+/// Returns the status of a ready node that leads no range.
+fn ready_status(node: usize, members: Vec<Member>) -> Status {
+    Status {
+        me: NODES[node],
+        version: 7,
+        mode: Default::default(),
+        quorum: QUORUM,
+        moving: REBALANCE_SETTINGS,
+        members,
+        progress: Progress::default(),
+        replace_after_s: Some(0),
+        condition: Some("ready".into()),
+        not_ready: None,
+        storage_fault: None,
+        warning: None,
+        corruption: None,
+        clock_ms: None,
+        clock_offset_ms: None,
+    }
+}
+
 /// Returns the report of a healthy cluster with three members and 256 ranges.
 pub fn healthy_report() -> ClusterReport {
-    let members: Vec<Member> = (0..3)
-        .map(|index| Member {
-            zone: ["a", "b", "c"][index].into(),
-            leaders: [86, 85, 85][index],
-            replicas: 256,
-            ..member(NODES[index].0, &format!("127.0.0.1:{}", 7001 + index))
-        })
-        .collect();
-    let status = |index: usize| {
-        let with_leader = [87, 85, 85][index];
-        Status {
-            me: NODES[index],
-            version: 7,
-            mode: Default::default(),
-            quorum: QUORUM,
-            moving: REBALANCE_SETTINGS,
-            members: members.clone(),
-            progress: Progress {
-                with_leader,
-                in_place: with_leader,
-                moving: 0,
-                sent_bytes: 1024,
-            },
-            replace_after_s: Some(0),
-            condition: Some("ready".into()),
-            not_ready: None,
-            storage_fault: None,
-            warning: None,
-            corruption: None,
-            clock_ms: None,
-            clock_offset_ms: None,
-        }
+    let members = [0, 1, 2].map(|index| Member {
+        zone: ["a", "b", "c"][index].into(),
+        leaders: [86, 85, 85][index],
+        replicas: 256,
+        ..member(NODES[index].0, &format!("127.0.0.1:{}", 7001 + index))
+    });
+    let status = |index: usize| Status {
+        progress: Progress {
+            with_leader: [87, 85, 85][index],
+            in_place: [87, 85, 85][index],
+            moving: 0,
+            sent_bytes: 1024,
+        },
+        ..ready_status(index, members.to_vec())
     };
+    let replies = (0..3).map(|index| (NODES[index], Ok(status(index))));
     ClusterReport {
         status: status(0),
-        replies: (0..3)
-            .map(|index| (NODES[index], Ok(status(index))))
-            .collect(),
+        replies: replies.collect(),
     }
 }
 
 /// Returns a member's status reply for modification.
 pub fn reply_mut(report: &mut ClusterReport, index: usize) -> &mut Status {
-    report
-        .replies
-        .get_mut(&NODES[index])
-        .unwrap()
-        .as_mut()
-        .unwrap()
+    let reply = report.replies.get_mut(&NODES[index]).unwrap();
+    reply.as_mut().unwrap()
 }
 
 /// Makes a member unreachable.
@@ -160,7 +178,6 @@ struct State {
 }
 
 impl FakeCluster {
-    /// Starts the nodes.
     pub fn new(nodes: usize) -> Self {
         let listeners: Vec<TcpListener> = (0..nodes)
             .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
@@ -271,10 +288,8 @@ fn serve(node: usize, mut stream: TcpStream, state: &Mutex<State>) {
         while let Some((request, len)) = read_reply(&input).unwrap() {
             input.drain(..len);
             let mut bytes = Vec::new();
-            state
-                .lock()
-                .handle(node, &parse_args(request))
-                .encode(&mut bytes);
+            let reply = state.lock().handle(node, &parse_args(request));
+            reply.encode(&mut bytes);
             if stream.write_all(&bytes).is_err() {
                 return;
             }
@@ -329,29 +344,19 @@ impl State {
     }
 
     fn status(&self, node: usize) -> Status {
-        let led_ranges = self
-            .leaders
-            .values()
-            .filter(|leader| **leader == Some(node));
-        let led_ranges = led_ranges.count() as u64;
+        let leaders = self.leaders.values();
+        let led_ranges = leaders.filter(|leader| **leader == Some(node)).count() as u64;
         let moving = u64::from(node == 0 && self.pending_polls > 0);
-        let members = self
-            .addresses
-            .iter()
-            .enumerate()
-            .map(|(index, address)| Member {
-                // Every data range is assigned to a member, even while it has no leader.
-                leaders: [1, 1, 0][index],
-                replicas: 2,
-                ..member(NODES[index].0, address)
-            });
+        let addresses = self.addresses.iter().enumerate();
+        let members = addresses.map(|(index, address)| Member {
+            // Every data range is assigned to a member, even while it has no leader.
+            leaders: [1, 1, 0][index],
+            replicas: 2,
+            ..member(NODES[index].0, address)
+        });
         Status {
-            me: NODES[node],
             version: self.version,
-            mode: Default::default(),
-            quorum: QUORUM,
             moving: self.rebalancing,
-            members: members.collect(),
             progress: Progress {
                 with_leader: led_ranges,
                 in_place: led_ranges - moving,
@@ -360,27 +365,17 @@ impl State {
             },
             replace_after_s: (!self.is_old_version).then_some(0),
             condition: (!self.is_old_version).then(|| "ready".into()),
-            not_ready: None,
-            storage_fault: None,
-            warning: None,
-            corruption: None,
-            clock_ms: None,
-            clock_offset_ms: None,
+            ..ready_status(node, members.collect())
         }
     }
 
     fn replicas(&self, node: usize) -> Vec<ReplicaStatus> {
+        let role = |is_leader| if is_leader { "master" } else { "voter" };
         let replicas = self.leaders.iter().map(|(&range, &leader)| ReplicaStatus {
-            role: if leader == Some(node) {
-                "master"
-            } else {
-                "voter"
-            }
-            .into(),
             leader: leader.map(|leader| NODES[leader]),
             last: self.last_index[node],
             commit: self.commit_index[node],
-            ..replica(range, "", 12)
+            ..replica(range, role(leader == Some(node)), 12)
         });
         replicas.collect()
     }

@@ -6,20 +6,36 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::Output;
-use super::args::TransferArgs;
-use super::id::{Id, RangeName, resolve};
-use super::node_status::Status;
-use super::query::ClusterClient;
-use super::ranges::{RangeView, Ranges};
+use super::args::ConnectArgs;
+use super::ranges::view::{RangeView, Ranges};
+use super::selector::resolve;
+use crate::tools::client::ClusterClient;
+use crate::tools::client::id::{Id, RangeName};
+use crate::tools::client::status::Status;
 use crate::tools::error::CliError;
 
 pub const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The arguments of `trilith cluster transfer`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct TransferArgs {
+    /// Range number, or `meta`.
+    pub range: RangeName,
+
+    /// New leader (ID, ID prefix or address); by default, any eligible voter.
+    #[arg(value_name = "ID")]
+    pub to: Option<String>,
+
+    /// The node to ask.
+    #[command(flatten)]
+    pub at: ConnectArgs,
+}
+
 /// Transfers the leadership of a range to another voter.
 pub fn transfer(args: &TransferArgs) -> Result<Output, CliError> {
-    let cluster = ClusterClient::at(&args.at);
+    let cluster = args.at.client();
     let status = cluster.status()?;
     let ranges = Ranges::query(&cluster, &status);
     let title = ranges.title(args.range);
@@ -51,36 +67,24 @@ pub fn transfer(args: &TransferArgs) -> Result<Output, CliError> {
         return Ok(Output { text, json });
     }
     let number = args.range.0.to_string();
-    let to_text = to.map(|to| to.to_string());
-    let command: Vec<&str> = ["RING", "TRANSFER", &number]
-        .into_iter()
-        .chain(to_text.as_deref())
-        .collect();
+    let to = to.map(|to| to.to_string());
+    let mut command = vec!["RING", "TRANSFER", &number];
+    command.extend(to.as_deref());
     let operation = format!("transferring {title}");
-    cluster.execute(&address_of(&cluster, &status, leader), &command, &operation)?;
-    let new_leader = await_leader(&cluster, &status, args.range, |new_leader| {
-        new_leader != leader
-    })?;
+    client_for(&cluster, &status, leader).execute(&command, &operation)?;
+    let new_leader = await_leader(&cluster, &status, args.range, |id| id != leader)?;
     let mut text = format!("Node {new_leader} is now the leader of {title}.");
-    match replica.voters.first() {
-        Some(preferred) if *preferred != new_leader => {
-            text.push_str(&format!(
-                " Leadership will soon return to the preferred leader, {preferred}."
-            ));
-        }
-        _ => {}
+    if let Some(preferred) = replica.voters.first().filter(|&&id| id != new_leader) {
+        text += &format!(" Leadership will soon return to the preferred leader, {preferred}.");
     }
     let json = json!({"range": args.range, "master": new_leader});
     Ok(Output { text, json })
 }
 
-/// Returns the address at which to query `node`.
-pub fn address_of(cluster: &ClusterClient, status: &Status, node: Id) -> String {
-    if node == status.me {
-        return cluster.address.clone();
-    }
-    let member = status.members.iter().find(|member| member.id == node);
-    member.map_or_else(|| cluster.address.clone(), |member| member.address.clone())
+/// Returns a client that sends its commands to `node`.
+pub fn client_for(cluster: &ClusterClient, status: &Status, node: Id) -> ClusterClient {
+    let other = status.member(node).filter(|_| node != status.me);
+    ClusterClient::new(other.map_or(&cluster.address, |member| &member.address))
 }
 
 /// Waits until the range has a leader that satisfies `is_acceptable`.
@@ -100,16 +104,11 @@ pub fn await_leader(
             return Ok(id);
         }
         if start.elapsed() > LEADER_CHANGE_TIMEOUT {
+            let (title, at) = (ranges.title(name), &cluster.address);
+            let seconds = LEADER_CHANGE_TIMEOUT.as_secs();
             return Err(CliError::failed(
-                format!(
-                    "{} did not elect a new leader within {} s",
-                    ranges.title(name),
-                    LEADER_CHANGE_TIMEOUT.as_secs()
-                ),
-                format!(
-                    "inspect its replicas: trilith cluster ranges {name} --at {}",
-                    cluster.address
-                ),
+                format!("{title} did not elect a new leader within {seconds} s"),
+                format!("inspect its replicas: trilith cluster ranges {name} --at {at}"),
             ));
         }
         sleep(POLL_INTERVAL);
@@ -119,7 +118,7 @@ pub fn await_leader(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::cluster::testing::FakeCluster;
+    use crate::tools::cluster::testing::{FakeCluster, assert_contains, assert_starts_with};
 
     fn run_transfer(
         cluster: &FakeCluster,
@@ -138,36 +137,18 @@ mod tests {
         let cluster = FakeCluster::new(3);
         let output = run_transfer(&cluster, 1, Some("3c")).unwrap();
         assert_eq!(cluster.commands(), ["1: RING TRANSFER 1 3c00000000000003"]);
-        assert!(
-            output.text.starts_with(
-                "Node 3c00000000000003 is now the leader of range 1 (slots 8192-16383)."
-            ),
-            "{}",
-            output.text
-        );
-        assert!(
-            output.text.contains("preferred leader, 1a00000000000001"),
-            "{}",
-            output.text
-        );
+        let expected = "Node 3c00000000000003 is now the leader of range 1 (slots 8192-16383).";
+        assert_starts_with(&output.text, expected);
+        assert_contains(&output.text, "preferred leader, 1a00000000000001");
     }
 
     #[test]
     fn no_transfer_is_sent_for_the_leader_or_an_unknown_node() {
         let cluster = FakeCluster::new(3);
-        assert!(
-            run_transfer(&cluster, 1, Some("2b"))
-                .unwrap()
-                .text
-                .contains("already")
-        );
-        assert_eq!(
-            run_transfer(&cluster, 1, Some("ff"))
-                .map(drop)
-                .unwrap_err()
-                .exit_code(),
-            2
-        );
+        let output = run_transfer(&cluster, 1, Some("2b")).unwrap();
+        assert_contains(&output.text, "already");
+        let error = run_transfer(&cluster, 1, Some("ff")).unwrap_err();
+        assert_eq!(error.exit_code(), 2);
         assert_eq!(cluster.commands(), [""; 0]);
     }
 }

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::args::WaitArgs;
-use super::query::{ClusterClient, ClusterReport};
-use super::render;
+use super::report::ClusterReport;
+use super::status::render::headline;
 use crate::server::format_size;
+use crate::tools::client::ClusterClient;
 use crate::tools::error::CliError;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,23 +39,21 @@ pub fn await_convergence(
     let mut last_reply = start;
     let mut stable_polls = 0;
     loop {
-        match cluster.report() {
+        match ClusterReport::query(cluster) {
             Err(error) if last_reply.elapsed() > UNREACHABLE_TIMEOUT => return Err(error),
             Err(_) => stable_polls = 0,
             Ok(report) => {
                 last_reply = Instant::now();
                 bar.update(&report);
-                let is_map_updated =
-                    report.version() > base_version || start.elapsed() > MAP_UPDATE_TIMEOUT;
-                let done = is_map_updated && report.has_converged();
+                let is_new =
+                    |version| version > base_version || start.elapsed() > MAP_UPDATE_TIMEOUT;
+                let done = is_new(report.version()) && report.has_converged();
                 stable_polls = if done { stable_polls + 1 } else { 0 };
                 if stable_polls == REQUIRED_STABLE_POLLS {
                     return Ok(Some(report));
                 }
                 // The queried node may be the last to receive the map that resumes rebalancing.
-                let is_node_updated =
-                    report.status.version > base_version || start.elapsed() > MAP_UPDATE_TIMEOUT;
-                if is_node_updated && !done && report.status.moving.paused {
+                if is_new(report.status.version) && !done && report.status.moving.paused {
                     return Err(paused_error(cluster, &report));
                 }
             }
@@ -62,15 +61,12 @@ pub fn await_convergence(
         if let Some(timeout) = wait.limit()
             && start.elapsed() >= timeout
         {
+            let (seconds, at) = (timeout.as_secs(), &cluster.address);
             return Err(CliError::failed(
                 format!(
-                    "{operation} did not finish within {} s; it continues in the background",
-                    timeout.as_secs()
+                    "{operation} did not finish within {seconds} s; it continues in the background"
                 ),
-                format!(
-                    "follow its progress: trilith cluster status --watch --at {}",
-                    cluster.address
-                ),
+                format!("follow its progress: trilith cluster status --watch --at {at}"),
             ));
         }
         sleep(POLL_INTERVAL);
@@ -78,12 +74,10 @@ pub fn await_convergence(
 }
 
 fn paused_error(cluster: &ClusterClient, report: &ClusterReport) -> CliError {
+    let at = &cluster.address;
     CliError::failed(
-        format!("rebalancing is paused: {}", render::headline(report).0),
-        format!(
-            "resume it and wait: trilith cluster rebalance --at {}",
-            cluster.address
-        ),
+        format!("rebalancing is paused: {}", headline(report).0),
+        format!("resume it and wait: trilith cluster rebalance --at {at}"),
     )
 }
 
@@ -112,9 +106,8 @@ impl RebalanceBar {
         self.bar.set_position(progress.in_place);
         let seconds = self.start.elapsed().as_secs();
         let sent = format_size(progress.sent_bytes);
-        let moving = progress.moving;
-        self.bar
-            .set_prefix(format!(", {moving} moving, {sent} sent, {seconds} s"));
+        let details = format!(", {} moving, {sent} sent, {seconds} s", progress.moving);
+        self.bar.set_prefix(details);
     }
 }
 

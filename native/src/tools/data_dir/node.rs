@@ -41,9 +41,8 @@ pub async fn open_in(
         shards: cpu_count(),
         ..DriverOptions::new(PLACEHOLDER_ADDRESS, StartMode::Bootstrap { quorum })
     };
-    single_node::open_in(storage, options)
-        .await
-        .map_err(to_cli_error)
+    let opened = single_node::open_in(storage, options).await;
+    opened.map_err(to_cli_error)
 }
 
 /// Converts a failure to open the store. The hints mention no flags, because these differ between tools.

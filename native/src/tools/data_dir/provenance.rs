@@ -8,7 +8,7 @@ use trilith_cluster::ring::{ManifestNodes, NodeId};
 use trilith_redis::slot::RANGE_COUNT;
 
 use crate::server::data_dir::saved_map;
-use crate::tools::cluster::format_range_ids;
+use crate::tools::client::id::format_range_ids;
 
 /// The node and cluster that a data directory belongs to. Read without opening the store.
 pub struct Provenance {
@@ -45,12 +45,8 @@ pub fn other_nodes_hint(from: &Path) -> String {
     }
 }
 
-/// Returns a warning if the source lacks some ranges of its cluster. `restore_point` is the value of `--to`.
-pub fn partial_restore_warning(
-    from: &Path,
-    missing: &[u32],
-    restore_point: Option<&str>,
-) -> Option<String> {
+/// Returns a warning if the source lacks some ranges of its cluster. `to` is the value of `--to`.
+pub fn partial_restore_warning(from: &Path, missing: &[u32], to: Option<&str>) -> Option<String> {
     let nodes = Provenance::read(from).node_count();
     if missing.is_empty() || nodes == 1 {
         return None;
@@ -59,9 +55,7 @@ pub fn partial_restore_warning(
         0 => "of a multi-node cluster".to_owned(),
         nodes => format!("of a cluster of {nodes} nodes"),
     };
-    let to = restore_point.map_or(String::new(), |restore_point| {
-        format!(" --to {restore_point}")
-    });
+    let to = to.map_or(String::new(), |to| format!(" --to {to}"));
     Some(format!(
         "Partial restore: {from} belongs to one node {cluster} and holds {held} of {RANGE_COUNT} ranges.\n\
          MISSING: all keys of {ranges}.\n\

@@ -11,7 +11,6 @@ use crate::tools::error::CliError;
 
 /// A tmpfs: the fallback for containers with no other writable directory.
 const SHM_DIR: &str = "/dev/shm";
-/// The lock file of a data directory.
 const LOCK_FILE: &str = "LOCK";
 
 /// A data directory that a tool reads, and that may not be writable.
@@ -40,13 +39,10 @@ impl ReadOnlyDir {
                 io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied
             )
         });
-        let scratch = match is_read_only {
-            true => Some(Scratch::new(path, &lock)?),
-            false => None,
-        };
+        let scratch = is_read_only.then(|| Scratch::new(path, &lock));
         Ok(Self {
             path: path.to_owned(),
-            scratch,
+            scratch: scratch.transpose()?,
         })
     }
 
@@ -67,11 +63,9 @@ impl Scratch {
     fn new(data_dir: &Path, lock: &Path) -> Result<Self, CliError> {
         let lock = File::open(lock).ok();
         if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock) {
+            let data_dir = data_dir.display();
             return Err(CliError::failed(
-                format!(
-                    "data directory {} is in use by another process",
-                    data_dir.display()
-                ),
+                format!("data directory {data_dir} is in use by another process"),
                 "stop that process, or specify another directory",
             ));
         }

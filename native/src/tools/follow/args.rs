@@ -116,10 +116,8 @@ mod tests {
         let error = parsed.unwrap_err();
         assert_eq!(error.exit_code(), 2);
         let text = error.to_string();
-        assert!(
-            text.contains("TRILITH_SOURCE_PASSWORD") && !text.contains("secret"),
-            "{text}"
-        );
+        assert!(text.contains("TRILITH_SOURCE_PASSWORD"), "{text}");
+        assert!(!text.contains("secret"), "{text}");
     }
 
     #[test]

@@ -85,15 +85,13 @@ impl ChangeApplier {
     }
 
     fn copy_contains(&self, key: &Key, offset: u64) -> bool {
-        self.copied_at
-            .get(key)
-            .is_some_and(|copied_at| offset <= *copied_at.start())
+        let offsets = self.copied_at.get(key);
+        offsets.is_some_and(|offsets| offset <= *offsets.start())
     }
 
     fn copy_may_contain(&self, key: &Key, offset: u64) -> bool {
-        self.copied_at
-            .get(key)
-            .is_some_and(|copied_at| offset <= *copied_at.end())
+        let offsets = self.copied_at.get(key);
+        offsets.is_some_and(|offsets| offset <= *offsets.end())
     }
 
     /// Flushes one database, or all. Repeating a flush is safe, because the later writes restore any keys that it wrongly
@@ -111,14 +109,12 @@ impl ChangeApplier {
     /// Applies the queued writes and copies the stale keys, which brings the target up to `offset`.
     pub fn end_round(&mut self, offset: u64, copier: &mut Copier<'_>) -> FollowResult<()> {
         self.apply(copier)?;
-        self.copied_at
-            .retain(|_, copied_at| *copied_at.end() > offset);
-        let copied = copier.copy(std::mem::take(&mut self.stale))?;
-        self.copied_at.extend(
-            copied
-                .into_iter()
-                .filter_map(|copied| Some((copied.key, copied.offsets?))),
-        );
+        self.copied_at.retain(|_, offsets| *offsets.end() > offset);
+        for copied in copier.copy(std::mem::take(&mut self.stale))? {
+            if let Some(offsets) = copied.offsets {
+                self.copied_at.insert(copied.key, offsets);
+            }
+        }
         Ok(())
     }
 
@@ -127,10 +123,9 @@ impl ChangeApplier {
         let mut deadlines = fetch_deadlines(&batch, copier)?;
         let replies = copier.execute(&batch)?;
         let applied_ms = now_ms();
-        let expiry_horizon_ms = applied_ms + CLOCK_MARGIN_MS;
+        let horizon_ms = applied_ms + CLOCK_MARGIN_MS;
         for (command, reply) in batch.iter().zip(replies) {
-            let is_unreliable =
-                |key: Key| self.stale.contains(&key) || deadlines[&key] <= expiry_horizon_ms;
+            let is_unreliable = |key| self.stale.contains(&key) || deadlines[&key] <= horizon_ms;
             if reply.is_error()
                 || self.field_tracker.needs_recopy(command, &reply, applied_ms)
                 || depends_on_keys(command) && keys(command).any(is_unreliable)
@@ -150,11 +145,8 @@ impl ChangeApplier {
 
 /// Returns the expiry time on the target of each key that the batch depends on, or 0 for a missing key.
 fn fetch_deadlines(batch: &[Command], copier: &mut Copier<'_>) -> FollowResult<HashMap<Key, u64>> {
-    let keys: BTreeSet<Key> = batch
-        .iter()
-        .filter(|command| depends_on_keys(command))
-        .flat_map(keys)
-        .collect();
+    let dependent = batch.iter().filter(|command| depends_on_keys(command));
+    let keys: BTreeSet<Key> = dependent.flat_map(keys).collect();
     let pttl =
         |key: &Key| Command::call("pttl", [key.name.clone()]).in_database(key.database as u8);
     let requested_ms = now_ms();

@@ -2,6 +2,7 @@
 //! bounded size on the target.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -27,7 +28,6 @@ const MAX_PIPELINE_KEYS: usize = 100;
 /// The limits of one batch of commands for the target.
 const MAX_BATCH_COMMANDS: usize = 512;
 const MAX_BATCH_BYTES: usize = 1 << 20;
-/// Keys in error messages are truncated to this length.
 const MAX_PRINTED_KEY_BYTES: usize = 256;
 
 /// A key of the source.
@@ -35,6 +35,13 @@ const MAX_PRINTED_KEY_BYTES: usize = 256;
 pub struct Key {
     pub database: u64,
     pub name: Bytes,
+}
+
+impl Key {
+    /// Returns the name for an error message: truncated and escaped.
+    fn printable(&self) -> impl Display {
+        self.name[..self.name.len().min(MAX_PRINTED_KEY_BYTES)].escape_ascii()
+    }
 }
 
 pub struct CopiedKey {
@@ -54,10 +61,8 @@ pub struct Copier<'a> {
 }
 
 pub fn now_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis() as u64
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.unwrap_or_default().as_millis() as u64
 }
 
 /// Returns the report label for keys that exceed Trilith's length limit.
@@ -75,29 +80,21 @@ pub fn check_accepted(replies: &[Reply]) -> FollowResult<()> {
 
 impl<'a> Copier<'a> {
     pub fn connect(run: &'a mut FollowRun) -> FollowResult<Self> {
+        let at = &run.args.at;
         let source = Source::connect(&run.args.source)?;
-        let mut target = ServerSink::connect(&run.args.at, true).map_err(FollowError::target_io)?;
-        let info = target
-            .connection
-            .request(&["INFO", "server"])
-            .map_err(FollowError::target_io)?;
+        let mut target = ServerSink::connect(at, true).map_err(FollowError::target_io)?;
+        let info = target.connection.request(&["INFO", "server"]);
+        let info = parse_info(&info.map_err(FollowError::target_io)?);
         // This also protects the source from being flushed if the two addresses are swapped or identical.
-        if !parse_info(&info).contains_key("trilith_version")
-            || parse_info(&info).get("run_id") == source.run_id.as_ref()
-        {
-            let message = format!(
-                "the target {} is not a Trilith server, or is the source itself",
-                run.args.at
-            );
+        if !info.contains_key("trilith_version") || info.get("run_id") == source.run_id.as_ref() {
             return Err(FollowError::fatal(
-                message,
+                format!("the target {at} is not a Trilith server, or is the source itself"),
                 "pass the source as the URL and the Trilith server as --at",
             ));
         }
         if target.databases() < DATABASES {
             return Err(FollowError::Transient(format!(
-                "the target {} does not support all databases; check that every node has been upgraded",
-                run.args.at
+                "the target {at} does not support all databases; check that every node has been upgraded"
             )));
         }
         Ok(Self {
@@ -111,9 +108,14 @@ impl<'a> Copier<'a> {
 
     /// Sends commands to the target, and returns their replies.
     pub fn execute(&mut self, commands: &[Command]) -> FollowResult<Vec<Reply>> {
-        self.target
-            .execute_on_cluster(commands)
-            .map_err(FollowError::target_io)
+        let replies = self.target.execute_on_cluster(commands);
+        replies.map_err(FollowError::target_io)
+    }
+
+    /// Sends one command to the connected node of the target.
+    pub fn request(&mut self, args: &[impl AsRef<[u8]>]) -> FollowResult<Reply> {
+        let reply = self.target.connection.request(args);
+        reply.map_err(FollowError::target_io)
     }
 
     pub fn target_key_count(&mut self) -> FollowResult<u64> {
@@ -126,12 +128,9 @@ impl<'a> Copier<'a> {
         if keys == 0 || self.run.owns_target || self.run.args.allow_flush {
             return Ok(());
         }
+        let (at, keys) = (&self.run.args.at, count(keys, "key"));
         Err(FollowError::fatal(
-            format!(
-                "a full copy is required, but the target {} is not empty ({})",
-                self.run.args.at,
-                count(keys, "key")
-            ),
+            format!("a full copy is required, but the target {at} is not empty ({keys})"),
             "use --allow-flush to delete the target's keys; nothing was changed",
         ))
     }
@@ -141,11 +140,7 @@ impl<'a> Copier<'a> {
         self.check_replaceable()?;
         self.run.state_file.reset()?;
         if self.run.owns_libraries || self.run.args.allow_flush {
-            let flushed = self
-                .target
-                .connection
-                .request(&["FUNCTION", "FLUSH"])
-                .map_err(FollowError::target_io)?;
+            let flushed = self.request(&["FUNCTION", "FLUSH"])?;
             // A user without permission to remove libraries cannot have loaded any.
             if !matches!(&flushed, Reply::Error(error) if error.starts_with("NOPERM")) {
                 check_accepted(&[flushed])?;
@@ -164,41 +159,30 @@ impl<'a> Copier<'a> {
 
     /// Counts skipped data, and reports each kind the first time.
     pub fn record_skipped(&mut self, kind: String, count: u64) {
-        let FollowRun {
-            state_file, output, ..
-        } = &mut *self.run;
-        if !state_file.state.skipped.contains_key(&kind) {
-            let label = describe_skipped(&kind);
-            output.message("passed over", &format!("Skipped: {label}."));
+        let skipped = &mut self.run.state_file.state.skipped;
+        if !skipped.contains_key(&kind) {
+            let text = format!("Skipped: {}.", describe_skipped(&kind));
+            self.run.output.message("passed over", &text);
         }
-        *state_file.state.skipped.entry(kind).or_default() += count;
+        *skipped.entry(kind).or_default() += count;
     }
 
-    /// Counts unsupported data as skipped. Without `--skip-unsupported`, fails with an error that names the data and its
-    /// key.
+    /// Counts unsupported data as skipped. Without `--skip-unsupported`, fails with an error naming the data and its key.
     pub fn skip_or_fail(&mut self, kind: String, key: Option<&Key>) -> FollowResult<()> {
         if !self.run.args.skip_unsupported {
-            let key = key.map(|key| {
-                format!(
-                    ", at key {}",
-                    key.name[..key.name.len().min(MAX_PRINTED_KEY_BYTES)].escape_ascii()
-                )
-            });
-            return Err(FollowError::unsupported(
-                &(describe_skipped(&kind) + &key.unwrap_or_default()),
-            ));
+            let mut description = describe_skipped(&kind);
+            description.extend(key.map(|key| format!(", at key {}", key.printable())));
+            return Err(FollowError::unsupported(&description));
         }
         self.run.state_file.state.incomplete = true;
         self.record_skipped(kind, 1);
         Ok(())
     }
 
-    pub fn load_libraries(&mut self, libraries_to_load: &Libraries) -> FollowResult<()> {
-        let rejections = libraries::load(&mut self.target.connection, libraries_to_load)
-            .map_err(FollowError::target_io)?;
-        rejections
-            .into_iter()
-            .try_for_each(|rejection| self.skip_or_fail(rejection, None))
+    pub fn load_libraries(&mut self, libraries: &Libraries) -> FollowResult<()> {
+        let loaded = libraries::load(&mut self.target.connection, libraries);
+        let mut rejections = loaded.map_err(FollowError::target_io)?.into_iter();
+        rejections.try_for_each(|rejection| self.skip_or_fail(rejection, None))
     }
 
     /// Copies the current values and expiry times of `keys` to the target, and deletes the keys that the source lacks.
@@ -258,15 +242,13 @@ impl<'a> Copier<'a> {
         if let DumpResult::Rejected(error) = &value {
             // Trilith rejects a DUMP only for its size, and a snapshot has no such limit.
             if self.source.is_trilith && self.run.state_file.state.position.is_some() {
-                let name = key.name[..key.name.len().min(MAX_PRINTED_KEY_BYTES)].escape_ascii();
+                let name = key.printable();
                 return Err(FollowError::Transient(format!(
                     "the source cannot dump key {name}, which requires a full copy ({error})"
                 )));
             }
-            self.skip_or_fail(
-                format!("a value that the source cannot dump ({error})"),
-                Some(key),
-            )?;
+            let kind = format!("a value that the source cannot dump ({error})");
+            self.skip_or_fail(kind, Some(key))?;
         }
         let DumpResult::Value(payload, deadline_ms) = value else {
             return self.send(key, delete).map(|()| false);
@@ -275,9 +257,8 @@ impl<'a> Copier<'a> {
         let is_stream = match read_dump(&payload) {
             Ok(DumpedValue::String(value)) => {
                 let expiry = deadline.map_or(Expiry::Clear, Expiry::Set);
-                return self
-                    .send(key, Command::set(key.name.clone(), value, expiry))
-                    .map(|()| false);
+                let set = Command::set(key.name.clone(), value, expiry);
+                return self.send(key, set).map(|()| false);
             }
             Ok(DumpedValue::LongString(parts)) => {
                 self.send(key, delete)?;
@@ -290,15 +271,12 @@ impl<'a> Copier<'a> {
             Err(error) => return self.skip_value(key, error).map(|()| false),
         };
         if let Some(deadline) = deadline {
-            let condition = ExpireCondition::default();
-            self.send(
-                key,
-                Command::Expire(Expire {
-                    key: key.name.clone(),
-                    deadline,
-                    condition,
-                }),
-            )?;
+            let expire = Expire {
+                key: key.name.clone(),
+                deadline,
+                condition: ExpireCondition::default(),
+            };
+            self.send(key, Command::Expire(expire))?;
         }
         Ok(is_stream)
     }

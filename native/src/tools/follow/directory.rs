@@ -117,12 +117,9 @@ impl StateDir {
     }
 
     fn write_error(&self, error: &io::Error) -> CliError {
-        let message = format!(
-            "cannot write to state directory {}: {error}",
-            self.0.display()
-        );
+        let dir = self.0.display();
         CliError::failed(
-            message,
+            format!("cannot write to state directory {dir}: {error}"),
             "set --state to a writable directory with free space",
         )
     }

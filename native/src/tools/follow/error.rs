@@ -7,8 +7,8 @@ use crate::tools::error::CliError;
 
 pub type FollowResult<T> = Result<T, FollowError>;
 
-/// Prefixes of the error replies that are not retried.
-const FATAL_PREFIXES: [&str; 6] = [
+/// The codes of the error replies that are not retried.
+const FATAL_CODES: [&str; 6] = [
     "ERR",
     "EXECABORT",
     "NOAUTH",
@@ -67,12 +67,9 @@ impl FollowError {
     /// Classifies an I/O error on the connection to the target.
     pub fn target_io(error: impl Into<io::Error>) -> Self {
         let error = error.into();
-        let message = format!(
-            "cannot reach the target (--at): {}",
-            describe_io_error(&error)
-        );
+        let reason = describe_io_error(&error);
         Self::TransientWithRemedy(
-            message,
+            format!("cannot reach the target (--at): {reason}"),
             advice(&error).unwrap_or("check that the target is running at that address"),
         )
     }
@@ -90,19 +87,13 @@ impl FollowError {
                 "raise its max-data and run the same command again",
             );
         }
-        Self::rejection(
-            "the target (--at)",
-            reply,
-            "fix the cause and run the same command again",
-        )
+        let remedy = "fix the cause and run the same command again";
+        Self::rejection("the target (--at)", reply, remedy)
     }
 
     fn rejection(server: &str, reply: &str, remedy: &str) -> Self {
         let message = format!("{server} replied: {}", reply.trim_end_matches(['.', ' ']));
-        match FATAL_PREFIXES
-            .iter()
-            .any(|prefix| reply.starts_with(prefix))
-        {
+        match FATAL_CODES.iter().any(|code| reply.starts_with(code)) {
             true => Self::fatal(message, remedy),
             false => Self::Transient(message),
         }
@@ -111,10 +102,8 @@ impl FollowError {
     /// Returns the error for source data that cannot be copied.
     pub fn unsupported(description: &str) -> Self {
         let remedy = "remove it from the source, or use --skip-unsupported to skip it and list it in the report";
-        Self::fatal(
-            format!("cannot copy unsupported data: {description}"),
-            remedy,
-        )
+        let message = format!("cannot copy unsupported data: {description}");
+        Self::fatal(message, remedy)
     }
 }
 

@@ -4,15 +4,11 @@
 //! byte less. WAIT still counts it, because the source appends an acknowledgement request after the writes that it waits
 //! for.
 
-use trilith_store::sorted::SortedMap;
-
 use super::output::Output;
+use super::source::Info;
 
 /// The advice for a failover that cannot complete.
 pub const REMEDY: &str = "run FAILOVER ABORT on the source";
-
-/// The fields of the source's INFO.
-type Info = SortedMap<String, String>;
 
 /// Adjusts acknowledged offsets so that FAILOVER does not choose this process, and warns of stuck failovers.
 #[derive(Default)]
@@ -29,18 +25,15 @@ impl FailoverGuard {
 
     /// Updates the guard from the source's INFO, and warns once about a stuck failover.
     pub fn observe(&mut self, info: &Info, output: &mut Output) {
-        // A source that is shutting down waits for exact acknowledgements. They are also safe for a source without
-        // FAILOVER.
+        // A source that is shutting down waits for exact acknowledgements. They are also safe if it lacks FAILOVER.
         self.acks_exact_offset = match field(info, "master_failover_state") {
             Some(state) => state == "no-failover" && info.contains_key("shutdown_in_milliseconds"),
             None => true,
         };
         let stuck = stuck_reason(info);
         if let Some(reason) = stuck.filter(|_| !self.has_warned) {
-            output.message(
-                "failover",
-                &format!("Warning: {reason}. To resume them, {REMEDY}."),
-            );
+            let text = format!("Warning: {reason}. To resume them, {REMEDY}.");
+            output.message("failover", &text);
         }
         self.has_warned = stuck.is_some();
     }
@@ -73,22 +66,13 @@ mod tests {
 
     #[test]
     fn only_a_failover_without_a_server_to_promote_is_stuck() {
+        let (follower, server) = ("ip=a,port=0,state=online", "ip=a,port=7,state=online");
         for (state, name, value, is_stuck) in [
             ("failover-in-progress", "master_port", "0", true),
             ("failover-in-progress", "master_port", "7", false),
-            (
-                "waiting-for-sync",
-                "slave0",
-                "ip=a,port=0,state=online",
-                true,
-            ),
-            (
-                "waiting-for-sync",
-                "slave0",
-                "ip=a,port=7,state=online",
-                false,
-            ),
-            ("no-failover", "slave0", "ip=a,port=0,state=online", false),
+            ("waiting-for-sync", "slave0", follower, true),
+            ("waiting-for-sync", "slave0", server, false),
+            ("no-failover", "slave0", follower, false),
         ] {
             let info = Info::from([
                 ("master_failover_state".into(), state.into()),

@@ -76,10 +76,7 @@ impl Fence {
         let mut source = Source::connect_in_any_role(&self.address)?;
         if previous == RING_FENCE {
             source.query_ok(&["RING", "FENCE", "OFF"])?;
-        } else if source
-            .setting(SETTING)?
-            .is_none_or(|current| current == FENCE_VALUE)
-        {
+        } else if let None | Some(FENCE_VALUE) = source.setting(SETTING)?.as_deref() {
             source.query_ok(&["CONFIG", "SET", SETTING, &previous])?;
         }
         Ok(self.remove_record()?)
@@ -116,9 +113,8 @@ impl Fence {
             .enable_all()
             .build();
         let runtime = runtime.map_err(|error| {
-            let message = format!("cannot install signal handlers for the takeover: {error}");
             FollowError::fatal(
-                message,
+                format!("cannot install signal handlers for the takeover: {error}"),
                 "check the open file limit (ulimit -n) and try again",
             )
         })?;
@@ -148,18 +144,12 @@ impl Fence {
         let mut is_up = self.is_up.lock();
         let _ = self.lift_locked(&mut is_up);
         let previous = self.directory.read::<String>(RECORD_FILE);
-        let advice = previous.map(|previous| {
-            format!(
-                "; the source still rejects writes; to allow them, run on the source: {}",
-                undo_command(&previous)
-            )
+        let advice = previous.map_or(String::new(), |previous| {
+            let undo = undo_command(&previous);
+            format!("; the source still rejects writes; to allow them, run on the source: {undo}")
         });
         // The terminal may be gone.
-        let _ = writeln!(
-            io::stderr(),
-            "trilith: interrupted{}",
-            advice.unwrap_or_default()
-        );
+        let _ = writeln!(io::stderr(), "trilith: interrupted{advice}");
         process::exit(1);
     }
 }
@@ -212,15 +202,14 @@ pub fn check_supported(source: &mut Source) -> FollowResult<String> {
         );
         return Err(FollowError::fatal(message, REMEDY));
     }
-    if source
-        .setting("min-replicas-max-lag")?
-        .is_some_and(|seconds| seconds != "0")
+    let max_lag = source.setting("min-replicas-max-lag")?;
+    if max_lag.is_some_and(|seconds| seconds != "0")
         && let Some(previous) = source.setting(SETTING)?
-        && !source
-            .query(&["CONFIG", "SET", SETTING, &previous])?
-            .is_error()
     {
-        return Ok(previous);
+        let reply = source.query(&["CONFIG", "SET", SETTING, &previous])?;
+        if !reply.is_error() {
+            return Ok(previous);
+        }
     }
     let message = format!(
         "cannot block writes on the source: CONFIG GET and CONFIG SET {SETTING} must be allowed, and \
@@ -257,10 +246,8 @@ pub fn check_effective(source: &mut Source) -> FollowResult<()> {
 
 /// Whether scripts obey the setting in this version of Redis.
 fn blocks_scripts(version: &str) -> bool {
-    let numbers: Vec<u32> = version
-        .split('.')
-        .map_while(|part| part.parse().ok())
-        .collect();
+    let parts = version.split('.');
+    let numbers: Vec<u32> = parts.map_while(|part| part.parse().ok()).collect();
     matches!(numbers[..], [(7..), ..] | [6, 2, (7..)] | [6, 0, (17..)])
 }
 

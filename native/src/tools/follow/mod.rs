@@ -110,12 +110,9 @@ fn run_sessions(run: &mut FollowRun) -> Result<Summary, CliError> {
         // The fence of a complete takeover stays, even if its process was killed before it removed the record.
         run.fence.remove_record()?;
         if !run.args.allow_flush {
-            let message = format!(
-                "{} has already taken over from {}",
-                run.args.at, run.args.source
-            );
+            let FollowArgs { at, source, .. } = &run.args;
             return Err(CliError::failed(
-                message,
+                format!("{at} has already taken over from {source}"),
                 "use --allow-flush to delete the target's data and start over",
             ));
         }
@@ -133,8 +130,8 @@ fn run_sessions(run: &mut FollowRun) -> Result<Summary, CliError> {
             FollowError::Transient(message) | FollowError::TransientWithRemedy(message, _)
                 if run.owns_target =>
             {
-                run.output
-                    .message("interrupted", &format!("Interrupted: {message}. Retrying."));
+                let text = format!("Interrupted: {message}. Retrying.");
+                run.output.message("interrupted", &text);
                 sleep(RECONNECT_DELAY);
             }
             error => return Err(error.into()),
@@ -145,12 +142,9 @@ fn run_sessions(run: &mut FollowRun) -> Result<Summary, CliError> {
 /// Requests a takeover from the process that has locked the state directory, and waits for it to complete.
 fn delegate_takeover(run: &mut FollowRun) -> Result<Summary, CliError> {
     let Some(takeover) = Takeover::from_args(&run.args) else {
-        let message = format!(
-            "another trilith follow is using state directory {}",
-            run.args.state.display()
-        );
+        let dir = run.args.state.display();
         return Err(CliError::failed(
-            message,
+            format!("another trilith follow is using state directory {dir}"),
             "add --take-over to request a takeover from it, or use a different --state",
         ));
     };
@@ -192,10 +186,8 @@ fn run_session(run: &mut FollowRun) -> FollowResult<Summary> {
                 return Ok(summary);
             }
             copier.run.fence.lift()?;
-            copier.run.output.message(
-                "withdrawn",
-                "Takeover cancelled; still following the source.",
-            );
+            let text = "Takeover cancelled; still following the source.";
+            copier.run.output.message("withdrawn", text);
         }
         previous_lag = lag;
         while start.elapsed() < LAG_INTERVAL {

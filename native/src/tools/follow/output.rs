@@ -57,14 +57,11 @@ impl Output {
         fields["phase"] = phase.into();
         fields["message"] = text.into();
         let overwrites_progress = self.last_progress.take().is_some() && io::stdout().is_terminal();
+        let erase = if overwrites_progress { ERASE_LINE } else { "" };
         // Replication continues even if standard output is closed.
         let _ = match self.is_json {
             true => writeln!(io::stdout(), "{fields}"),
-            false => writeln!(
-                io::stdout(),
-                "{}{text}",
-                if overwrites_progress { ERASE_LINE } else { "" }
-            ),
+            false => writeln!(io::stdout(), "{erase}{text}"),
         };
     }
 
@@ -73,10 +70,9 @@ impl Output {
     }
 
     fn progress(&mut self, phase: &'static str, text: &str, fields: Value) {
-        if self
-            .last_progress
-            .is_none_or(|(last_phase, at)| last_phase != phase || at.elapsed() >= PROGRESS_INTERVAL)
-        {
+        let is_due =
+            |(last, at): (&str, Instant)| last != phase || at.elapsed() >= PROGRESS_INTERVAL;
+        if self.last_progress.is_none_or(is_due) {
             self.event(phase, &format!("{phase}: {text}"), fields);
             self.last_progress = Some((phase, Instant::now()));
         }
@@ -85,11 +81,8 @@ impl Output {
     /// Reports the progress of a full copy.
     pub fn copy_progress(&mut self, keys: u64, total_keys: u64) {
         let text = format!("{keys} of about {}", count(total_keys.max(keys), "key"));
-        self.progress(
-            "copying",
-            &text,
-            json!({ "keys": keys, "of_keys": total_keys }),
-        );
+        let fields = json!({ "keys": keys, "of_keys": total_keys });
+        self.progress("copying", &text, fields);
     }
 
     /// Reports the replication lag: the time that a write on the source takes to reach the target.
@@ -100,36 +93,23 @@ impl Output {
             count(commands, "command"),
             count(copied, "key")
         );
-        self.progress(
-            phase,
-            &text,
-            json!({ "lag_ms": lag_ms, "commands": commands, "dumped_keys": copied }),
-        );
+        let fields = json!({ "lag_ms": lag_ms, "commands": commands, "dumped_keys": copied });
+        self.progress(phase, &text, fields);
     }
 
     /// Prints the result of a takeover. Fails if any keys or their data were skipped.
     pub fn summary(&mut self, summary: &Summary, args: &FollowArgs) -> Result<(), CliError> {
-        let Summary {
-            keys,
-            source_keys,
-            takeover_ms,
-            ..
-        } = summary;
+        let (keys, source_keys) = (summary.keys, summary.source_keys);
+        let (takeover_ms, at) = (summary.takeover_ms, &args.at);
         let mut lines = vec![
-            format!(
-                "Takeover completed in {takeover_ms} ms. Point your clients at {} now.",
-                args.at
-            ),
+            format!("Takeover completed in {takeover_ms} ms. Point your clients at {at} now."),
             format!(
                 "Keys: {keys} on the target, {source_keys} on the source (both counts may include expired keys)."
             ),
         ];
-        lines.extend(
-            summary
-                .skipped
-                .iter()
-                .map(|(label, count)| format!("Skipped: {} ({count}).", describe_skipped(label))),
-        );
+        for (label, count) in &summary.skipped {
+            lines.push(format!("Skipped: {} ({count}).", describe_skipped(label)));
+        }
         lines.extend(summary.undo.iter().map(|undo| {
             format!(
                 "The source still rejects writes. To allow them again, run on the source: {undo}"
@@ -139,7 +119,7 @@ impl Output {
         match summary.incomplete {
             false => Ok(()),
             true => Err(CliError::incomplete(
-                format!("{} has taken over, but some data was skipped", args.at),
+                format!("{at} has taken over, but some data was skipped"),
                 "review the skipped items in the output before decommissioning the source",
             )),
         }

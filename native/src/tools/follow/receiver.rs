@@ -68,9 +68,8 @@ impl Receiver {
 
     fn try_messages(&mut self) -> io::Result<Vec<(Vec<Bytes>, u64)>> {
         // An incomplete message is parsed from its start each time, so the read size grows with it.
-        let bytes = self
-            .spool
-            .read(ROUND_BYTES.max(self.input.len()), ROUND_TIMEOUT)?;
+        let max_bytes = ROUND_BYTES.max(self.input.len());
+        let bytes = self.spool.read(max_bytes, ROUND_TIMEOUT)?;
         if !bytes.is_empty() {
             self.idle_since = None;
         }
@@ -93,9 +92,8 @@ fn receive(
     spool: &Spool,
     mut replication: Option<Replication>,
 ) -> io::Result<()> {
-    if let Some(snapshot) = replication
-        .as_mut()
-        .and_then(|replication| replication.snapshot.take())
+    if let Some(replication) = &mut replication
+        && let Some(snapshot) = replication.snapshot.take()
     {
         if let Err(error) = super::snapshot::receive(&mut connection, &snapshot) {
             let kind = error.kind();
@@ -111,11 +109,8 @@ fn receive(
             && Instant::now() >= next_ack
         {
             // Never 0: that is the offset of a source without writes, whose FAILOVER would choose this replica.
-            connection.send(&[
-                "REPLCONF",
-                "ACK",
-                &replication.applied.load(Relaxed).max(1).to_string(),
-            ])?;
+            let offset = replication.applied.load(Relaxed).max(1);
+            connection.send(&["REPLCONF", "ACK", &offset.to_string()])?;
             next_ack = Instant::now() + ACK_INTERVAL;
         }
         match connection.read_bytes(u64::MAX) {

@@ -13,6 +13,7 @@ use trilith_redis::command::{Command, DATABASES, Parsed, Reply, parse, parse_int
 use super::changes::{ChangeApplier, in_database};
 use super::failover::FailoverGuard;
 use super::receiver::{Receiver, Replication};
+use super::spool::Spool;
 use super::state::Position;
 use super::{ChangeFeed, Copier, FollowError, FollowResult, Source, snapshot, source};
 use crate::tools::client::connection::Connection;
@@ -85,13 +86,10 @@ fn covers_target(position: &Position, copier: &mut Copier<'_>) -> FollowResult<b
     if saved.replication_id == position.replication_id {
         return Ok(true);
     }
-    let common_offset = copier
-        .source
-        .common_history_end(&saved.replication_id, &position.replication_id)?;
-    Ok(state
-        .applied_upto
-        .zip(common_offset)
-        .is_some_and(|(applied, common_offset)| applied <= common_offset))
+    let (old_id, new_id) = (&saved.replication_id, &position.replication_id);
+    let common_end = copier.source.common_history_end(old_id, new_id)?;
+    let offsets = state.applied_upto.zip(common_end);
+    Ok(offsets.is_some_and(|(applied, common_end)| applied <= common_end))
 }
 
 impl ReplicaFeed {
@@ -99,23 +97,16 @@ impl ReplicaFeed {
     pub fn begin(copier: &mut Copier<'_>) -> FollowResult<Option<Self>> {
         // Do not resume into an empty target: either the position belongs to another target, or a full copy is cheap.
         let has_keys = copier.target_key_count()? > 0;
-        let from = copier
-            .run
-            .state_file
-            .state
-            .position
-            .clone()
-            .filter(|_| has_keys);
+        let saved = copier.run.state_file.state.position.clone();
+        let from = saved.filter(|_| has_keys);
         if from.is_none() {
             copier.check_replaceable()?;
         }
         if copier.run.args.scan {
             return Ok(None);
         }
-        copier.run.output.message(
-            "connected",
-            "Requesting replication from the source (PSYNC).",
-        );
+        let text = "Requesting replication from the source (PSYNC).";
+        copier.run.output.message("connected", text);
         Self::attach(from, copier)
     }
 
@@ -134,16 +125,12 @@ impl ReplicaFeed {
             PsyncReply::FullResync(position) => {
                 Self::full_sync(connection, position, copier).map(Some)
             }
-            PsyncReply::Rejected(error)
-                if RETRYABLE_ERRORS.iter().any(|code| error.starts_with(code)) =>
-            {
-                Err(FollowError::source_rejected(&error))
-            }
             PsyncReply::Rejected(error) => {
-                copier
-                    .run
-                    .output
-                    .message("refused", &format!("The source rejected PSYNC: {error}"));
+                if RETRYABLE_ERRORS.iter().any(|code| error.starts_with(code)) {
+                    return Err(FollowError::source_rejected(&error));
+                }
+                let text = format!("The source rejected PSYNC: {error}");
+                copier.run.output.message("refused", &text);
                 Ok(None)
             }
         }
@@ -155,31 +142,15 @@ impl ReplicaFeed {
         copier: &mut Copier<'_>,
     ) -> FollowResult<Self> {
         copier.run.owns_target = true;
-        copier.run.output.message(
-            "resumed",
-            &format!("Resuming at offset {}.", position.offset),
-        );
-        let applied = Arc::default();
-        let replication = Replication {
-            snapshot: None,
-            applied: Arc::clone(&applied),
-        };
-        let receiver = Receiver::start(
-            connection,
-            copier.run.state_file.directory.spool("stream")?,
-            Some(replication),
-        );
+        let text = format!("Resuming at offset {}.", position.offset);
+        copier.run.output.message("resumed", &text);
+        let mut this = Self::start(connection, position, None, copier)?;
         let end = source::required_offset(&copier.source.status()?)?;
         let state = &mut copier.run.state_file.state;
         state.applied_upto.get_or_insert(end);
-        state.position = Some(position.clone());
-        Ok(Self {
-            receiver,
-            position,
-            applied,
-            changes: ChangeApplier::with_uncertain_upto(end),
-            failover: FailoverGuard::default(),
-        })
+        state.position = Some(this.position.clone());
+        this.changes = ChangeApplier::with_uncertain_upto(end);
+        Ok(this)
     }
 
     fn full_sync(
@@ -187,23 +158,12 @@ impl ReplicaFeed {
         position: Position,
         copier: &mut Copier<'_>,
     ) -> FollowResult<Self> {
-        let (applied, spool) = (
-            Arc::default(),
-            copier.run.state_file.directory.spool("snapshot")?,
-        );
-        let replication = Replication {
-            snapshot: Some(spool.clone()),
-            applied: Arc::clone(&applied),
-        };
-        let receiver = Receiver::start(
-            connection,
-            copier.run.state_file.directory.spool("stream")?,
-            Some(replication),
-        );
+        let spool = copier.run.state_file.directory.spool("snapshot")?;
+        let this = Self::start(connection, position, Some(spool.clone()), copier)?;
         copier.reset_target()?;
         snapshot::load(spool, copier)?;
-        copier.run.state_file.state.applied_upto = Some(position.offset);
-        copier.run.state_file.record_position(&position)?;
+        copier.run.state_file.state.applied_upto = Some(this.position.offset);
+        copier.run.state_file.record_position(&this.position)?;
         // The source may have closed the idle connection meanwhile.
         let source = Source::connect(&copier.run.args.source)?;
         if source.run_id != copier.source.run_id {
@@ -212,8 +172,24 @@ impl ReplicaFeed {
             ));
         }
         copier.source = source;
+        Ok(this)
+    }
+
+    /// Starts to receive the stream. A full resync sends a snapshot first, which goes to `snapshot`.
+    fn start(
+        connection: Connection,
+        position: Position,
+        snapshot: Option<Spool>,
+        copier: &Copier<'_>,
+    ) -> FollowResult<Self> {
+        let applied = Arc::default();
+        let replication = Replication {
+            snapshot,
+            applied: Arc::clone(&applied),
+        };
+        let stream = copier.run.state_file.directory.spool("stream")?;
         Ok(Self {
-            receiver,
+            receiver: Receiver::start(connection, stream, Some(replication)),
             position,
             applied,
             changes: ChangeApplier::default(),
@@ -241,9 +217,8 @@ impl ReplicaFeed {
             return forward_function(command.args, may_be_duplicate, copier);
         }
         to_client_form(&mut command);
-        let database = u8::try_from(self.position.database)
-            .ok()
-            .filter(|&database| database < DATABASES);
+        let database = u8::try_from(self.position.database).ok();
+        let database = database.filter(|&database| database < DATABASES);
         match (parse(&mut command.args.clone()), database) {
             (Ok(Parsed::Store(Command::FlushAll)), _) => self.changes.clear(None, copier)?,
             (Ok(Parsed::Store(Command::FlushDb)), Some(_)) => {
@@ -272,16 +247,13 @@ impl ReplicaFeed {
             let name = command.args[0].to_ascii_uppercase();
             return copier.skip_or_fail(format!("command {}", name.escape_ascii()), None);
         }
+        let (database, offset) = (self.position.database, self.position.offset);
         if let Some(destination) = destination_database(command) {
-            self.changes.mark_stale(
-                in_database(destination, names.last().cloned()),
-                self.position.offset,
-            );
+            let keys = in_database(destination, names.last().cloned());
+            self.changes.mark_stale(keys, offset);
         }
-        self.changes.mark_stale(
-            in_database(self.position.database, names),
-            self.position.offset,
-        );
+        let keys = in_database(database, names);
+        self.changes.mark_stale(keys, offset);
         Ok(())
     }
 }
@@ -318,18 +290,12 @@ fn forward_function(
         }
         _ => {}
     }
-    match copier
-        .target
-        .connection
-        .request(&args)
-        .map_err(FollowError::target_io)?
-    {
-        Reply::Error(error)
-            if (may_be_duplicate && error.contains("already exists"))
-                || error.contains("Library not found") =>
-        {
-            Ok(())
-        }
+    let is_harmless = |error: &str| {
+        (may_be_duplicate && error.contains("already exists"))
+            || error.contains("Library not found")
+    };
+    match copier.request(&args)? {
+        Reply::Error(error) if is_harmless(&error) => Ok(()),
         Reply::Error(error) if error.starts_with("ERR") => {
             copier.skip_or_fail(format!("a library ({error})"), None)
         }
@@ -343,12 +309,10 @@ impl ChangeFeed for ReplicaFeed {
         let status = copier.source.status()?;
         self.failover.observe(&status, &mut copier.run.output);
         // Trilith's offset stops advancing once it has dropped its last replica, which would look like having caught up.
-        if copier.source.is_trilith
-            && status.get("master_replid") != Some(&self.position.replication_id)
-        {
-            return Err(FollowError::Transient(
-                "the source has ended replication".into(),
-            ));
+        let id = status.get("master_replid");
+        if copier.source.is_trilith && id != Some(&self.position.replication_id) {
+            let message = "the source has ended replication";
+            return Err(FollowError::Transient(message.into()));
         }
         source::required_offset(&status)
     }
@@ -356,10 +320,8 @@ impl ChangeFeed for ReplicaFeed {
     fn advance(&mut self, copier: &mut Copier<'_>) -> FollowResult<u64> {
         let messages = self.receiver.messages()?;
         let bytes = messages.iter().map(|(_, bytes)| bytes).sum();
-        copier
-            .run
-            .state_file
-            .record_intent(self.position.offset.saturating_add(bytes))?;
+        let end = self.position.offset.saturating_add(bytes);
+        copier.run.state_file.record_intent(end)?;
         for (args, bytes) in messages {
             let command = aof::Command {
                 offset: self.position.offset,

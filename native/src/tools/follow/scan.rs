@@ -50,19 +50,14 @@ impl ScanFeed {
             ["SUBSCRIBE", &channel],
             ["PSUBSCRIBE", &format!("{EVENT_CHANNEL_PREFIX}*")],
         ] {
-            if let Reply::Error(error) =
-                connection.request(&args).map_err(FollowError::source_io)?
-            {
+            let reply = connection.request(&args).map_err(FollowError::source_io)?;
+            if let Reply::Error(error) = reply {
                 return Err(FollowError::source_rejected(&error));
             }
         }
-        let receiver = Receiver::start(
-            connection,
-            copier.run.state_file.directory.spool("events")?,
-            None,
-        );
+        let spool = copier.run.state_file.directory.spool("events")?;
         let mut this = Self {
-            receiver,
+            receiver: Receiver::start(connection, spool, None),
             channel,
             barriers_sent: 0,
             barriers_received: 0,
@@ -127,10 +122,8 @@ fn check_notifications_enabled(copier: &mut Copier<'_>) -> FollowResult<()> {
 fn source_libraries(copier: &mut Copier<'_>) -> FollowResult<Libraries> {
     let listed = libraries::list(&mut copier.source.connection).map_err(FollowError::source_io)?;
     listed.or_else(|error| {
-        copier.skip_or_fail(
-            format!("libraries of functions that cannot be listed ({error})"),
-            None,
-        )?;
+        let kind = format!("libraries of functions that cannot be listed ({error})");
+        copier.skip_or_fail(kind, None)?;
         Ok(Libraries::default())
     })
 }
@@ -142,16 +135,14 @@ fn scan(source: &mut Source, cursor: &[u8]) -> FollowResult<(Bytes, Vec<Bytes>)>
     {
         return Ok((next, bulk_strings(names)));
     }
-    Err(FollowError::source_io(unexpected(
-        "unexpected reply to SCAN",
-    )))
+    let error = unexpected("unexpected reply to SCAN");
+    Err(FollowError::source_io(error))
 }
 
 /// Parses the database number from the name of a keyspace event's channel.
 fn database_of(channel: &[u8]) -> Option<u64> {
-    let rest = std::str::from_utf8(channel)
-        .ok()?
-        .strip_prefix(EVENT_CHANNEL_PREFIX)?;
+    let channel = std::str::from_utf8(channel).ok()?;
+    let rest = channel.strip_prefix(EVENT_CHANNEL_PREFIX)?;
     rest.split_once("__:")?.0.parse().ok()
 }
 
@@ -188,7 +179,7 @@ impl ChangeFeed for ScanFeed {
 
     fn finish(&mut self, copier: &mut Copier<'_>) -> FollowResult<()> {
         copier.copy(self.streams.clone())?;
-        let libraries_to_load = source_libraries(copier)?;
-        copier.load_libraries(&libraries_to_load)
+        let libraries = source_libraries(copier)?;
+        copier.load_libraries(&libraries)
     }
 }

@@ -39,12 +39,10 @@ pub(super) fn read_framed(
 ) -> io::Result<()> {
     let header = connection.read_line()?;
     let delimiter = header.strip_prefix("$EOF:").map(str::as_bytes);
-    let length = header
-        .strip_prefix('$')
-        .and_then(|length| length.parse().ok());
-    let mut remaining = length
-        .or(delimiter.map(|_| u64::MAX))
-        .ok_or_else(|| unexpected(&header))?;
+    let digits = header.strip_prefix('$');
+    let length = digits.and_then(|digits| digits.parse().ok());
+    let length = length.or(delimiter.map(|_| u64::MAX));
+    let mut remaining = length.ok_or_else(|| unexpected(&header))?;
     let mut tail = Vec::new();
     // The source sends nothing after the closing delimiter until it receives an acknowledgement.
     while remaining > 0 && delimiter != Some(&tail[..]) {
@@ -73,29 +71,14 @@ pub fn load(spool: Spool, copier: &mut Copier<'_>) -> FollowResult<()> {
     };
     run.output.copy_progress(0, total_keys);
     let progress = |progress: Progress| run.output.copy_progress(progress.items, total_keys);
-    let object = Object::Archive("snapshot".into());
-    let loaded = block_on(load_rdb(
-        SpoolReader(spool),
-        object,
-        options,
-        &mut sink,
-        progress,
-    ));
-    let report = loaded.map_err(|error| {
-        sink.error
-            .take()
-            .unwrap_or_else(|| classify_load_error(&error))
-    })?;
+    let (reader, object) = (SpoolReader(spool), Object::Archive("snapshot".into()));
+    let loaded = block_on(load_rdb(reader, object, options, &mut sink, progress));
+    let report = loaded.map_err(|error| sink.error.take().unwrap_or_else(|| classify(&error)))?;
     sink.drain_to(0)?;
-    if copier
-        .target
-        .may_have_truncated()
-        .map_err(FollowError::target_io)?
-    {
-        return Err(FollowError::fatal(
-            ServerSink::TRUNCATED,
-            ServerSink::TRUNCATED_HINT,
-        ));
+    let is_truncated = copier.target.may_have_truncated();
+    if is_truncated.map_err(FollowError::target_io)? {
+        let (message, hint) = (ServerSink::TRUNCATED, ServerSink::TRUNCATED_HINT);
+        return Err(FollowError::fatal(message, hint));
     }
     if report.lost > 0 {
         // Without --skip-unsupported, the loader itself fails on all unsupported data except keys that are too long.
@@ -110,7 +93,7 @@ pub fn load(spool: Spool, copier: &mut Copier<'_>) -> FollowResult<()> {
     copier.load_libraries(&report.libraries)
 }
 
-fn classify_load_error(error: &Error) -> FollowError {
+fn classify(error: &Error) -> FollowError {
     let message = format!("cannot load the source's snapshot: {error}");
     match error.kind() {
         ErrorKind::Invalid => FollowError::unsupported(&error.to_string()),
@@ -119,8 +102,7 @@ fn classify_load_error(error: &Error) -> FollowError {
     }
 }
 
-/// A reader of a snapshot of unknown length. It suits only the RDB reader, which reads sequentially and accepts short
-/// reads.
+/// A reader of a snapshot of unknown length. Suits only the RDB reader, which reads in order and accepts short reads.
 #[derive(Clone)]
 struct SpoolReader(Spool);
 
@@ -135,18 +117,14 @@ impl Reader for SpoolReader {
 
     async fn read_at(&self, _offset: u64, len: u32) -> trilith::Result<Bytes> {
         // The receiver closes the spool if the source times out.
-        self.0
-            .read(len as usize, Duration::MAX)
-            .map(Bytes::from)
-            .map_err(|error| {
-                let is_corrupt = error.kind() == io::ErrorKind::InvalidData;
-                let kind = if is_corrupt {
-                    ErrorKind::Corrupt
-                } else {
-                    ErrorKind::Failed
-                };
-                Error::new(kind, "receiving", describe_io_error(&error))
-            })
+        let read = self.0.read(len as usize, Duration::MAX);
+        read.map(Bytes::from).map_err(|error| {
+            let kind = match error.kind() {
+                io::ErrorKind::InvalidData => ErrorKind::Corrupt,
+                _ => ErrorKind::Failed,
+            };
+            Error::new(kind, "receiving", describe_io_error(&error))
+        })
     }
 }
 

@@ -19,7 +19,9 @@ const POSITION_COMMAND: [&str; 2] = ["REPLCONF", "POSITION"];
 /// Once the DUMP payloads of one pipeline reach this size, further large payloads are dropped.
 const MAX_PIPELINE_BYTES: usize = 16 << 20;
 
-/// Opens a connection to the source.
+/// The fields of an INFO reply.
+pub type Info = SortedMap<String, String>;
+
 pub fn connect(address: &str) -> FollowResult<Connection> {
     let link = Link::connect_to(Peer::Source, address, CONNECT_TIMEOUT, REPLY_TIMEOUT);
     let link = link.map_err(|error| FollowError::source_unreachable(address, &error))?;
@@ -35,10 +37,9 @@ pub fn bulk_strings(list: Vec<Reply>) -> Vec<Bytes> {
     list.into_iter().filter_map(into_bulk).collect()
 }
 
-/// Parses the fields of an INFO reply.
-pub fn parse_info(info: &Reply) -> SortedMap<String, String> {
+pub fn parse_info(info: &Reply) -> Info {
     let Reply::Bulk(text) = info else {
-        return SortedMap::new();
+        return Info::new();
     };
     let text = String::from_utf8_lossy(text);
     let fields = text.lines().filter_map(|line| line.split_once(':'));
@@ -47,21 +48,14 @@ pub fn parse_info(info: &Reply) -> SortedMap<String, String> {
         .collect()
 }
 
-fn parse_offset(info: &Reply) -> Option<u64> {
-    parse_info(info).get("master_repl_offset")?.parse().ok()
+fn parse_offset(info: &Info) -> Option<u64> {
+    info.get("master_repl_offset")?.parse().ok()
 }
 
 /// Extracts the end offset of the replication stream from [`Source::status`], and fails if it is missing.
-pub fn required_offset(status: &SortedMap<String, String>) -> FollowResult<u64> {
-    let offset = status
-        .get("master_repl_offset")
-        .and_then(|offset| offset.parse().ok());
-    offset.ok_or_else(|| {
-        FollowError::fatal(
-            "the source does not report master_repl_offset in INFO",
-            "try --scan",
-        )
-    })
+pub fn required_offset(status: &Info) -> FollowResult<u64> {
+    let message = "the source does not report master_repl_offset in INFO";
+    parse_offset(status).ok_or_else(|| FollowError::fatal(message, "try --scan"))
 }
 
 /// The result of dumping one key on the source.
@@ -104,15 +98,14 @@ impl Source {
 
     /// Connects to a primary or replica that is not part of a cluster.
     pub fn connect_in_any_role(address: &str) -> FollowResult<Self> {
-        let connection = connect(address)?;
         let mut this = Self {
-            connection,
+            connection: connect(address)?,
             run_id: None,
             version: String::new(),
             is_trilith: false,
             has_pexpiretime: false,
         };
-        let mut info = parse_info(&this.query_ok(&["INFO"])?);
+        let mut info = this.query_info(&["INFO"])?;
         this.is_trilith =
             info.contains_key("trilith_version") && info.contains_key("master_replid");
         if this.is_trilith {
@@ -124,15 +117,10 @@ impl Source {
                     "stop all writers, then use trilith backup and trilith import",
                 ));
             }
-        } else if info
-            .get("cluster_enabled")
-            .is_some_and(|value| value == "1")
-        {
-            let remedy =
-                "stop all writers, then load each primary's RDB snapshot with trilith import";
+        } else if info.get("cluster_enabled").is_some_and(|flag| flag == "1") {
             return Err(FollowError::fatal(
                 "the source runs in cluster mode, which trilith follow does not support",
-                remedy,
+                "stop all writers, then load each primary's RDB snapshot with trilith import",
             ));
         }
         this.run_id = info.remove("run_id");
@@ -142,12 +130,10 @@ impl Source {
     }
 
     pub fn check_is_primary(&mut self) -> FollowResult<()> {
-        let info = parse_info(&self.query_ok(&["INFO"])?);
+        let info = self.query_info(&["INFO"])?;
         if let Some(reason) = failover::stuck_reason(&info) {
-            return Err(FollowError::TransientWithRemedy(
-                reason.into(),
-                failover::REMEDY,
-            ));
+            let message = reason.into();
+            return Err(FollowError::TransientWithRemedy(message, failover::REMEDY));
         }
         match info.get("master_host") {
             Some(host) => Err(FollowError::fatal(
@@ -158,34 +144,30 @@ impl Source {
         }
     }
 
-    /// Counts the calls of the commands that change keys without keyspace events. Returns 0 if the source does not report
-    /// them.
+    /// Counts the calls of the commands that change keys without keyspace events; 0 if the source does not report them.
     pub fn flush_and_swap_count(&mut self) -> FollowResult<u64> {
         let stats = parse_info(&self.query(&["INFO", "commandstats"])?);
         let calls = |name: &str| {
-            stats
-                .get(name)?
-                .strip_prefix("calls=")?
-                .split(',')
-                .next()?
-                .parse()
-                .ok()
+            let fields = stats.get(name)?.strip_prefix("calls=")?;
+            fields.split(',').next()?.parse().ok()
         };
-        let counts = ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"]
-            .into_iter()
-            .filter_map(calls);
+        let names = ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"];
+        let counts = names.into_iter().filter_map(calls);
         Ok(counts.fold(0, u64::wrapping_add))
     }
 
     pub fn query(&mut self, args: &[impl AsRef<[u8]>]) -> FollowResult<Reply> {
-        self.connection
-            .request(args)
-            .map_err(FollowError::source_io)
+        let reply = self.connection.request(args);
+        reply.map_err(FollowError::source_io)
     }
 
     /// Sends a command, and fails if the reply is an error.
     pub fn query_ok(&mut self, args: &[impl AsRef<[u8]>]) -> FollowResult<Reply> {
         check_reply(self.query(args)?)
+    }
+
+    fn query_info(&mut self, args: &[&str]) -> FollowResult<Info> {
+        Ok(parse_info(&self.query_ok(args)?))
     }
 
     /// Sends a command, and returns the strings in its array reply. The list is empty if the command is rejected.
@@ -199,32 +181,28 @@ impl Source {
     /// Returns the value of a setting, if the source reports it.
     pub fn setting(&mut self, name: &str) -> FollowResult<Option<String>> {
         let pair = self.query_list(&["CONFIG", "GET", name])?;
-        Ok(pair
-            .get(1)
-            .map(|value| String::from_utf8_lossy(value).into()))
+        let value = pair.get(1);
+        Ok(value.map(|value| String::from_utf8_lossy(value).into()))
     }
 
     /// Returns the replication status, as INFO fields.
-    pub fn status(&mut self) -> FollowResult<SortedMap<String, String>> {
-        let request: &[&str] = if self.is_trilith {
-            &POSITION_COMMAND
-        } else {
-            &["INFO"]
-        };
-        Ok(parse_info(&self.query_ok(request)?))
+    pub fn status(&mut self) -> FollowResult<Info> {
+        match self.is_trilith {
+            true => self.query_info(&POSITION_COMMAND),
+            false => self.query_info(&["INFO"]),
+        }
     }
 
     /// Returns the offset up to which the source's current history, `new_id`, equals the history `old_id` from before its
     /// promotion or restart. Returns `None` if the source does not report it.
     pub fn common_history_end(&mut self, old_id: &str, new_id: &str) -> FollowResult<Option<u64>> {
-        let info = parse_info(&self.query_ok(&["INFO", "replication"])?);
+        let info = self.query_info(&["INFO", "replication"])?;
         let has = |field: &str, id: &str| info.get(field).is_some_and(|value| value == id);
-        let divergence_offset = info
-            .get("second_repl_offset")
-            .and_then(|offset| offset.parse::<u64>().ok());
-        Ok(divergence_offset
-            .filter(|_| has("master_replid", new_id) && has("master_replid2", old_id))
-            .and_then(|offset| offset.checked_sub(1)))
+        if !has("master_replid", new_id) || !has("master_replid2", old_id) {
+            return Ok(None);
+        }
+        let divergence = info.get("second_repl_offset");
+        Ok(divergence.and_then(|offset| offset.parse::<u64>().ok()?.checked_sub(1)))
     }
 
     /// Returns the number of keys in each non-empty database.
@@ -233,25 +211,21 @@ impl Source {
             let keys = value.strip_prefix("keys=")?.split(',').next()?;
             Some((name.strip_prefix("db")?.parse().ok()?, keys.parse().ok()?))
         };
-        Ok(parse_info(&self.query_ok(&["INFO", "keyspace"])?)
-            .into_iter()
-            .filter_map(database)
-            .collect())
+        let keyspace = self.query_info(&["INFO", "keyspace"])?;
+        Ok(keyspace.into_iter().filter_map(database).collect())
     }
 
     /// Dumps keys of one database. This uses a pipeline, because a source at `maxmemory` rejects even read-only
     /// transactions. A write is rarely interleaved with it, and the offsets reveal when one was.
     pub fn dump(&mut self, keys: &[Key]) -> FollowResult<Dumps> {
-        let expiry = if self.has_pexpiretime {
-            "PEXPIRETIME"
-        } else {
-            "PTTL"
+        let expiry = match self.has_pexpiretime {
+            true => "PEXPIRETIME",
+            false => "PTTL",
         };
         let database = keys.first().map_or(0, |key| key.database);
-        let position = if self.is_trilith {
-            POSITION_COMMAND
-        } else {
-            ["INFO", "replication"]
+        let position = match self.is_trilith {
+            true => POSITION_COMMAND,
+            false => ["INFO", "replication"],
         };
         let mut request = Vec::new();
         encode::command(&mut request, &["SELECT", &database.to_string()]);
@@ -261,12 +235,10 @@ impl Source {
             encode::command(&mut request, &[expiry.as_bytes(), &key.name]);
         }
         encode::command(&mut request, &position);
-        self.connection
-            .link
-            .write_all(&request)
-            .map_err(FollowError::source_io)?;
+        let sent = self.connection.link.write_all(&request);
+        sent.map_err(FollowError::source_io)?;
         check_reply(self.reply()?)?;
-        let before = parse_offset(&check_reply(self.reply()?)?);
+        let before = parse_offset(&parse_info(&check_reply(self.reply()?)?));
         let (mut values, mut bytes) = (Vec::new(), 0);
         for _ in keys {
             let value = self.read_dump_result()?;
@@ -278,7 +250,7 @@ impl Source {
             values.push(fits.then_some(value));
             bytes += len;
         }
-        let after = parse_offset(&check_reply(self.reply()?)?);
+        let after = parse_offset(&parse_info(&check_reply(self.reply()?)?));
         Ok(Dumps {
             values,
             offsets: before.zip(after).map(|(before, after)| before..=after),

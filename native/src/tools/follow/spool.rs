@@ -21,7 +21,6 @@ struct SpoolState {
     file: File,
     read: u64,
     written: u64,
-    /// The reason why the writer closed the spool.
     close_reason: Option<io::Error>,
 }
 

@@ -72,14 +72,10 @@ impl StateFile {
         // A file that was torn by a power loss is treated as missing.
         if let Some(mut state) = self.directory.read::<State>(STATE_FILE) {
             if (&state.source, &state.target) != (&self.state.source, &self.state.target) {
-                let message = format!(
-                    "state directory {} belongs to source {} and target {}",
-                    self.directory.path().display(),
-                    state.source,
-                    state.target
-                );
+                let dir = self.directory.path().display();
+                let State { source, target, .. } = state;
                 return Err(CliError::failed(
-                    message,
+                    format!("state directory {dir} belongs to source {source} and target {target}"),
                     "use the same source and target, or a different --state",
                 ));
             }

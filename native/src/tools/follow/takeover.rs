@@ -22,10 +22,9 @@ pub enum Takeover {
 
 impl Takeover {
     pub fn from_args(args: &FollowArgs) -> Option<Self> {
-        args.take_over.then_some(if args.writers_stopped {
-            Self::WritersStopped
-        } else {
-            Self::Fence
+        args.take_over.then_some(match args.writers_stopped {
+            true => Self::WritersStopped,
+            false => Self::Fence,
         })
     }
 
@@ -45,26 +44,23 @@ impl Takeover {
             copier.run.state_file.finish(summary.clone())?;
             return Ok(Some(summary));
         }
-        let undo_command = fence.raise(&mut copier.source)?;
+        let undo = fence.raise(&mut copier.source)?;
         fence::check_effective(&mut copier.source)?;
         let text = format!(
-            "Writes to the source are now blocked. To allow them again, run on the source: {undo_command}"
+            "Writes to the source are now blocked. To allow them again, run on the source: {undo}"
         );
-        copier
-            .run
-            .output
-            .event("fenced", &text, json!({ "undo": undo_command }));
+        let fields = json!({ "undo": undo });
+        copier.run.output.event("fenced", &text, fields);
         let summary = with_withdrawal_monitor(copier, |copier| {
-            apply_remaining(start, Some(undo_command), feed, copier)
+            apply_remaining(start, Some(undo), feed, copier)
         })?;
         if copier.run.requested_takeover().is_none() || !fence.is_up() {
             return Ok(None);
         }
         // Another client may have changed the setting in the meantime.
         fence::check_effective(&mut copier.source)?;
-        let is_committed =
-            fence.make_permanent(|| copier.run.state_file.finish(summary.clone()))?;
-        Ok(is_committed.then_some(summary))
+        let commit = || copier.run.state_file.finish(summary.clone());
+        Ok(fence.make_permanent(commit)?.then_some(summary))
     }
 }
 
@@ -77,10 +73,8 @@ fn with_withdrawal_monitor<T>(
     if copier.run.args.take_over {
         return work(copier);
     }
-    let (directory, fence) = (
-        copier.run.state_file.directory.clone(),
-        copier.run.fence.clone(),
-    );
+    let directory = copier.run.state_file.directory.clone();
+    let fence = copier.run.fence.clone();
     thread::scope(|scope| {
         let (_done_sender, done) = mpsc::channel::<()>();
         scope.spawn(move || {
@@ -96,7 +90,7 @@ fn with_withdrawal_monitor<T>(
 
 fn apply_remaining(
     start: Instant,
-    undo_command: Option<String>,
+    undo: Option<String>,
     feed: &mut dyn ChangeFeed,
     copier: &mut Copier<'_>,
 ) -> FollowResult<Summary> {
@@ -112,6 +106,6 @@ fn apply_remaining(
         takeover_ms: start.elapsed().as_millis() as u64,
         skipped: copier.run.state_file.state.skipped.clone(),
         incomplete: copier.run.state_file.state.incomplete,
-        undo: undo_command,
+        undo,
     })
 }

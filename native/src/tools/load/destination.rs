@@ -9,7 +9,7 @@ use trilith_redis::command::{Command, Reply};
 use crate::embedded::files::draft::Draft;
 use crate::server::data_dir::saved_map;
 use crate::tools::client::server_sink::ServerSink;
-use crate::tools::client::{advice, describe_io_error};
+use crate::tools::client::{advice, describe_io_error, libraries};
 use crate::tools::data_dir::node;
 use crate::tools::error::CliError;
 use crate::tools::output::{count, print_line};
@@ -44,12 +44,8 @@ impl DestinationSpec {
             return Ok(Destination::Server(server));
         };
         let staging = Draft::begin(into).map_err(CliError::from_failure)?;
-        let node = node::open(
-            &staging.path(),
-            self.memory,
-            self.mode.unwrap_or(source_mode),
-        )
-        .await?;
+        let mode = self.mode.unwrap_or(source_mode);
+        let node = node::open(&staging.path(), self.memory, mode).await?;
         Ok(Destination::Directory {
             staging,
             node: NewNode::new(node),
@@ -82,7 +78,6 @@ impl LibraryReport {
 
 /// An open destination, which accepts commands as a `Sink`.
 pub enum Destination {
-    /// A new data directory.
     Directory {
         /// The temporary directory, which is deleted unless it is committed.
         staging: Draft,
@@ -153,20 +148,17 @@ impl Destination {
         let Self::Server(server) = self else {
             return Ok(());
         };
-        match server
-            .count_keys()
-            .map_err(|error| unreachable_error(server.address(), &error))?
-        {
-            0 => Ok(()),
-            keys => Err(CliError::failed(
-                format!(
-                    "the cluster at {} is not empty ({}); nothing was restored",
-                    server.address(),
-                    count(keys, "key")
-                ),
-                "restore into a new, empty cluster, or use trilith import to add to existing data",
-            )),
+        let address = server.address().to_owned();
+        let counted = server.count_keys();
+        let keys = counted.map_err(|error| unreachable_error(&address, &error))?;
+        if keys == 0 {
+            return Ok(());
         }
+        let keys = count(keys, "key");
+        Err(CliError::failed(
+            format!("the cluster at {address} is not empty ({keys}); nothing was restored"),
+            "restore into a new, empty cluster, or use trilith import to add to existing data",
+        ))
     }
 
     pub async fn install_libraries(&mut self, libraries: &Libraries) -> LibraryReport {
@@ -175,24 +167,18 @@ impl Destination {
             return LibraryReport::default();
         }
         let failures = match self {
-            Self::Server(server) => {
-                crate::tools::client::libraries::load(&mut server.connection, libraries)
-                    .map_err(|error| describe_io_error(&error))
-            }
-            Self::Directory { node, .. } => {
-                let proposed = node.node().propose(libraries.proposal()).await;
-                proposed
-                    .map(|_| Vec::new())
-                    .map_err(|error| error.to_string())
-            }
+            Self::Server(server) => libraries::load(&mut server.connection, libraries)
+                .map_err(|error| describe_io_error(&error)),
+            Self::Directory { node, .. } => match node.node().propose(libraries.proposal()).await {
+                Ok(_) => Ok(Vec::new()),
+                Err(error) => Err(error.to_string()),
+            },
         };
         let failures = failures.unwrap_or_else(|reason| vec![format!("libraries ({reason})")]);
         let mut messages = vec![format!("Function libraries: {}.", names.join(", "))];
-        messages.extend(
-            failures
-                .iter()
-                .map(|failure| format!("NOT loaded: {failure}.")),
-        );
+        for failure in &failures {
+            messages.push(format!("NOT loaded: {failure}."));
+        }
         LibraryReport {
             messages,
             has_failures: !failures.is_empty(),
@@ -214,10 +200,9 @@ impl Destination {
                 staging,
                 node: mut new_node,
             } => {
-                let finished = if loaded.is_ok() {
-                    new_node.finish().await
-                } else {
-                    Ok(())
+                let finished = match loaded {
+                    Ok(_) => new_node.finish().await,
+                    Err(_) => Ok(()),
                 };
                 let node = new_node.node().clone();
                 drop(new_node);
@@ -227,17 +212,13 @@ impl Destination {
                     .and(node.close().await)
                     .map_err(|error| error.to_string());
                 let loaded = loaded?;
+                let dir = staging.path();
                 // This file gives the node its users and functions immediately at startup.
-                let write_map = |map| {
-                    saved_map::write(&staging.path(), map)
-                        .map_err(|error| describe_io_error(&error))
-                };
+                let write_map =
+                    |map| saved_map::write(&dir, map).map_err(|error| describe_io_error(&error));
                 let closed = closed.and_then(|()| view.map.as_ref().map_or(Ok(()), write_map));
                 closed.map_err(|error| {
-                    let message = format!(
-                        "cannot finish writing {}: {error}",
-                        staging.path().display()
-                    );
+                    let message = format!("cannot finish writing {}: {error}", dir.display());
                     CliError::failed(message, "check free disk space and try again")
                 })?;
                 drop(node);
@@ -249,11 +230,9 @@ impl Destination {
 }
 
 fn unreachable_error(address: &str, error: &std::io::Error) -> CliError {
+    let reason = describe_io_error(error);
     CliError::failed(
-        format!(
-            "cannot reach the server at {address}: {}",
-            describe_io_error(error)
-        ),
+        format!("cannot reach the server at {address}: {reason}"),
         advice(error)
             .unwrap_or("check that the server is running and that this is its client address"),
     )

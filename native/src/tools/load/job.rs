@@ -5,22 +5,20 @@ use std::path::Path;
 use trilith_cluster::restore::Report;
 
 use super::destination::{Destination, DestinationSpec, LibraryReport};
-use super::report;
-use super::source::Source;
+use super::metadata::read_metadata;
+use super::source::{Source, load_error};
+use super::{LoadRequest, files, report};
 use crate::server::process::timestamp;
 use crate::tools::args::MetadataArgs;
-use crate::tools::backup;
 use crate::tools::client::libraries;
-use crate::tools::data_dir::provenance;
+use crate::tools::data_dir::provenance::partial_restore_warning;
 use crate::tools::error::CliError;
 use crate::tools::output::print_line;
-use crate::tools::restore::{LoadRequest, load};
 
 /// The source, destination and options of a restore or import.
 pub struct LoadJob<'a> {
     /// The source path, as given on the command line.
     pub from: &'a Path,
-    /// The restore point, and the handling of unsupported data.
     pub request: LoadRequest,
     pub destination: DestinationSpec,
     /// Whether to restore a backup's users and settings.
@@ -29,7 +27,6 @@ pub struct LoadJob<'a> {
     pub may_flush: bool,
     /// Whether to fail if the server has any keys.
     pub must_be_empty: bool,
-    /// Whether to format the report as JSON.
     pub as_json: bool,
 }
 
@@ -44,7 +41,7 @@ impl LoadJob<'_> {
             None => Source::newest(self.from)?,
         };
         let metadata = match &source {
-            Source::Backup(dir) => Some(backup::read_metadata(dir, self.metadata_args)?),
+            Source::Backup(dir) => Some(read_metadata(dir, self.metadata_args)?),
             _ => None,
         };
         let mode = source.mode().await;
@@ -53,7 +50,7 @@ impl LoadJob<'_> {
             destination.check_empty()?;
         }
         let was_empty = destination.is_empty();
-        let loaded = load(self.from, &source, self.request, &mut destination).await;
+        let mut loaded = files::load(self.from, &source, self.request, &mut destination).await;
         let mut installed = match &loaded {
             Ok(report) => {
                 self.install_libraries(&source, report, &mut destination)
@@ -62,20 +59,15 @@ impl LoadJob<'_> {
             Err(_) => LibraryReport::default(),
         };
         let mut messages = std::mem::take(&mut installed.messages);
-        let loaded = match (loaded, &metadata, &destination) {
-            (Ok(report), Some(metadata), Destination::Directory { node, .. }) => {
-                let applied = metadata
-                    .apply_to_node(node.node(), self.metadata_args)
-                    .await;
-                applied
-                    .map(|lines| {
-                        messages.extend(lines);
-                        report
-                    })
-                    .map_err(|error| crate::tools::restore::load_error(&source, &error))
+        if loaded.is_ok()
+            && let (Some(metadata), Destination::Directory { node, .. }) = (&metadata, &destination)
+        {
+            let applied = metadata.apply_to_node(node.node(), self.metadata_args);
+            match applied.await {
+                Ok(lines) => messages.extend(lines),
+                Err(error) => loaded = Err(load_error(&source, &error)),
             }
-            (loaded, ..) => loaded,
-        };
+        }
         let mode_message = destination.mode_message();
         let address = destination.address().map(ToOwned::to_owned);
         let (report, mut keys) = destination.finish(loaded).await?;
@@ -94,16 +86,12 @@ impl LoadJob<'_> {
             text.push_str(&line);
             text.push('\n');
         }
-        let restore_point = self.request.to.map(timestamp::format_time);
+        let to = self.request.to.map(timestamp::format_time);
         let missing = match source {
             Source::Backup(_) => Default::default(),
             _ => report.missing_ranges(mode),
         };
-        text.extend(provenance::partial_restore_warning(
-            self.from,
-            &missing,
-            restore_point.as_deref(),
-        ));
+        text.extend(partial_restore_warning(self.from, &missing, to.as_deref()));
         self.finish_report(text, report.lost, &installed)
     }
 
@@ -118,16 +106,13 @@ impl LoadJob<'_> {
             return installed.finish_report(report, self.request.skip_unsupported);
         }
         print_line(report)?;
+        let from = self.from.display();
         Err(CliError::incomplete(
-            format!(
-                "{} was loaded, but some data was skipped",
-                self.from.display()
-            ),
+            format!("{from} was loaded, but some data was skipped"),
             "see what the report lists as skipped, and accept its loss with --skip-unsupported",
         ))
     }
 
-    /// Installs the source's function libraries.
     async fn install_libraries(
         &self,
         source: &Source,

@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use trilith::{Result, Storage};
+use trilith::{Error, ErrorKind, Result, Storage};
 use trilith_cluster::restore::{AofDir, FileSummary, ScanDepth, inspect};
 use trilith_redis::archive::aof::Manifest;
 use trilith_redis::archive::{POSITIONS_FIELD, RDB_FILE, rdb};
@@ -34,7 +34,7 @@ struct FileTimes {
     created: Option<SystemTime>,
 }
 
-/// Indicates which of the two sources has the newer state.
+/// The source with the newer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Newer {
     Log,
@@ -84,25 +84,21 @@ fn compare(log: &Source, snapshot: &Source) -> Newer {
         return Newer::Log;
     };
     let aof_time = block_on(read_aof_time(log)).ok().flatten();
-    if let Some(aof_time) =
-        aof_time.filter(|aof_time| aof_time.is_trilith && snapshot_time.is_trilith)
+    if let Some(aof_time) = aof_time
+        && aof_time.is_trilith
+        && snapshot_time.is_trilith
     {
-        return if aof_time.seconds >= snapshot_time.seconds {
-            Newer::Log
-        } else {
-            Newer::Snapshot
+        return match aof_time.seconds >= snapshot_time.seconds {
+            true => Newer::Log,
+            false => Newer::Snapshot,
         };
     }
-    let (Some(log_times), Some(snapshot_times)) = (log_times(log), file_times(snapshot.path()))
-    else {
+    let Some((log_times, snapshot_times)) = log_times(log).zip(file_times(snapshot.path())) else {
         return Newer::Log;
     };
+    let has_later_write = aof_time.is_some_and(|time| time.seconds > snapshot_time.seconds);
     match compare_file_times(snapshot_time.seconds, snapshot_times, log_times) {
-        Newer::Unclear
-            if aof_time.is_some_and(|aof_time| aof_time.seconds > snapshot_time.seconds) =>
-        {
-            Newer::Log
-        }
+        Newer::Unclear if has_later_write => Newer::Log,
         newer => newer,
     }
 }
@@ -182,13 +178,9 @@ async fn read_snapshot_time(snapshot: &Source) -> Option<RecordedTime> {
 
 /// Reads the latest time recorded in an AOF, either in its base file or in a timestamp annotation.
 async fn read_aof_time(log: &Source) -> Result<Option<RecordedTime>> {
-    let (dir, object) = log.open().map_err(|error| {
-        trilith::Error::new(
-            trilith::ErrorKind::Failed,
-            "opening the AOF",
-            error.to_string(),
-        )
-    })?;
+    let fail =
+        |error: CliError| Error::new(ErrorKind::Failed, "opening the AOF", error.to_string());
+    let (dir, object) = log.open().map_err(fail)?;
     let summaries = if let Source::Log(_) = log {
         let log = AofDir::open(dir, object).await?;
         let inventory = log.scan(ScanDepth::Newest, None, |_| {}).await?;
@@ -198,18 +190,11 @@ async fn read_aof_time(log: &Source) -> Result<Option<RecordedTime>> {
         let reader = dir.open(object.clone()).await?;
         vec![inspect(reader, object, false, |_| {}).await?]
     };
-    let snapshots = || {
-        summaries
-            .iter()
-            .filter_map(|summary| summary.snapshot.as_ref())
-    };
-    let newest = summaries
-        .iter()
-        .filter_map(FileSummary::last_timestamp)
-        .max();
-    Ok(newest.map(|seconds| RecordedTime {
+    let mut snapshots = summaries.iter().flat_map(|summary| &summary.snapshot);
+    let times = summaries.iter().filter_map(FileSummary::last_timestamp);
+    Ok(times.max().map(|seconds| RecordedTime {
         seconds,
-        is_trilith: snapshots().any(|snapshot| snapshot.positions.is_some()),
+        is_trilith: snapshots.any(|snapshot| snapshot.positions.is_some()),
     }))
 }
 

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
-use trilith::Runtime;
+use trilith::{Object, Runtime};
 use trilith_cluster::restore::{FileFormat, FileReport, Inventory, Report, describe_skipped};
 use trilith_cluster::ring::Mode;
 use trilith_redis::archive::aof::TimeSpan;
@@ -38,17 +38,11 @@ pub fn warn_of_future_timestamps(source: &Source, inventory: &Inventory) {
 
 /// Formats the restorable time intervals; empty if there are none.
 pub fn format_intervals(intervals: &[TimeSpan]) -> String {
-    let parts = intervals.iter();
-    let parts: Vec<String> = parts
-        .map(|interval| {
-            format!(
-                "{} to {}",
-                timestamp::format_time(interval.from),
-                timestamp::format_time(interval.to)
-            )
-        })
-        .collect();
-    parts.join(", and ")
+    let format = |span: &TimeSpan| {
+        let (from, to) = format_time_range(Some((span.from, span.to)));
+        format!("{from} to {to}")
+    };
+    Vec::from_iter(intervals.iter().map(format)).join(", and ")
 }
 
 pub fn intervals_json(intervals: &[TimeSpan]) -> Value {
@@ -67,10 +61,8 @@ pub fn report_text(source: &Source, report: &Report, keys: u64, destination: &st
         text.push_str(&format!("Last write: {}.\n", timestamp::format_time(last)));
     }
     if !report.covered.is_empty() {
-        text.push_str(&format!(
-            "Restorable times: {}.\n",
-            format_intervals(&report.covered)
-        ));
+        let covered = format_intervals(&report.covered);
+        text.push_str(&format!("Restorable times: {covered}.\n"));
     }
     let mut table = Table::new(&[
         "file",
@@ -84,7 +76,7 @@ pub fn report_text(source: &Source, report: &Report, keys: u64, destination: &st
     for file in &report.files {
         let (from, to) = format_time_range(file.times);
         table.add_row(vec![
-            plain(file_name(file)),
+            plain(name_of(&file.object)),
             plain(content_kind(file)),
             plain(file.items),
             plain(format_size(file.bytes)),
@@ -118,9 +110,9 @@ pub fn format_time_range(times: Option<(u64, u64)>) -> (String, String) {
     })
 }
 
-fn file_name(file: &FileReport) -> String {
-    match &file.object {
-        trilith::Object::Archive(name) => name.to_string(),
+pub fn name_of(object: &Object) -> String {
+    match object {
+        Object::Archive(name) => name.to_string(),
         other => other.to_string(),
     }
 }
@@ -144,12 +136,7 @@ fn note_cell(file: &FileReport) -> Cell {
     }
     match (file.cutoff, file.format) {
         (Some(cut), _) => plain(format!("stopped at byte {cut} (restore point)")),
-        (
-            None,
-            FileFormat::Rdb {
-                has_checksum: false,
-            },
-        ) => plain("no checksum"),
+        (None, FileFormat::Rdb { has_checksum }) if !has_checksum => plain("no checksum"),
         _ => plain(""),
     }
 }
@@ -158,7 +145,7 @@ fn note_cell(file: &FileReport) -> Cell {
 pub fn report_json(source: &Source, mode: Mode, report: &Report, keys: u64) -> Value {
     let file = |file: &FileReport| {
         json!({
-            "file": file_name(file),
+            "file": name_of(&file.object),
             "holds": content_kind(file),
             "items": file.items,
             "bytes": file.bytes,

@@ -4,13 +4,15 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use trilith::Object;
+use trilith::{Error, ErrorKind, Object};
 use trilith_cluster::restore::{AofDir, detect_mode};
 use trilith_cluster::ring::Mode;
 use trilith_store::sorted::sort_cold;
 
 use crate::embedded::files::archive_dir::ArchiveDir;
-use crate::tools::backup::{self, is_backup};
+use crate::embedded::files::durable::parent_dir;
+use crate::tools::backup::is_backup;
+use crate::tools::backup::manifest::Manifest;
 use crate::tools::error::CliError;
 
 /// The subdirectories to search: the directory itself, and the layouts of Redis and of a Trilith node.
@@ -41,14 +43,11 @@ impl Source {
     /// Returns the parent directory as a storage, and the source's file as an object in it.
     pub fn open(&self) -> Result<(ArchiveDir, Object), CliError> {
         let path = self.path();
-        let dir = match path.parent() {
-            Some(dir) if dir != Path::new("") => dir,
-            _ => Path::new("."),
+        let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
+            return Err(unreadable_error(path, "the file name is not valid UTF-8"));
         };
-        let name = path.file_name().and_then(|name| name.to_str());
-        let name =
-            name.ok_or_else(|| unreadable_error(path, "the file name is not valid UTF-8"))?;
-        Ok((ArchiveDir::new(dir), Object::Archive(name.into())))
+        let dir = ArchiveDir::new(parent_dir(path));
+        Ok((dir, Object::Archive(name.into())))
     }
 
     /// The mode of the cluster that wrote the source; cluster mode unless another is recorded. Read errors are left for the
@@ -59,7 +58,7 @@ impl Source {
 
     async fn recorded_mode(&self) -> Option<Mode> {
         if let Self::Backup(dir) = self {
-            return backup::mode_of(dir);
+            return Some(Manifest::read(dir).ok()?.mode);
         }
         let (dir, object) = self.open().ok()?;
         match self {
@@ -135,10 +134,8 @@ impl Source {
 /// Lists the files in `dir`, sorted by name; empty if it is not a readable directory.
 fn list_files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut files: Vec<PathBuf> = entries
-        .map(|entry| entry.path())
-        .filter(|path| path.is_file())
-        .collect();
+    let paths = entries.map(|entry| entry.path());
+    let mut files: Vec<PathBuf> = paths.filter(|path| path.is_file()).collect();
     sort_cold(&mut files, Ord::cmp);
     files
 }
@@ -148,4 +145,32 @@ fn unreadable_error(path: &Path, reason: &str) -> CliError {
         format!("cannot read {}: {reason}", path.display()),
         "check the path and permissions",
     )
+}
+
+/// Converts an engine error into a CLI error with a hint.
+pub fn load_error(source: &Source, error: &Error) -> CliError {
+    let path = source.path().display();
+    let hint = match error.kind() {
+        // Only errors in the input files have an offset.
+        ErrorKind::Invalid if error.offset().is_some() => {
+            "use --skip-unsupported to skip unsupported data and list it in the report"
+                .to_owned()
+        }
+        ErrorKind::Corrupt | ErrorKind::Missing => {
+            format!("inspect the files with: trilith check-archive {path}")
+        }
+        ErrorKind::Newer => "upgrade Trilith, or have the source server write an older format".to_owned(),
+        ErrorKind::Full => "free some disk space and try again".to_owned(),
+        ErrorKind::Failed if error.to_string().contains("CROSSSLOT") => {
+            "a cluster rejects commands with keys in different slots; convert this AOF to an RDB snapshot with \
+             trilith import --into and trilith export, then import the snapshot"
+                .to_owned()
+        }
+        ErrorKind::Failed if error.detail().starts_with("UNKNOWN") => {
+            "the target may be out of disk space or have lost a node; check it with trilith cluster status"
+                .to_owned()
+        }
+        _ => "fix the cause and try again".to_owned(),
+    };
+    CliError::failed(format!("cannot process {path}: {error}"), hint)
 }

@@ -25,10 +25,8 @@ impl Bar {
 
     /// Creates a bar that counts ranges.
     pub fn for_ranges(label: &str) -> Self {
-        Self::styled(
-            label,
-            "{msg} {wide_bar} {pos} of {len} ranges{prefix}, {eta} left",
-        )
+        let template = "{msg} {wide_bar} {pos} of {len} ranges{prefix}, {eta} left";
+        Self::styled(label, template)
     }
 
     fn styled(label: &str, template: &str) -> Self {

@@ -13,7 +13,6 @@ pub struct Palette {
 }
 
 impl Palette {
-    /// Disables colour.
     #[cfg(test)]
     pub const OFF: Self = Self { is_enabled: false };
 
@@ -59,7 +58,6 @@ pub enum Severity {
     Faint,
 }
 
-/// A table cell.
 #[derive(Clone, Debug)]
 pub struct Cell {
     text: String,
@@ -104,26 +102,17 @@ impl Table {
 
     /// Renders the table, without trailing whitespace.
     pub fn render(&self, palette: Palette) -> String {
-        let texts = self
-            .rows
-            .iter()
-            .map(|row| row.iter().map(|cell| &cell.text));
+        let rows = self.rows.iter();
+        let texts = rows.map(|row| row.iter().map(|cell| &cell.text));
         let mut table = texts.collect::<Builder>().build();
         table.with(Style::empty()).with(Padding::new(0, 2, 0, 0));
-        for (column, _) in self
-            .is_numeric
-            .iter()
-            .enumerate()
-            .filter(|(_, is_numeric)| **is_numeric)
-        {
+        for column in (0..self.is_numeric.len()).filter(|&column| self.is_numeric[column]) {
             table.modify(Columns::one(column), Alignment::right());
         }
         for (row, cells) in self.rows.iter().enumerate() {
             for (column, cell) in cells.iter().enumerate() {
-                if let Some(color) = palette
-                    .color(cell.severity)
-                    .filter(|_| !cell.text.is_empty())
-                {
+                let color = palette.color(cell.severity);
+                if let Some(color) = color.filter(|_| !cell.text.is_empty()) {
                     table.modify((row, column), color);
                 }
             }

@@ -13,7 +13,7 @@ use trilith_redis::command::{Command, DATABASES, Reply};
 use trilith_store::sorted::SortedMap;
 
 use super::connection::{CONNECT_TIMEOUT, Connection, REPLY_TIMEOUT};
-use crate::tools::client::Link;
+use super::{Link, describe_io_error};
 
 const ERROR_CONTEXT: &str = "sending to the server";
 
@@ -52,8 +52,7 @@ impl ServerSink {
         server.mode = server.query_mode()?;
         server.is_trilith = server.query_is_trilith()?;
         server.initial_evicted_keys = server.query_evicted_keys()?;
-        server.may_flush =
-            may_flush || may_be_empty && server.count_keys().is_ok_and(|keys| keys == 0);
+        server.may_flush = may_flush || may_be_empty && matches!(server.count_keys(), Ok(0));
         Ok(server)
     }
 
@@ -94,10 +93,8 @@ impl ServerSink {
         };
         let info = String::from_utf8_lossy(&info);
         let field = |name| info.lines().find_map(|line| line.strip_prefix(name));
-        Ok(field("max_data:")
-            .filter(|&bytes| bytes != "0")
-            .and(field("evicted_keys:"))
-            .map(str::to_owned))
+        let limit = field("max_data:").filter(|&bytes| bytes != "0");
+        Ok(limit.and(field("evicted_keys:")).map(str::to_owned))
     }
 
     /// Whether a collection sent in several commands may have been evicted between two of them, and recreated incomplete.
@@ -111,7 +108,6 @@ impl ServerSink {
         &self.address
     }
 
-    /// The number of databases that a client can select.
     pub fn databases(&self) -> u8 {
         self.databases
     }
@@ -133,19 +129,16 @@ impl ServerSink {
     pub fn count_local_keys(&mut self) -> io::Result<u64> {
         let mut keys = 0;
         for database in 0..DATABASES {
-            match self
-                .execute(&[Command::DbSize.in_database(database)])?
-                .pop()
-            {
+            let mut replies = self.execute(&[Command::DbSize.in_database(database)])?;
+            match replies.pop() {
                 Some(Reply::Int(count)) => keys += count.try_into().unwrap_or(0),
                 Some(Reply::Error(_)) if database > 0 => break,
                 Some(Reply::Error(reason)) if reason.starts_with("NOAUTH") => {
                     return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
                 }
                 other => {
-                    return Err(io::Error::other(format!(
-                        "unexpected reply to DBSIZE: {other:?}"
-                    )));
+                    let message = format!("unexpected reply to DBSIZE: {other:?}");
+                    return Err(io::Error::other(message));
                 }
             }
             self.databases = database + 1;
@@ -243,34 +236,22 @@ impl ServerSink {
 }
 
 fn is_clear(command: &Command) -> bool {
-    matches!(
-        command.split_database().1,
-        Command::FlushAll | Command::FlushDb
-    )
+    let (_, command) = command.split_database();
+    matches!(command, Command::FlushAll | Command::FlushDb)
 }
 
 impl Sink for ServerSink {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
-        if let Some(reason) = batch
-            .iter()
-            .find_map(|command| self.rejection_reason(command))
-        {
+        let mut commands = batch.iter();
+        if let Some(reason) = commands.find_map(|command| self.rejection_reason(command)) {
             return Err(Error::new(ErrorKind::Invalid, ERROR_CONTEXT, reason));
         }
-        let io_error = |error| {
-            Error::new(
-                ErrorKind::Failed,
-                ERROR_CONTEXT,
-                crate::tools::client::describe_io_error(&error),
-            )
-        };
+        let fail = |detail: String| Error::new(ErrorKind::Failed, ERROR_CONTEXT, detail);
+        let io_error = |error| fail(describe_io_error(&error));
         let replies = self.execute_on_cluster(&batch).map_err(io_error)?;
+        let (message, hint) = (Self::TRUNCATED, Self::TRUNCATED_HINT);
         match self.may_have_truncated().map_err(io_error)? {
-            true => Err(Error::new(
-                ErrorKind::Failed,
-                ERROR_CONTEXT,
-                format!("{}; {}", Self::TRUNCATED, Self::TRUNCATED_HINT),
-            )),
+            true => Err(fail(format!("{message}; {hint}"))),
             false => Ok(replies),
         }
     }

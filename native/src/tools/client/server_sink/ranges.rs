@@ -15,8 +15,9 @@ use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::SortedSet;
 
 use super::ServerSink;
+use crate::tools::client::ClusterClient;
 use crate::tools::client::connection::unexpected;
-use crate::tools::cluster::{ClusterClient, ConnectArgs, format_range_ids};
+use crate::tools::client::id::format_range_ids;
 
 /// How long to wait for ranges to get a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -54,9 +55,8 @@ impl ServerSink {
             }
             if started.elapsed() >= LEADER_TIMEOUT {
                 let ranges = format_range_ids(&Vec::from_iter(missing));
-                return Err(io::Error::other(format!(
-                    "no reachable leader for {ranges}"
-                )));
+                let message = format!("no reachable leader for {ranges}");
+                return Err(io::Error::other(message));
             }
             std::thread::sleep(RETRY_INTERVAL);
         }
@@ -88,10 +88,8 @@ impl ServerSink {
             missing.clear();
             return action(self);
         };
-        if !before
-            .iter()
-            .any(|replica| missing.contains(&replica.range))
-        {
+        let is_missing = |replica: &Replica| missing.contains(&replica.range);
+        if !before.iter().any(is_missing) {
             return Ok(ControlFlow::Continue(()));
         }
         let flow = action(self)?;
@@ -110,11 +108,9 @@ impl ServerSink {
                 replicas.retain(|replica| replica.role == "master");
                 Ok(Some(replicas))
             }
-            Reply::Error(reason) if reason.starts_with("ERR") => Ok(None),
-            Reply::Error(reason) if reason.starts_with("NOPERM") && self.is_only_member()? => {
-                Ok(None)
-            }
-            Reply::Error(reason) => Err(io::Error::other(format!("RING RANGES failed: {reason}"))),
+            Reply::Error(text) if text.starts_with("ERR") => Ok(None),
+            Reply::Error(text) if text.starts_with("NOPERM") && self.is_only_member()? => Ok(None),
+            Reply::Error(text) => Err(io::Error::other(format!("RING RANGES failed: {text}"))),
             _ => Err(unexpected("unexpected reply to RING RANGES")),
         }
     }
@@ -130,12 +126,7 @@ impl ServerSink {
 
     /// The addresses of the other nodes that are reachable from this one. Empty on failure, so their ranges remain missing.
     fn peer_addresses(&self) -> Vec<String> {
-        let cluster = ClusterClient::at(&ConnectArgs {
-            at: self.address.clone(),
-            json: false,
-        });
-        cluster
-            .status()
-            .map_or_else(|_| Vec::new(), |status| status.reachable_peer_addresses())
+        let status = ClusterClient::new(&self.address).status();
+        status.map_or_else(|_| Vec::new(), |status| status.reachable_peer_addresses())
     }
 }

@@ -36,9 +36,8 @@ pub fn data_directories(from: &[PathBuf]) -> Vec<PathBuf> {
 /// # Errors
 /// The archives belong to different clusters.
 pub fn check_cluster(archives: &[Archive]) -> Result<Vec<String>, CliError> {
-    let maps = archives
-        .iter()
-        .filter_map(|archive| archive.provenance.map.as_ref());
+    let provenances = || archives.iter().map(|archive| &archive.provenance);
+    let maps = provenances().flat_map(|provenance| &provenance.map);
     let Some(newest) = maps.max_by_key(|map| map.version) else {
         return Ok(Vec::new());
     };
@@ -55,10 +54,7 @@ pub fn check_cluster(archives: &[Archive]) -> Result<Vec<String>, CliError> {
             ));
         }
     }
-    let given: SortedSet<NodeId> = archives
-        .iter()
-        .filter_map(|archive| archive.provenance.node)
-        .collect();
+    let given = SortedSet::from_iter(provenances().filter_map(|provenance| provenance.node));
     let absent = newest.members.iter();
     let absent = absent.filter(|(node, _)| !given.contains(node));
     let absent: Vec<String> = absent

@@ -9,23 +9,22 @@ mod report;
 
 use std::path::{Path, PathBuf};
 
-use trilith::{Error, Runtime};
+use trilith::Error;
 use trilith_cluster::restore::{
-    AofDir, Inventory, Libraries, Options, RangeCoverage, RangeSources, Report, ScanDepth, Sink,
+    AofDir, Inventory, Libraries, RangeCoverage, RangeSources, Report, ScanDepth, Sink,
     covered_by_all,
 };
 use trilith_cluster::ring::Mode;
-use trilith_redis::archive::aof::{Chain, TimeSpan};
+use trilith_redis::archive::aof::Chain;
 
-use super::{LoadRequest, load_error};
-use crate::NativeRuntime;
 use crate::embedded::files::archive_dir::ArchiveDir;
 use crate::server::process::timestamp;
-use crate::tools::cluster::format_range_ids;
+use crate::tools::client::id::format_range_ids;
 use crate::tools::data_dir::provenance::Provenance;
 use crate::tools::error::CliError;
-use crate::tools::load::report as formatting;
-use crate::tools::load::source::Source;
+use crate::tools::load::LoadRequest;
+use crate::tools::load::report::{format_intervals, warn_of_future_timestamps};
+use crate::tools::load::source::{Source, load_error};
 use crate::tools::output::progress::Bar;
 
 pub use find::data_directories;
@@ -40,8 +39,7 @@ pub struct Archive {
     source: Source,
     log: AofDir<ArchiveDir>,
     inventory: Inventory,
-    /// The files that lead up to the restore point, and their coverage of each range; `None` if the archive does not reach
-    /// it.
+    /// The files up to the restore point, and their coverage of each range; `None` if the archive does not reach it.
     restore_point: Option<(Chain, RangeCoverage)>,
 }
 
@@ -49,11 +47,9 @@ impl Archive {
     async fn scan(directory: &Path, to: Option<u64>) -> Result<Self, CliError> {
         let source = Source::find(directory)?;
         let Source::Log(_) = &source else {
+            let directory = directory.display();
             return Err(CliError::failed(
-                format!(
-                    "cannot restore a cluster from {}: no AOF manifest found",
-                    directory.display()
-                ),
+                format!("cannot restore a cluster from {directory}: no AOF manifest found"),
                 "specify the data directories of the cluster's nodes; to restore a backup, pass it as the only --from",
             ));
         };
@@ -65,7 +61,7 @@ impl Archive {
         let inventory = inventory.await.map_err(fail)?;
         drop(bar);
         if to.is_some() {
-            formatting::warn_of_future_timestamps(&source, &inventory);
+            warn_of_future_timestamps(&source, &inventory);
         }
         Ok(Self {
             directory: directory.to_owned(),
@@ -112,10 +108,8 @@ impl Plan {
             archives.push(Archive::scan(directory, request.to).await?);
         }
         let mut messages = find::check_cluster(&archives)?;
-        let last = archives
-            .iter()
-            .filter_map(|archive| archive.inventory.last_timestamp());
-        let last = last.max();
+        let inventories = archives.iter().map(|archive| &archive.inventory);
+        let last = inventories.filter_map(Inventory::last_timestamp).max();
         if let Some(to) = request.to
             && last.is_none_or(|last| last < to)
         {
@@ -161,10 +155,8 @@ impl Plan {
     /// # Errors
     /// An archive file cannot be read.
     pub async fn libraries(&self) -> Result<Option<Libraries>, CliError> {
-        let maps = self
-            .archives
-            .iter()
-            .flat_map(|archive| &archive.provenance.map);
+        let archives = self.archives.iter();
+        let maps = archives.flat_map(|archive| &archive.provenance.map);
         let newest = maps.max_by_key(|map| map.version).map(Libraries::from_map);
         if self.request.to.is_none() && newest.is_some() {
             return Ok(newest);
@@ -186,34 +178,27 @@ impl Plan {
     /// # Errors
     /// An archive file cannot be read, or the sink fails. The sink may then hold partial data.
     pub async fn load<K: Sink>(&self, sink: &mut K) -> Result<Report, CliError> {
-        let options = Options {
-            skip_unsupported: self.request.skip_unsupported,
-            until: self.request.to,
-            now_ms: NativeRuntime::new().wall_ms(),
-        };
+        let options = self.request.options();
         let mut total = Report::default();
         for (archive, ranges) in self.archives.iter().zip(&self.range_sources.by_archive) {
-            let Some((chain, coverage)) = archive
-                .restore_point
-                .as_ref()
-                .filter(|_| !ranges.is_empty())
-            else {
+            let Some((chain, coverage)) = &archive.restore_point else {
                 continue;
             };
+            if ranges.is_empty() {
+                continue;
+            }
             let bar = Bar::new(&format!("Loading {}", archive.directory.display()));
-            let range_filter =
-                (self.mode == Mode::Cluster).then(|| ranges.iter().copied().collect());
-            let loaded = archive.log.load_ranges(
+            let filter = (self.mode == Mode::Cluster).then(|| ranges.iter().copied().collect());
+            let load = archive.log.load_ranges(
                 &archive.inventory,
                 (chain, coverage),
-                range_filter,
+                filter,
                 options,
                 sink,
                 |progress| bar.update(progress),
             );
-            let report = loaded
-                .await
-                .map_err(|error| load_error(&archive.source, &error))?;
+            let fail = |error| load_error(&archive.source, &error);
+            let report = load.await.map_err(fail)?;
             total.expired += report.expired;
             total.last_timestamp = total.last_timestamp.max(report.last_timestamp);
             total.files.extend(report.files);
@@ -230,39 +215,31 @@ fn mode_of(archives: &[Archive]) -> Mode {
         .unwrap_or_default()
 }
 
-/// Returns the time intervals in which all ranges are covered, and their text for an error hint.
-fn covered_intervals(archives: &[Archive]) -> (Vec<TimeSpan>, String) {
+/// Formats the time intervals in which all ranges are covered; empty if there are none.
+fn covered_times(archives: &[Archive]) -> String {
     let inventories: Vec<&Inventory> = archives.iter().map(|archive| &archive.inventory).collect();
-    let covered = covered_by_all(&inventories, mode_of(archives));
-    let text = formatting::format_intervals(&covered);
-    (covered, text)
+    format_intervals(&covered_by_all(&inventories, mode_of(archives)))
 }
 
 fn not_covered_error(to: u64, archives: &[Archive]) -> CliError {
-    let (covered, text) = covered_intervals(archives);
-    let hint = match covered.is_empty() {
-        true => "omit --to to restore the latest state".to_owned(),
-        false => format!(
-            "set --to to a restorable time ({text}), or omit it to restore the latest state"
+    let hint = match covered_times(archives).as_str() {
+        "" => "omit --to to restore the latest state".to_owned(),
+        times => format!(
+            "set --to to a restorable time ({times}), or omit it to restore the latest state"
         ),
     };
-    CliError::failed(
-        format!(
-            "cannot restore to {}: all archives end before that time",
-            timestamp::format_time(to)
-        ),
-        hint,
-    )
+    let to = timestamp::format_time(to);
+    let message = format!("cannot restore to {to}: all archives end before that time");
+    CliError::failed(message, hint)
 }
 
 fn missing_ranges_error(ranges: &str, to: Option<u64>, archives: &[Archive]) -> CliError {
     let restore_point = to.map_or("at the latest state".to_owned(), |to| {
         format!("at {}", timestamp::format_time(to))
     });
-    let (covered, text) = covered_intervals(archives);
-    let alternative = match covered.is_empty() {
-        true => String::new(),
-        false => format!(" set --to to a time that all ranges cover ({text}),"),
+    let alternative = match covered_times(archives).as_str() {
+        "" => String::new(),
+        times => format!(" set --to to a time that all ranges cover ({times}),"),
     };
     CliError::failed(
         format!(

@@ -76,9 +76,6 @@ fn node_id(archive: &Archive) -> String {
 
 /// The first and the last second that an archive covers.
 fn time_range(archive: &Archive) -> (Option<u64>, Option<u64>) {
-    let covered = archive.inventory.covered();
-    (
-        covered.first().map(|covered| covered.from),
-        archive.inventory.last_timestamp(),
-    )
+    let from = archive.inventory.covered().first().map(|span| span.from);
+    (from, archive.inventory.last_timestamp())
 }

@@ -4,17 +4,18 @@
 //! is never locked out: `default` gets a password only if the importer has supplied it. A cluster that requires a password
 //! still requires one afterwards.
 
-use trilith_cluster::ring::Quorum;
-use trilith_cluster::ring::meta::{self, Proposal, UserChange};
+use std::path::Path;
+
+use trilith_cluster::ring::meta::{MoveSettings, Proposal, UserChange};
 use trilith_redis::command::Reply;
 use trilith_store::sorted::SortedMap;
 
-use super::manifest::Manifest;
-use super::settings::without_passwords;
 use crate::server::{PasswordDigest, User, defaults};
 use crate::tools::args::{MetadataArgs, RestorePolicy};
-use crate::tools::client::{Client, Timeouts, describe_io_error, password, user};
-use crate::tools::cluster::{ClusterClient, QuorumSizes, RebalanceSettings, rate_limits};
+use crate::tools::backup::manifest::Manifest;
+use crate::tools::backup::settings::{self, fetch_users, send_command, without_passwords};
+use crate::tools::client::status::{QuorumSizes, RebalanceSettings};
+use crate::tools::client::{ClusterClient, password, user};
 use crate::tools::data_dir::node::Node;
 use crate::tools::error::CliError;
 
@@ -25,14 +26,12 @@ const DEFAULT_QUORUM: QuorumSizes = QuorumSizes { n: 3, w: 2, r: 2 };
 
 /// A backup's settings and ACL users.
 pub struct BackupMetadata {
-    pub(super) manifest: Manifest,
-    pub(super) users: SortedMap<String, String>,
+    manifest: Manifest,
+    users: SortedMap<String, String>,
 }
 
-/// Whether to restore an ACL user.
 #[derive(Debug, PartialEq, Eq)]
 enum UserDecision {
-    /// The user gets the ACL rules from the backup.
     Restore,
     /// The user is neither changed nor created, for the given reason.
     Skip(String),
@@ -45,9 +44,6 @@ impl BackupMetadata {
     }
 
     /// Applies the users and settings to the node of a new data directory. Returns messages for the report.
-    ///
-    /// # Errors
-    /// The store fails.
     pub async fn apply_to_node(
         &self,
         node: &Node,
@@ -57,12 +53,12 @@ impl BackupMetadata {
         if args.settings != RestorePolicy::No {
             let quorum = self.quorum();
             // A manually edited manifest may contain an invalid quorum.
-            if let Ok(valid) = Quorum::new(quorum.n, quorum.w, quorum.r) {
+            if let Ok(valid) = quorum.validate() {
                 node.propose(Proposal::Quorum(valid)).await?;
                 messages.push(format!("Applied: {quorum}."));
             }
             if let Some(moving) = self.manifest.moving {
-                let rate = meta::MoveSettings {
+                let rate = MoveSettings {
                     paused: false,
                     bytes_per_second: moving.bytes_per_second,
                     at_once: moving.concurrency,
@@ -72,9 +68,9 @@ impl BackupMetadata {
             if !self.manifest.config.is_empty() {
                 let options = self.manifest.config.iter();
                 let options = options.map(|(name, value)| format!("--{name} {value:?}"));
+                let options = options.collect::<Vec<_>>().join(" ");
                 messages.push(format!(
-                    "Pass these settings to trilith serve, or apply them with CONFIG SET: {}.",
-                    options.collect::<Vec<_>>().join(" ")
+                    "Pass these settings to trilith serve, or apply them with CONFIG SET: {options}."
                 ));
             }
         }
@@ -85,10 +81,7 @@ impl BackupMetadata {
                 after: Some(rules.clone()),
             });
             node.propose(Proposal::Users(changes.collect())).await?;
-            messages.push(format!(
-                "Restored users and their passwords: {}.",
-                join_names(self.users.keys())
-            ));
+            messages.push(restored_message(self.users.keys()));
         }
         Ok(messages)
     }
@@ -101,8 +94,9 @@ impl BackupMetadata {
         args: MetadataArgs,
     ) -> Vec<String> {
         let mut messages = Vec::new();
-        let should_restore = |policy: RestorePolicy| {
-            policy == RestorePolicy::Yes || (policy == RestorePolicy::Auto && was_empty)
+        let should_restore = |policy| match policy {
+            RestorePolicy::Auto => was_empty,
+            policy => policy == RestorePolicy::Yes,
         };
         if should_restore(args.settings) {
             self.apply_settings(address, args.settings == RestorePolicy::Yes, &mut messages);
@@ -119,15 +113,10 @@ impl BackupMetadata {
     }
 
     fn apply_settings(&self, address: &str, overwrite: bool, messages: &mut Vec<String>) {
-        let at = crate::tools::cluster::ConnectArgs {
-            at: address.to_owned(),
-            json: false,
-        };
-        let Ok(status) = ClusterClient::at(&at).status() else {
-            messages.push(
-                "Skipped the backup's settings: cannot read the cluster status from the server."
-                    .to_owned(),
-            );
+        let Ok(status) = ClusterClient::new(address).status() else {
+            let message =
+                "Skipped the backup's settings: cannot read the cluster status from the server.";
+            messages.push(message.to_owned());
             return;
         };
         let mut apply = |nodes: &[String], args: &[&str], description: String| {
@@ -137,18 +126,14 @@ impl BackupMetadata {
                 Some(reason) => format!("NOT applied: {description} ({reason})."),
             });
         };
-        let seed_node = [address.to_owned()];
+        let seed = [address.to_owned()];
         let quorum = self.quorum();
-        if quorum != status.quorum && (overwrite || status.quorum == DEFAULT_QUORUM) && quorum.n > 0
-        {
+        let has_default_quorum = status.quorum == DEFAULT_QUORUM;
+        if quorum != status.quorum && (overwrite || has_default_quorum) && quorum.n > 0 {
             let [n, w, r] = [quorum.n, quorum.w, quorum.r].map(|number| number.to_string());
-            apply(
-                &seed_node,
-                &["RING", "QUORUM", &n, &w, &r],
-                quorum.to_string(),
-            );
+            apply(&seed, &["RING", "QUORUM", &n, &w, &r], quorum.to_string());
         }
-        let default_rate = meta::MoveSettings::default();
+        let default_rate = MoveSettings::default();
         let has_default_rate = status.moving.bytes_per_second == default_rate.bytes_per_second
             && status.moving.concurrency == default_rate.at_once;
         if let Some(moving) = self.manifest.moving
@@ -158,23 +143,14 @@ impl BackupMetadata {
         {
             let bytes = moving.bytes_per_second.to_string();
             let concurrency = moving.concurrency.to_string();
-            let description = format!(
-                "rebalancing rate {}",
-                rate_limits(&RebalanceSettings {
-                    paused: false,
-                    ..moving
-                })
-            );
-            apply(
-                &seed_node,
-                &["RING", "MOVING", "RATE", &bytes, &concurrency],
-                description,
-            );
+            let rate = RebalanceSettings {
+                paused: false,
+                ..moving
+            };
+            let args = ["RING", "MOVING", "RATE", &bytes, &concurrency];
+            apply(&seed, &args, format!("rebalancing rate {rate}"));
         }
-        let nodes: Vec<String> = seed_node
-            .into_iter()
-            .chain(status.peer_addresses())
-            .collect();
+        let nodes: Vec<String> = seed.into_iter().chain(status.peer_addresses()).collect();
         let defaults = defaults();
         for (name, value) in &self.manifest.config {
             let is_default = |node: &String| match send_command(node, &["CONFIG", "GET", name]) {
@@ -188,17 +164,14 @@ impl BackupMetadata {
                 _ => true,
             };
             if overwrite || nodes.iter().all(is_default) {
-                apply(
-                    &nodes,
-                    &["CONFIG", "SET", name, value],
-                    format!("{name} {value:?}"),
-                );
+                let args = ["CONFIG", "SET", name, value];
+                apply(&nodes, &args, format!("{name} {value:?}"));
             }
         }
     }
 
     fn apply_users(&self, address: &str, overwrite: bool, messages: &mut Vec<String>) {
-        let existing = match super::settings::fetch_users(address) {
+        let existing = match fetch_users(address) {
             Ok(existing) => existing,
             Err(reason) => {
                 messages.push(format!("Skipped the backup's users: {reason}."));
@@ -213,9 +186,8 @@ impl BackupMetadata {
             if existing.get(name) == Some(rules) {
                 continue;
             }
-            if let UserDecision::Skip(reason) =
-                decide_user(name, rules, &existing, &importer, overwrite)
-            {
+            let decision = decide_user(name, rules, &existing, &importer, overwrite);
+            if let UserDecision::Skip(reason) = decision {
                 messages.push(reason);
                 continue;
             }
@@ -227,10 +199,7 @@ impl BackupMetadata {
             }
         }
         if !restored.is_empty() {
-            messages.push(format!(
-                "Restored users and their passwords: {}.",
-                join_names(restored.into_iter())
-            ));
+            messages.push(restored_message(restored.into_iter()));
         }
     }
 }
@@ -270,9 +239,8 @@ fn decide_user(
     let Ok(user) = User::parse(name, rules) else {
         return UserDecision::Skip(format!("Skipped user {name}: its ACL rules are invalid."));
     };
-    let default = existing
-        .get(DEFAULT_USER)
-        .and_then(|rules| User::parse(DEFAULT_USER, rules).ok());
+    let default = existing.get(DEFAULT_USER);
+    let default = default.and_then(|rules| User::parse(DEFAULT_USER, rules).ok());
     let allows_anonymous = default.is_none_or(|user| user.is_enabled && user.needs_no_password);
     let is_unprotected_default = name == DEFAULT_USER && allows_anonymous;
     if existing.contains_key(name) && !overwrite && !is_unprotected_default {
@@ -300,17 +268,9 @@ fn decide_user(
     }
 }
 
-fn join_names<'a>(join_names: impl Iterator<Item = &'a String>) -> String {
-    join_names
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join(", ")
-}
-
-fn send_command(address: &str, args: &[&str]) -> Result<Reply, String> {
-    let describe = |error| format!("{address}: {}", describe_io_error(&error));
-    let mut client = Client::connect(address, Timeouts::default()).map_err(describe)?;
-    client.request(args).map_err(describe)
+fn restored_message<'a>(users: impl Iterator<Item = &'a String>) -> String {
+    let names: Vec<&str> = users.map(String::as_str).collect();
+    format!("Restored users and their passwords: {}.", names.join(", "))
 }
 
 /// Sends a command to a node, and returns the error message if it fails.
@@ -323,23 +283,15 @@ fn command_error(address: &str, args: &[&str]) -> Option<String> {
 }
 
 /// Reads a backup's settings and users. Backups in the oldest format have none.
-///
-/// # Errors
-/// The manifest or the users file cannot be read.
-pub fn read_metadata(
-    dir: &std::path::Path,
-    args: MetadataArgs,
-) -> Result<BackupMetadata, CliError> {
+pub fn read_metadata(dir: &Path, args: MetadataArgs) -> Result<BackupMetadata, CliError> {
     let mut manifest = Manifest::read(dir)?;
     if args.users == RestorePolicy::No {
         manifest.users = None;
     }
-    let users = super::settings::read(dir, &manifest).map_err(|reason| {
+    let users = settings::read(dir, &manifest).map_err(|reason| {
+        let dir = dir.display();
         CliError::failed(
-            format!(
-                "cannot read the users in backup {}: {reason}; nothing was loaded",
-                dir.display()
-            ),
+            format!("cannot read the users in backup {dir}: {reason}; nothing was loaded"),
             "restore the users file from another copy of the backup, or skip the users with --users no",
         )
     })?;
@@ -364,26 +316,21 @@ mod tests {
         password: Option<&str>,
         overwrite: bool,
     ) -> bool {
-        let existing = existing
-            .iter()
-            .map(|pair| pair.map(ToOwned::to_owned).into());
+        let to_entry = |pair: &[&str; 2]| pair.map(ToOwned::to_owned).into();
+        let existing = existing.iter().map(to_entry).collect();
         let importer = Importer {
             user: DEFAULT_USER.to_owned(),
             password: password.map(ToOwned::to_owned),
         };
-        decide_user(name, rules, &existing.collect(), &importer, overwrite) == UserDecision::Restore
+        decide_user(name, rules, &existing, &importer, overwrite) == UserDecision::Restore
     }
 
     #[test]
     fn restoring_users_never_locks_out_the_importer() {
+        let existing = [[DEFAULT_USER, NO_PASSWORD]];
         for overwrite in [false, true] {
             let restored = |rules, password| {
-                is_restored(
-                    [DEFAULT_USER, rules],
-                    &[[DEFAULT_USER, NO_PASSWORD]],
-                    password,
-                    overwrite,
-                )
+                is_restored([DEFAULT_USER, rules], &existing, password, overwrite)
             };
             assert!(!restored(WITH_PASSWORD, None));
             assert!(!restored(WITH_PASSWORD, Some("other")));
@@ -392,12 +339,8 @@ mod tests {
             assert!(!restored("on nopass ~a +get", None));
         }
         let existing = [[DEFAULT_USER, WITH_PASSWORD]];
-        assert!(!is_restored(
-            [DEFAULT_USER, "off"],
-            &existing,
-            Some("pw"),
-            true
-        ));
+        let disabled = [DEFAULT_USER, "off"];
+        assert!(!is_restored(disabled, &existing, Some("pw"), true));
     }
 
     #[test]
@@ -405,12 +348,8 @@ mod tests {
         let guest = ["guest", "on nopass ~* +get"];
         for overwrite in [false, true] {
             let restored = |user, default_rules| {
-                is_restored(
-                    user,
-                    &[[DEFAULT_USER, default_rules]],
-                    Some("pw"),
-                    overwrite,
-                )
+                let existing = [[DEFAULT_USER, default_rules]];
+                is_restored(user, &existing, Some("pw"), overwrite)
             };
             assert!(!restored([DEFAULT_USER, NO_PASSWORD], WITH_PASSWORD));
             assert!(!restored(guest, WITH_PASSWORD));
@@ -422,17 +361,8 @@ mod tests {
     #[test]
     fn existing_users_are_overwritten_only_on_request() {
         let existing = [[DEFAULT_USER, WITH_PASSWORD], ["app", "off"]];
-        assert!(!is_restored(
-            ["app", WITH_PASSWORD],
-            &existing,
-            Some("pw"),
-            false
-        ));
-        assert!(is_restored(
-            ["app", WITH_PASSWORD],
-            &existing,
-            Some("pw"),
-            true
-        ));
+        let app = ["app", WITH_PASSWORD];
+        assert!(!is_restored(app, &existing, Some("pw"), false));
+        assert!(is_restored(app, &existing, Some("pw"), true));
     }
 }

@@ -1,19 +1,10 @@
 //! Measures the clock skew between members. Each node decides for itself whether its skew makes it unfit.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use trilith_store::sorted::sort_cold;
 
-use super::id::Id;
-use super::query::ClusterReport;
 use crate::server::{MAX_CLOCK_SKEW_MS, skew_message};
-
-/// Returns the offset of `clock_ms` from the local clock; positive if it is ahead.
-pub fn offset_ms(clock_ms: u64) -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now_ms = now.map_or(0, |now| now.as_millis());
-    i64::try_from(i128::from(clock_ms) - now_ms as i128).unwrap_or(i64::MAX)
-}
+use crate::tools::client::id::Id;
+use crate::tools::cluster::report::ClusterReport;
 
 /// Returns the members whose clocks deviate too far from the median, each with its offset in milliseconds.
 pub fn skewed_members(report: &ClusterReport) -> Vec<(Id, i64)> {
@@ -55,10 +46,8 @@ mod tests {
 
     #[test]
     fn skew_is_measured_against_the_median_clock() {
-        assert_eq!(
-            skewed([Some(3), Some(60_010), Some(-4)]),
-            [(NODES[1], 60_007)]
-        );
+        let one_ahead = [Some(3), Some(60_010), Some(-4)];
+        assert_eq!(skewed(one_ahead), [(NODES[1], 60_007)]);
         // Only the local clock is skewed.
         assert!(skewed([Some(9_000), Some(9_001), Some(9_002)]).is_empty());
         // With two members, the local clock breaks the tie.
@@ -68,9 +57,7 @@ mod tests {
 
     #[test]
     fn the_skew_warning_states_the_consequence() {
-        let text = warning("1a", -60_000);
-        assert!(
-            text.starts_with("1a's clock is 60.0 s behind the other nodes; the node cannot lead")
-        );
+        let expected = "1a's clock is 60.0 s behind the other nodes; the node cannot lead";
+        assert!(warning("1a", -60_000).starts_with(expected));
     }
 }

@@ -2,10 +2,14 @@
 //!
 //! Fields that nodes of other versions omit get default values, provided that no decision depends on them.
 
-use serde::{Deserialize, Serialize};
-use trilith_cluster::ring::Mode;
+use std::fmt;
 
-use super::id::{Id, RangeName};
+use serde::{Deserialize, Serialize};
+use trilith_cluster::ring::{Mode, Quorum};
+
+use super::id::{Id, RangeName, digits_needed};
+use crate::server::format_size;
+use crate::tools::output::count;
 
 /// A node's reply to `RING STATUS`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +22,6 @@ pub struct Status {
     pub mode: Mode,
     /// The configured N, W and R.
     pub quorum: QuorumSizes,
-    /// The rebalancing settings.
     pub moving: RebalanceSettings,
     /// The members in the node's cluster map; empty until the node has a map.
     pub members: Vec<Member>,
@@ -34,8 +37,7 @@ pub struct Status {
     #[serde(default)]
     pub not_ready: Option<String>,
     /// The fault that makes the node reject writes.
-    #[serde(default)]
-    #[serde(rename = "trouble")]
+    #[serde(default, rename = "trouble")]
     pub storage_fault: Option<StorageFault>,
     /// A condition that will soon make the node reject writes, unless an operator acts.
     #[serde(default)]
@@ -52,6 +54,15 @@ pub struct Status {
 }
 
 impl Status {
+    pub fn member(&self, id: Id) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    /// Returns the number of digits to which the members' IDs can be abbreviated.
+    pub fn id_digits(&self) -> usize {
+        digits_needed(self.members.iter().map(|member| member.id))
+    }
+
     /// Returns the client addresses of the other members.
     pub fn peer_addresses(&self) -> Vec<String> {
         let others = self.members.iter().filter(|member| member.id != self.me);
@@ -71,7 +82,6 @@ impl Status {
 pub struct StorageFault {
     /// Whether the node must be restarted. Otherwise it recovers automatically.
     pub stopped: bool,
-    /// Whether the disk is full.
     pub full: bool,
     #[serde(rename = "what")]
     pub message: String,
@@ -80,16 +90,19 @@ pub struct StorageFault {
 /// The replication factor N, the write quorum W and the read quorum R.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumSizes {
-    /// The number of replicas of each range.
     pub n: u8,
-    /// The number of replicas that must store a write before it is acknowledged.
     pub w: u8,
-    /// The read quorum.
     pub r: u8,
 }
 
-impl std::fmt::Display for QuorumSizes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl QuorumSizes {
+    pub fn validate(self) -> trilith::Result<Quorum> {
+        Quorum::new(self.n, self.w, self.r)
+    }
+}
+
+impl fmt::Display for QuorumSizes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "N={}, W={}, R={}", self.n, self.w, self.r)
     }
 }
@@ -104,6 +117,15 @@ pub struct RebalanceSettings {
     /// The maximum number of ranges that each node moves concurrently.
     #[serde(rename = "at_once")]
     pub concurrency: u16,
+}
+
+impl fmt::Display for RebalanceSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rate = format_size(self.bytes_per_second);
+        let ranges = count(self.concurrency.into(), "range");
+        let paused = if self.paused { " (paused)" } else { "" };
+        write!(f, "{rate}/s and {ranges} at a time per node{paused}")
+    }
 }
 
 /// A member of the cluster, as the replying node reports it.
@@ -131,12 +153,10 @@ pub struct Member {
     #[serde(default)]
     pub on_probation: bool,
     /// The number of ranges that the member leads or should lead.
-    #[serde(default)]
-    #[serde(rename = "masters")]
+    #[serde(default, rename = "masters")]
     pub leaders: u64,
     /// The number of replicas that the member should hold.
-    #[serde(default)]
-    #[serde(rename = "copies")]
+    #[serde(default, rename = "copies")]
     pub replicas: u64,
 }
 
@@ -192,7 +212,6 @@ pub struct ReplicaStatus {
     pub term: u64,
     /// The index of the last entry.
     pub last: u64,
-    /// The commit index.
     pub commit: u64,
     /// The index of the last applied entry.
     pub applied: u64,

@@ -1,5 +1,9 @@
 //! `trilith cluster start`: runs a local cluster, with one child process per node, until this process exits.
 
+mod args;
+mod plan;
+mod process;
+
 use std::fs;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -9,15 +13,15 @@ use std::time::{Duration, Instant};
 use trilith_cluster::ring::Mode;
 use trilith_redis::command::Reply;
 
-use super::args::StartArgs;
-use super::process::{Process, StopOutcome};
-use super::start_plan::{NodePlan, existing_nodes, plan};
 use crate::output::try_println;
 use crate::server::data_dir::saved_map;
 use crate::server::member::mode::summary;
 use crate::server::signalled;
 use crate::tools::client::{Client, Timeouts};
 use crate::tools::error::CliError;
+pub use args::StartArgs;
+use plan::{NodePlan, existing_nodes, plan};
+use process::{Process, StopOutcome};
 
 /// How long a node may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -69,7 +73,6 @@ pub fn run(args: &StartArgs) -> Result<(), CliError> {
     })
 }
 
-/// The node processes of the local cluster.
 #[derive(Default)]
 struct LocalCluster {
     started: Vec<Node>,
@@ -102,9 +105,7 @@ impl LocalCluster {
             }
         }
         let first_port = plans[0].port;
-        let mode = saved_map::read(&plans[0].data)
-            .map(|map| map.mode)
-            .unwrap_or_default();
+        let mode = saved_map::read(&plans[0].data).map_or_else(Mode::default, |map| map.mode);
         let cluster_flag = if mode == Mode::Cluster { " -c" } else { "" };
         let _ = try_println!("mode  {}", summary(mode));
         let _ = try_println!("try   redis-cli{cluster_flag} -p {first_port} set greeting hello");
@@ -138,11 +139,8 @@ impl LocalCluster {
             }
             if start.elapsed() > SLOW_START_THRESHOLD && !is_delay_reported {
                 is_delay_reported = true;
-                let _ = try_println!(
-                    "still waiting for node {}; see {}",
-                    plan.number,
-                    plan.log.display()
-                );
+                let log = plan.log.display();
+                let _ = try_println!("still waiting for node {}; see {log}", plan.number);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -183,11 +181,8 @@ impl LocalCluster {
             };
             match outcome {
                 Some(StopOutcome::Graceful(time)) => {
-                    let _ = try_println!(
-                        "node {} stopped after {:.1} s",
-                        node.number,
-                        time.as_secs_f64()
-                    );
+                    let seconds = time.as_secs_f64();
+                    let _ = try_println!("node {} stopped after {seconds:.1} s", node.number);
                 }
                 Some(StopOutcome::AlreadyExited) => {}
                 Some(StopOutcome::Killed) | None => {

@@ -21,7 +21,6 @@ pub struct Process {
     status: Option<ExitStatus>,
 }
 
-/// The result of [`Process::stop`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopOutcome {
     /// The process exited on request, after this time.
@@ -146,10 +145,8 @@ mod tests {
         let mut process = shell(script, &directory.path().join("log"));
         let outcome = process.stop(Duration::from_secs(20)).await;
         assert!(matches!(outcome, StopOutcome::Graceful(_)), "{outcome:?}");
-        assert_eq!(
-            process.stop(Duration::ZERO).await,
-            StopOutcome::AlreadyExited
-        );
+        let outcome = process.stop(Duration::ZERO).await;
+        assert_eq!(outcome, StopOutcome::AlreadyExited);
     }
 
     #[tokio::test]
@@ -157,10 +154,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let script = "trap '' TERM; echo ready; while :; do sleep 0.02; done";
         let mut process = shell(script, &directory.path().join("log"));
-        assert_eq!(
-            process.stop(Duration::from_millis(100)).await,
-            StopOutcome::Killed
-        );
+        let outcome = process.stop(Duration::from_millis(100)).await;
+        assert_eq!(outcome, StopOutcome::Killed);
         assert!(!is_running(process.pid()));
     }
 
@@ -182,11 +177,9 @@ mod tests {
         while process.exit_status().is_none() {
             sleep(POLL_INTERVAL);
         }
-        let log_tail = process.log_tail();
-        assert_eq!(log_tail.lines().count(), 10);
-        assert!(
-            log_tail.starts_with("1992\n") && log_tail.ends_with("\n2000\nready"),
-            "{log_tail}"
-        );
+        let tail = process.log_tail();
+        assert_eq!(tail.lines().count(), 10);
+        assert!(tail.starts_with("1992\n"), "{tail}");
+        assert!(tail.ends_with("\n2000\nready"), "{tail}");
     }
 }

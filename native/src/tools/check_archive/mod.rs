@@ -1,28 +1,46 @@
-//! `trilith check-archive`.
+//! `trilith check-archive`: checks AOF files, RDB snapshots and backups for corruption, and truncates a torn tail.
+
+mod backup;
+
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use trilith::{ErrorKind, Object, Reader as _, Result, Storage};
 use trilith_cluster::restore::{
-    AofDir, FileSummary, Inventory, ScanDepth, Truncation, describe_skipped, inspect,
-    truncate_tail, valid_len,
+    AofDir, FileSummary, Inventory, Progress, ScanDepth, SnapshotCounts, Truncation,
+    describe_skipped, inspect, truncate_tail, valid_len,
 };
 use trilith_cluster::ring::Mode;
-use trilith_redis::archive::aof::Scan;
+use trilith_redis::archive::aof::{Kind, Scan};
 
-use super::args::CheckArchiveArgs;
-use super::backup;
-use super::load::report;
-use super::load::source::Source;
+use super::error::CliError;
+use super::load::report::{self, name_of};
+use super::load::source::{Source, load_error};
 use super::output::progress::Bar;
-use super::restore::load_error;
+use super::output::table::{Cell, Palette, Severity, Table, plain};
+use super::output::{count, print_line};
 use crate::block_on;
 use crate::embedded::files::archive_dir::ArchiveDir;
 use crate::server::format_size;
-use crate::tools::error::CliError;
-use crate::tools::output::table::{Cell, Palette, Severity, Table, plain};
-use crate::tools::output::{count, print_line};
 
-/// The result of checking one file.
+/// Check AOF files, RDB snapshots or a backup for corruption, and list their contents.
+#[derive(Clone, Debug, clap::Args)]
+pub struct CheckArchiveArgs {
+    /// Data directory, backup, AOF directory or single file to check.
+    #[arg(value_name = "DIR|FILE")]
+    pub path: PathBuf,
+
+    /// Print the report as JSON.
+    #[arg(long)]
+    pub json: bool,
+
+    /// Truncate the newest AOF at a torn tail or at the first corruption.
+    ///
+    /// The removed bytes are saved in FILE.cut-OFFSET. Stop any server that writes to the file first.
+    #[arg(long, alias = "mend")]
+    pub fix: bool,
+}
+
 struct CheckedFile {
     name: String,
     kind: &'static str,
@@ -59,23 +77,13 @@ pub fn check(args: &CheckArchiveArgs) -> Result<(), CliError> {
         reports.push(block_on(check_source(source, args.fix))?);
     }
     print_line(match args.json {
-        true => reports
-            .iter()
-            .map(json_report)
-            .collect::<Value>()
-            .to_string(),
-        false => reports
-            .iter()
-            .map(text_report)
-            .collect::<Vec<_>>()
-            .join("\n"),
+        true => Value::from_iter(reports.iter().map(json_report)).to_string(),
+        false => Vec::from_iter(reports.iter().map(text_report)).join("\n"),
     })?;
     let files = || reports.iter().flat_map(|report| &report.files);
     let corrupt = files().filter(|file| file.is_corrupt()).count();
     let torn = files().filter(|file| file.is_torn()).count();
-    let newer = files()
-        .filter(|file| file.has_error(ErrorKind::Newer))
-        .count();
+    let newer = files().filter(|file| file.has_newer_format()).count();
     let has_corrupt_tail = files().any(CheckedFile::has_corrupt_tail);
     match (corrupt, torn) {
         (0, _) if newer > 0 => Err(CliError::failed(
@@ -116,18 +124,16 @@ async fn check_source(source: Source, fix: bool) -> Result<SourceReport, CliErro
     if let Source::Log(_) = source {
         let fail = |error| load_error(&source, &error);
         let log = AofDir::open(dir.clone(), object).await.map_err(fail)?;
-        let scanned = log
-            .scan(ScanDepth::Full, None, |progress| bar.update(progress))
-            .await;
-        let scanned = scanned.map_err(fail)?;
+        let scan = log.scan(ScanDepth::Full, None, |progress| bar.update(progress));
+        let scanned = scan.await.map_err(fail)?;
         let newest = log.manifest().incrementals.last();
         for entry in &scanned.files {
             files.push(CheckedFile {
                 name: entry.file.name.clone(),
                 kind: match entry.file.kind {
-                    trilith_redis::archive::aof::Kind::Base => "base",
-                    trilith_redis::archive::aof::Kind::Incremental => "incremental",
-                    trilith_redis::archive::aof::Kind::History => "replaced",
+                    Kind::Base => "base",
+                    Kind::Incremental => "incremental",
+                    Kind::History => "replaced",
                 },
                 bytes: entry.bytes,
                 inspection: entry.summary.clone(),
@@ -142,7 +148,7 @@ async fn check_source(source: Source, fix: bool) -> Result<SourceReport, CliErro
         let is_rdb = matches!(source, Source::Rdb(_));
         let total_bytes = reader.len();
         let on_progress = |bytes| {
-            bar.update(trilith_cluster::restore::Progress {
+            bar.update(Progress {
                 bytes,
                 total_bytes,
                 items: 0,
@@ -174,13 +180,6 @@ async fn check_source(source: Source, fix: bool) -> Result<SourceReport, CliErro
     })
 }
 
-fn name_of(object: &Object) -> String {
-    match object {
-        Object::Archive(name) => name.to_string(),
-        other => other.to_string(),
-    }
-}
-
 async fn repair_file(
     source: &Source,
     dir: &ArchiveDir,
@@ -192,9 +191,8 @@ async fn repair_file(
         file.commands().map_or(0, |scan| scan.valid_len)
     } else if file.has_corrupt_tail() {
         let reader = dir.open(object.clone()).await.map_err(fail)?;
-        let intact_len = valid_len(reader, object.clone()).await;
         // Do not truncate a file that is invalid from its first byte: it may not be an AOF.
-        match intact_len {
+        match valid_len(reader, object.clone()).await {
             Ok(intact_len) if intact_len > 0 => intact_len,
             _ => return Ok(()),
         }
@@ -202,7 +200,7 @@ async fn repair_file(
         return Ok(());
     };
     let repair = truncate_tail(dir, object, complete_len).await;
-    file.repair = Some(repair.map_err(|error| load_error(source, &error))?);
+    file.repair = Some(repair.map_err(fail)?);
     Ok(())
 }
 
@@ -221,9 +219,11 @@ impl CheckedFile {
     }
 
     fn has_error(&self, kind: ErrorKind) -> bool {
-        self.inspection
-            .as_ref()
-            .is_err_and(|error| error.kind() == kind)
+        matches!(&self.inspection, Err(error) if error.kind() == kind)
+    }
+
+    fn has_newer_format(&self) -> bool {
+        self.has_error(ErrorKind::Newer)
     }
 
     /// Whether this is the newest AOF and has unrepaired corruption.
@@ -234,19 +234,16 @@ impl CheckedFile {
 
     fn is_corrupt(&self) -> bool {
         let is_repaired = self.repair.is_some();
-        let has_failed =
-            self.inspection.is_err() && !self.has_error(ErrorKind::Newer) && !is_repaired;
+        let has_failed = self.inspection.is_err() && !self.has_newer_format() && !is_repaired;
         has_failed || (self.has_torn_tail() && !self.is_newest)
     }
 
     fn time_range(&self) -> Option<(u64, u64)> {
         let inspection = self.inspection.as_ref().ok()?;
-        let snapshot = inspection
-            .snapshot
-            .as_ref()
-            .and_then(|snapshot| snapshot.seconds);
+        let snapshot = inspection.snapshot.as_ref();
+        let seconds = snapshot.and_then(|snapshot| snapshot.seconds);
         let commands = inspection.commands.as_ref().and_then(|scan| scan.time_span);
-        commands.or(snapshot.map(|seconds| (seconds, seconds)))
+        commands.or(seconds.map(|seconds| (seconds, seconds)))
     }
 
     fn status_cell(&self) -> Cell {
@@ -271,20 +268,13 @@ impl CheckedFile {
                 scan.valid_len,
                 self.bytes - scan.valid_len
             );
-            return Cell::new(
-                text,
-                if self.is_newest {
-                    Severity::Warn
-                } else {
-                    Severity::Bad
-                },
-            );
+            let severity = match self.is_newest {
+                true => Severity::Warn,
+                false => Severity::Bad,
+            };
+            return Cell::new(text, severity);
         }
-        let snapshot = inspection
-            .snapshot
-            .as_ref()
-            .and_then(|snapshot| snapshot.counts.as_ref());
-        match (snapshot, &inspection.commands) {
+        match (self.counts(), &inspection.commands) {
             (Some(summary), _) if !summary.has_checksum => plain("OK, no checksum"),
             (Some(_), _) => Cell::new("OK, checksum verified", Severity::Good),
             (None, Some(scan)) if !scan.gaps.is_empty() => {
@@ -294,9 +284,9 @@ impl CheckedFile {
         }
     }
 
-    fn keys(&self) -> Option<u64> {
+    fn counts(&self) -> Option<&SnapshotCounts> {
         let snapshot = self.inspection.as_ref().ok()?.snapshot.as_ref()?;
-        Some(snapshot.counts.as_ref()?.keys)
+        snapshot.counts.as_ref()
     }
 }
 
@@ -320,7 +310,7 @@ fn text_report(report: &SourceReport) -> String {
             plain(&file.name),
             plain(file.kind),
             plain(format_size(file.bytes)),
-            or_blank(file.keys()),
+            or_blank(file.counts().map(|counts| counts.keys)),
             or_blank(file.commands().map(|scan| scan.commands)),
             plain(from),
             plain(to),
@@ -349,38 +339,34 @@ fn text_report(report: &SourceReport) -> String {
 }
 
 fn unsupported(file: &CheckedFile) -> Vec<(String, u64)> {
-    let inspection = file.inspection.as_ref().ok();
-    let snapshot = inspection.and_then(|inspection| inspection.snapshot.as_ref()?.counts.clone());
-    snapshot.map_or_else(Vec::new, |summary| {
-        summary.unsupported.into_iter().collect()
-    })
+    let unsupported = file.counts().map(|counts| counts.unsupported.clone());
+    unsupported.into_iter().flatten().collect()
 }
 
 fn json_report(report: &SourceReport) -> Value {
     let file = |file: &CheckedFile| {
         let times = file.time_range();
-        let torn_tail = file
-            .commands()
-            .and_then(|scan| Some((scan, scan.torn_tail?)));
+        let commands = file.commands();
+        let torn_tail = commands.and_then(|scan| Some((scan, scan.torn_tail?)));
         json!({
             "file": file.name,
             "kind": file.kind,
             "bytes": file.bytes,
-            "keys": file.keys(),
-            "commands": file.commands().map(|scan| scan.commands),
+            "keys": file.counts().map(|counts| counts.keys),
+            "commands": commands.map(|scan| scan.commands),
             "from": times.map(|(from, _)| from),
             "to": times.map(|(_, to)| to),
-            "gaps": file.commands().map(|scan| scan.gaps.iter().map(|gap| gap.seconds).collect::<Vec<_>>()),
+            "gaps": commands.map(|scan| scan.gaps.iter().map(|gap| gap.seconds).collect::<Vec<_>>()),
             "torn": torn_tail.map(|(scan, tear)| json!({
                 "offset": scan.valid_len,
                 "bytes": file.bytes - scan.valid_len,
                 "why": tear.name(),
             })),
             "mended": file.repair.as_ref().map(|repair| name_of(&repair.saved_tail)),
-            "checksum": file.inspection.as_ref().ok().and_then(|inspection| Some(inspection.snapshot.as_ref()?.counts.as_ref()?.has_checksum)),
-            "unsupported": unsupported(file).into_iter().map(|(kind, count)| (kind, Value::from(count))).collect::<serde_json::Map<_, _>>(),
+            "checksum": file.counts().map(|counts| counts.has_checksum),
+            "unsupported": Value::from_iter(unsupported(file)),
             "error": file.inspection.as_ref().err().map(ToString::to_string),
-            "newer": file.has_error(ErrorKind::Newer),
+            "newer": file.has_newer_format(),
         })
     };
     json!({
@@ -389,4 +375,25 @@ fn json_report(report: &SourceReport) -> Value {
         "files": report.files.iter().map(file).collect::<Value>(),
         "covered": report.inventory.as_ref().map(|inventory| report::intervals_json(&inventory.covered())),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use crate::cli::{Action, Cli};
+
+    #[test]
+    fn fix_keeps_its_old_name_as_a_hidden_alias() {
+        let parse = |flag| Cli::try_parse_from(["trilith", "check-archive", "dir", flag]);
+        for flag in ["--fix", "--mend"] {
+            let action = parse(flag).unwrap().action;
+            assert!(
+                matches!(action, Some(Action::CheckArchive(args)) if args.fix),
+                "{flag}"
+            );
+        }
+        let help = parse("--help").err().unwrap().to_string();
+        assert!(help.contains("--fix") && !help.contains("--mend"), "{help}");
+    }
 }

@@ -12,9 +12,7 @@ use crate::tools::error::CliError;
 
 /// The offset of a node's cluster bus port from its client port.
 const BUS_PORT_OFFSET: u32 = 10_000;
-
 const HTTP_PORT_OFFSET: u16 = 100;
-
 const SENTINEL_PORT_OFFSET: u16 = 200;
 
 /// The launch parameters of one node.
@@ -38,7 +36,6 @@ impl NodePlan {
     }
 }
 
-/// Returns a node's data directory.
 fn data_dir(dir: &Path, number: u16) -> PathBuf {
     dir.join(format!("node-{number}"))
 }
@@ -55,31 +52,23 @@ pub fn plan(args: &StartArgs, existing: &[u16]) -> Result<Vec<NodePlan>, CliErro
     };
     // Prefer a node with a store as the first: an empty node must not bootstrap a second cluster.
     let first = existing.first().copied().unwrap_or(1);
-    let numbers = [first]
-        .into_iter()
-        .chain((1..=args.nodes).filter(|&number| number != first));
-    let plans = numbers.map(|number| {
-        let mut arguments: Vec<String> = ["serve", "--bind", "127.0.0.1", "--data"]
-            .map(String::from)
-            .into();
-        arguments.push(data_dir(&args.dir, number).display().to_string());
-        let http_port = if args.http {
-            port(number) + HTTP_PORT_OFFSET
-        } else {
-            0
-        };
+    let others = (1..=args.nodes).filter(|&number| number != first);
+    let plans = [first].into_iter().chain(others).map(|number| {
+        let data = data_dir(&args.dir, number);
+        let http_port = args.http.then(|| port(number) + HTTP_PORT_OFFSET);
+        let mut arguments = vec!["serve".to_owned()];
         let mut add = |name: &str, value: String| arguments.extend([name.to_owned(), value]);
+        add("--bind", "127.0.0.1".to_owned());
+        add("--data", data.display().to_string());
         add("--port", port(number).to_string());
-        add("--http-port", http_port.to_string());
+        add("--http-port", http_port.unwrap_or(0).to_string());
         add("--appendfsync", args.appendfsync.name().to_owned());
         if let Some(mode) = args.mode {
             add("--mode", mode.to_string());
         }
         if args.sentinel {
-            add(
-                "--sentinel-port",
-                (port(number) + SENTINEL_PORT_OFFSET).to_string(),
-            );
+            let sentinel_port = port(number) + SENTINEL_PORT_OFFSET;
+            add("--sentinel-port", sentinel_port.to_string());
         }
         if !args.zones.is_empty() {
             let zone = usize::from(number - 1) % args.zones.len();
@@ -106,7 +95,7 @@ pub fn plan(args: &StartArgs, existing: &[u16]) -> Result<Vec<NodePlan>, CliErro
             number,
             has_store: existing.contains(&number),
             port: port(number),
-            data: data_dir(&args.dir, number),
+            data,
             log: args.dir.join(format!("node-{number}.log")),
             threads: (cpu_count() / usize::from(args.nodes)).max(1),
             arguments,
@@ -180,10 +169,9 @@ mod tests {
     }
 
     fn plan_for(flags: &str, existing: &[u16]) -> Result<Vec<NodePlan>, CliError> {
-        let args = ["start", "--dir", "d"]
-            .into_iter()
-            .chain(flags.split_whitespace());
-        plan(&TestCli::parse_from(args).start, existing)
+        let line = format!("start --dir d {flags}");
+        let args = TestCli::parse_from(line.split_whitespace()).start;
+        plan(&args, existing)
     }
 
     fn command_lines(plans: &[NodePlan]) -> Vec<String> {
@@ -218,23 +206,14 @@ mod tests {
         let plans = plan_for("--nodes 3", &[2, 3]).unwrap();
         let numbers: Vec<u16> = plans.iter().map(|plan| plan.number).collect();
         assert_eq!(numbers, [2, 3, 1]);
-        assert!(
-            plans[2]
-                .arguments
-                .join(" ")
-                .contains("--join 127.0.0.1:7002")
-        );
+        assert!(command_lines(&plans)[2].contains("--join 127.0.0.1:7002"));
     }
 
     #[test]
     fn restarted_nodes_get_the_current_addresses_of_the_others() {
         let plans = plan_for("--nodes 3 --base-port 7101", &[1, 2]).unwrap();
-        let join_args = |plan: &NodePlan| {
-            let line = plan.arguments.join(" ");
-            let (_, join_args) = line.split_once("--join ")?;
-            Some(join_args.to_owned())
-        };
-        let join_args: Vec<_> = plans.iter().filter_map(join_args).collect();
+        let join_args = |line: &String| Some(line.split_once("--join ")?.1.to_owned());
+        let join_args: Vec<_> = command_lines(&plans).iter().filter_map(join_args).collect();
         assert_eq!(
             join_args,
             [

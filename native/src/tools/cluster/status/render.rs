@@ -7,13 +7,12 @@ use trilith_cluster::ring::Mode;
 use trilith_store::sorted::SortedMap;
 
 use super::clock_skew;
-use super::id::digits_needed;
-use super::node_status::{Member, RebalanceSettings, StorageFault};
-use super::query::ClusterReport;
-use super::redundancy::effective_quorum;
-use super::replace_after::Delay;
 use super::warnings::warnings;
 use crate::server::format_size;
+use crate::tools::client::status::{Member, StorageFault};
+use crate::tools::cluster::redundancy::effective_quorum;
+use crate::tools::cluster::replace_after::Delay;
+use crate::tools::cluster::report::ClusterReport;
 use crate::tools::output::count;
 use crate::tools::output::table::{Cell, Palette, Severity, Table, plain};
 
@@ -21,25 +20,21 @@ use crate::tools::output::table::{Cell, Palette, Severity, Table, plain};
 pub fn status(report: &ClusterReport, palette: Palette) -> String {
     let status = &report.status;
     let mut text = String::new();
+    let members = count(status.members.len() as u64, "member");
     // Writing to a String cannot fail.
-    let _ = writeln!(
-        text,
-        "{}, cluster map version {}",
-        count(status.members.len() as u64, "member"),
-        report.version()
-    );
+    let _ = writeln!(text, "{members}, cluster map version {}", report.version());
     if status.mode == Mode::Standalone {
         text.push_str("standalone mode: every member has all keys and serves every command\n");
     }
+    let configured = status.quorum;
     let _ = match effective_quorum(status) {
-        quorum if quorum == status.quorum => writeln!(text, "replication: {quorum}"),
+        quorum if quorum == configured => writeln!(text, "replication: {quorum}"),
         quorum => writeln!(
             text,
-            "replication: {} configured; {quorum} in effect",
-            status.quorum
+            "replication: {configured} configured; {quorum} in effect"
         ),
     };
-    let _ = writeln!(text, "rebalancing limit: {}", rate_limits(&status.moving));
+    let _ = writeln!(text, "rebalancing limit: {}", status.moving);
     if let Some(seconds) = status.replace_after_s.filter(|_| status.members.len() > 1) {
         let _ = writeln!(text, "replace-after: {}", Delay(seconds));
     }
@@ -78,10 +73,8 @@ pub fn headline(report: &ClusterReport) -> (String, Severity) {
             _ => ("in place", Severity::Good),
         };
         let severity = if faulty > 0 { Severity::Bad } else { severity };
-        return (
-            format!("all {ranges} ranges are {state}{caveats}"),
-            severity,
-        );
+        let text = format!("all {ranges} ranges are {state}{caveats}");
+        return (text, severity);
     }
     let mut text = format!(
         "{} of {ranges} ranges are in place, {} moving",
@@ -94,25 +87,10 @@ pub fn headline(report: &ClusterReport) -> (String, Severity) {
         let _ = write!(text, "; {leaderless} without a reachable leader");
     }
     text.push_str(&caveats);
-    let is_bad = leaderless > 0 || faulty > 0;
-    (
-        text,
-        if is_bad {
-            Severity::Bad
-        } else {
-            Severity::Warn
-        },
-    )
-}
-
-/// Describes the rate limits of rebalancing.
-pub fn rate_limits(settings: &RebalanceSettings) -> String {
-    let paused = if settings.paused { " (paused)" } else { "" };
-    format!(
-        "{}/s and {} at a time per node{paused}",
-        format_size(settings.bytes_per_second),
-        count(settings.concurrency.into(), "range")
-    )
+    match leaderless > 0 || faulty > 0 {
+        true => (text, Severity::Bad),
+        false => (text, Severity::Warn),
+    }
 }
 
 fn member_table(report: &ClusterReport) -> Table {
@@ -126,13 +104,9 @@ fn member_table(report: &ClusterReport) -> Table {
         "in place",
         "#sent",
     ]);
-    let digits = digits_needed(report.status.members.iter().map(|member| member.id));
+    let digits = report.status.id_digits();
     for member in &report.status.members {
-        let reply = report
-            .replies
-            .get(&member.id)
-            .and_then(|result| result.as_ref().ok());
-        let (in_place, sent) = match reply.map(|status| status.progress) {
+        let (in_place, sent) = match report.reply(member.id).map(|status| status.progress) {
             Some(progress) => (
                 format!("{} of {}", progress.in_place, progress.with_leader),
                 format_size(progress.sent_bytes),
@@ -153,61 +127,20 @@ fn member_table(report: &ClusterReport) -> Table {
     table
 }
 
-/// Renders `trilith cluster nodes`: a table of the members with their full IDs.
-pub fn nodes(report: &ClusterReport, palette: Palette) -> String {
-    let mut table = Table::new(&[
-        "node",
-        "address",
-        "zone",
-        "#weight",
-        "state",
-        "#leaders",
-        "#replicas",
-        "#map",
-        "",
-    ]);
-    for member in &report.status.members {
-        let reply = report.replies.get(&member.id);
-        let (version, comment) = match reply {
-            Some(Ok(status)) if member.id == report.status.me => {
-                (status.version.to_string(), plain("queried"))
-            }
-            Some(Ok(status)) => (status.version.to_string(), plain("")),
-            Some(Err(reason)) => ("-".to_owned(), Cell::new(reason, Severity::Bad)),
-            None => ("-".to_owned(), plain("")),
-        };
-        table.add_row(vec![
-            plain(member.id),
-            plain(&member.address),
-            plain(&member.zone),
-            plain(member.weight),
-            state_cell(report, member),
-            plain(member.leaders),
-            plain(member.replicas),
-            plain(version),
-            comment,
-        ]);
-    }
-    table.render(palette)
-}
-
-fn state_cell(report: &ClusterReport, member: &Member) -> Cell {
+pub fn state_cell(report: &ClusterReport, member: &Member) -> Cell {
     let reachability = match (member.silent, report.reply(member.id).is_some()) {
         (true, false) => Some(("unreachable", Severity::Bad)),
         (true, true) => Some(("partitioned", Severity::Bad)),
         (false, false) => Some(("no reply", Severity::Warn)),
         (false, true) => None,
     };
+    let bad = |label| Some((label, Severity::Bad));
+    let condition = report.abnormal_condition(member.id);
     let problems = match report.storage_fault(member.id) {
-        Some(StorageFault { stopped: true, .. }) => [Some(("stopped", Severity::Bad)), None],
-        Some(StorageFault { full: true, .. }) => [Some(("disk full", Severity::Bad)), None],
-        Some(_) => [Some(("read-only", Severity::Bad)), None],
-        None => [
-            reachability,
-            report
-                .abnormal_condition(member.id)
-                .map(|condition| (condition, Severity::Bad)),
-        ],
+        Some(StorageFault { stopped: true, .. }) => [bad("stopped"), None],
+        Some(StorageFault { full: true, .. }) => [bad("disk full"), None],
+        Some(_) => [bad("read-only"), None],
+        None => [reachability, condition.and_then(bad)],
     };
     let probation = (report.is_on_probation(member.id) && !report.is_dead(member))
         .then_some(("on probation", Severity::Warn));
@@ -215,9 +148,9 @@ fn state_cell(report: &ClusterReport, member: &Member) -> Cell {
     let mut severity = member.is_draining().then_some(Severity::Warn);
     for (label, label_severity) in problems.into_iter().chain([probation]).flatten() {
         text = format!("{text}, {}", label.replace('_', " "));
-        severity = severity
-            .filter(|current| *current == Severity::Bad)
-            .or(Some(label_severity));
+        if severity != Some(Severity::Bad) {
+            severity = Some(label_severity);
+        }
     }
     Cell::new(text, severity.unwrap_or(Severity::Good))
 }
@@ -226,26 +159,21 @@ fn state_cell(report: &ClusterReport, member: &Member) -> Cell {
 pub fn status_json(report: &ClusterReport) -> Value {
     let status = &report.status;
     let skewed: SortedMap<_, _> = clock_skew::skewed_members(report).into_iter().collect();
-    let members: Vec<Value> = status
-        .members
-        .iter()
-        .map(|member| {
-            let mut value = json!(member);
-            let result = report.replies.get(&member.id);
-            let reply = result.and_then(|result| result.as_ref().ok());
-            value["answers"] = json!(reply.is_some());
-            value["error"] = json!(result.and_then(|result| result.as_ref().err()));
-            value["condition"] = json!(report.condition(member.id));
-            value["not_ready"] = json!(reply.and_then(|status| status.not_ready.as_ref()));
-            value["on_probation"] = json!(report.is_on_probation(member.id));
-            value["trouble"] = json!(reply.and_then(|status| status.storage_fault.as_ref()));
-            value["corruption"] = json!(reply.and_then(|status| status.corruption.as_ref()));
-            value["clock_ahead_ms"] = json!(skewed.get(&member.id).copied().unwrap_or(0));
-            value["version"] = json!(reply.map(|status| status.version));
-            value["progress"] = json!(reply.map(|status| status.progress));
-            value
-        })
-        .collect();
+    let member_json = |member: &Member| {
+        let mut value = json!(member);
+        let (result, reply) = (report.replies.get(&member.id), report.reply(member.id));
+        value["answers"] = json!(reply.is_some());
+        value["error"] = json!(result.and_then(|result| result.as_ref().err()));
+        value["condition"] = json!(report.condition(member.id));
+        value["not_ready"] = json!(reply.and_then(|status| status.not_ready.as_ref()));
+        value["on_probation"] = json!(report.is_on_probation(member.id));
+        value["trouble"] = json!(reply.and_then(|status| status.storage_fault.as_ref()));
+        value["corruption"] = json!(reply.and_then(|status| status.corruption.as_ref()));
+        value["clock_ahead_ms"] = json!(skewed.get(&member.id).copied().unwrap_or(0));
+        value["version"] = json!(reply.map(|status| status.version));
+        value["progress"] = json!(reply.map(|status| status.progress));
+        value
+    };
     json!({
         "asked": status.me,
         "version": report.version(),
@@ -253,7 +181,7 @@ pub fn status_json(report: &ClusterReport) -> Value {
         "quorum": status.quorum,
         "moving": status.moving,
         "replace_after_s": status.replace_after_s,
-        "members": members,
+        "members": status.members.iter().map(member_json).collect::<Value>(),
         "ranges": report.range_count(),
         "without_master": report.leaderless_count(),
         "progress": report.progress(),
@@ -265,12 +193,14 @@ pub fn status_json(report: &ClusterReport) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::cluster::testing::{self, NODES};
+    use crate::tools::cluster::testing::{
+        NODES, assert_contains, assert_ends_with, healthy_report, kill, reply_mut,
+    };
 
     #[test]
     fn a_healthy_cluster_is_shown_with_its_members() {
         assert_eq!(
-            status(&testing::healthy_report(), Palette::OFF),
+            status(&healthy_report(), Palette::OFF),
             "3 members, cluster map version 7\n\
              replication: N=3, W=2, R=2\n\
              rebalancing limit: 64.00M/s and 4 ranges at a time per node\n\
@@ -287,7 +217,7 @@ mod tests {
     #[test]
     fn fewer_members_than_replicas_are_shown_as_having_no_redundancy() {
         for (members, risk) in [(1, "a single replica"), (2, "a single voter")] {
-            let mut report = testing::healthy_report();
+            let mut report = healthy_report();
             report.status.members.truncate(members);
             report.replies.retain(|id, _| NODES[..members].contains(id));
             let text = status(&report, Palette::OFF);
@@ -297,7 +227,7 @@ mod tests {
                 "\nno redundancy: N=3 needs 3 active members",
                 risk,
             ] {
-                assert!(text.contains(expected), "{expected}: {text}");
+                assert_contains(&text, expected);
             }
             assert!(!text.contains("are in place"), "{text}");
             assert_eq!(headline(&report).1, Severity::Warn);
@@ -306,28 +236,21 @@ mod tests {
 
     #[test]
     fn a_dead_member_is_shown_with_a_remedy() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         report.status.members[2].silent = true;
-        report
-            .replies
-            .insert(NODES[2], Err("connection refused".into()));
+        let reply = Err("connection refused".into());
+        report.replies.insert(NODES[2], reply);
         let text = status(&report, Palette::OFF);
-        assert!(
-            text.contains(
-                "172 of 257 ranges are in place, 0 moving; 85 without a reachable leader; 1 member is unreachable\n"
-            ),
-            "{text}"
-        );
-        assert!(
-            text.contains("active, unreachable       85       256  -             -\n"),
-            "{text}"
-        );
-        assert!(
-            text.ends_with(
-                "\nnode 3c0000 is unreachable. If its data is lost, start an empty node at 127.0.0.1:7003 with \
-                 --replace yes. To continue without it, run: trilith cluster remove 3c0000\n"
-            ),
-            "{text}"
+        for expected in [
+            "172 of 257 ranges are in place, 0 moving; 85 without a reachable leader; 1 member is unreachable\n",
+            "active, unreachable       85       256  -             -\n",
+        ] {
+            assert_contains(&text, expected);
+        }
+        assert_ends_with(
+            &text,
+            "\nnode 3c0000 is unreachable. If its data is lost, start an empty node at 127.0.0.1:7003 with \
+             --replace yes. To continue without it, run: trilith cluster remove 3c0000\n",
         );
         let json = status_json(&report);
         assert_eq!(json["settled"], false);
@@ -338,10 +261,9 @@ mod tests {
 
     #[test]
     fn the_headline_warns_of_a_dead_member_after_failover() {
-        let mut report = testing::healthy_report();
-        report.status.members[2].silent = true;
-        report.replies.insert(NODES[2], Err("timed out".into()));
-        let progress = &mut testing::reply_mut(&mut report, 0).progress;
+        let mut report = healthy_report();
+        kill(&mut report, 2);
+        let progress = &mut reply_mut(&mut report, 0).progress;
         (progress.with_leader, progress.in_place) = (172, 172);
         let (text, severity) = headline(&report);
         assert_eq!(text, "all 257 ranges are in place; 1 member is unreachable");
@@ -351,7 +273,7 @@ mod tests {
     #[test]
     fn removal_is_not_advised_without_a_reachable_majority() {
         for members in [2, 3] {
-            let mut report = testing::healthy_report();
+            let mut report = healthy_report();
             report.status.members.truncate(members);
             for (member, node) in report.status.members.iter_mut().zip(NODES).skip(1) {
                 member.silent = true;
@@ -360,19 +282,18 @@ mod tests {
             }
             let text = status(&report, Palette::OFF);
             assert!(!text.contains("cluster remove"), "{text}");
-            let advice = "restart one of them with --join";
-            assert!(text.contains(advice), "{text}");
+            assert_contains(&text, "restart one of them with --join");
         }
     }
 
     #[test]
     fn warnings_are_shown_for_nodes_of_older_versions() {
-        let mut report = testing::healthy_report();
-        testing::reply_mut(&mut report, 0).clock_offset_ms = Some(60_000);
-        testing::reply_mut(&mut report, 1).clock_offset_ms = Some(0);
-        testing::reply_mut(&mut report, 2).clock_offset_ms = Some(1);
-        testing::reply_mut(&mut report, 2).warning = Some("disk full: free some space".into());
-        (0..3).for_each(|index| testing::reply_mut(&mut report, index).condition = None);
+        let mut report = healthy_report();
+        reply_mut(&mut report, 0).clock_offset_ms = Some(60_000);
+        reply_mut(&mut report, 1).clock_offset_ms = Some(0);
+        reply_mut(&mut report, 2).clock_offset_ms = Some(1);
+        reply_mut(&mut report, 2).warning = Some("disk full: free some space".into());
+        (0..3).for_each(|index| reply_mut(&mut report, index).condition = None);
         report.status.members.remove(0);
         let text = status(&report, Palette::OFF);
         for line in [
@@ -380,14 +301,14 @@ mod tests {
             "3c0000: disk full: free some space\n",
             ", has been removed from the cluster; ",
         ] {
-            assert!(text.contains(line), "{line}: {text}");
+            assert_contains(&text, line);
         }
         assert_eq!(status_json(&report)["members"][0]["clock_ahead_ms"], 0);
     }
 
     #[test]
     fn storage_faults_are_shown_with_a_remedy() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         let fault = |stopped, full, message: &str| {
             Some(StorageFault {
                 stopped,
@@ -395,95 +316,61 @@ mod tests {
                 message: message.into(),
             })
         };
-        testing::reply_mut(&mut report, 1).storage_fault = fault(false, true, "full: no space");
-        testing::reply_mut(&mut report, 1).condition = Some("read_only".into());
+        reply_mut(&mut report, 1).storage_fault = fault(false, true, "full: no space");
+        reply_mut(&mut report, 1).condition = Some("read_only".into());
         let text = status(&report, Palette::OFF);
-        assert!(
-            text.contains("\nall 257 ranges are in place; 1 member is rejecting writes\n"),
-            "{text}"
-        );
-        assert!(text.contains("  active, disk full  "), "{text}");
-        assert!(
-            text.ends_with(
-                "\nnode 2b0000 is rejecting writes because its disk is full (full: no space): free some space, and \
-                 writes resume automatically\n"
-            ),
-            "{text}"
+        let headline = "\nall 257 ranges are in place; 1 member is rejecting writes\n";
+        assert_contains(&text, headline);
+        assert_contains(&text, "  active, disk full  ");
+        assert_ends_with(
+            &text,
+            "\nnode 2b0000 is rejecting writes because its disk is full (full: no space): free some space, and \
+             writes resume automatically\n",
         );
         assert_eq!(status_json(&report)["complete"], false);
         assert_eq!(status_json(&report)["members"][1]["trouble"]["full"], true);
         report.status.members[2].silent = true;
-        testing::reply_mut(&mut report, 2).storage_fault = fault(true, false, "failed: an error");
-        testing::reply_mut(&mut report, 2).condition = None;
+        reply_mut(&mut report, 2).storage_fault = fault(true, false, "failed: an error");
+        reply_mut(&mut report, 2).condition = None;
         let text = status(&report, Palette::OFF);
-        assert!(
-            text.contains("; 2 members are rejecting writes\n"),
-            "{text}"
-        );
-        assert!(
-            text.contains(
-                "3c0000 has stopped after a storage failure (failed: an error): check its disk, then restart it\n"
-            ),
-            "{text}"
+        assert_contains(&text, "; 2 members are rejecting writes\n");
+        assert_contains(
+            &text,
+            "3c0000 has stopped after a storage failure (failed: an error): check its disk, then restart it\n",
         );
     }
 
     #[test]
     fn paused_rebalancing_is_shown_with_its_progress() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         report.status.moving.paused = true;
         report.status.members[0].state = "draining".into();
-        testing::reply_mut(&mut report, 0).progress.in_place = 80;
-        testing::reply_mut(&mut report, 0).progress.moving = 4;
+        reply_mut(&mut report, 0).progress.in_place = 80;
+        reply_mut(&mut report, 0).progress.moving = 4;
         let text = status(&report, Palette::OFF);
-        assert!(
-            text.contains("250 of 257 ranges are in place, 4 moving, paused\n"),
-            "{text}"
-        );
-        assert!(
-            text.contains("4 ranges at a time per node (paused)\n"),
-            "{text}"
-        );
-        assert!(
-            text.contains("N=3 needs 3 active members and the cluster has 2"),
-            "{text}"
-        );
-        assert!(
-            text.ends_with("\nrebalancing is paused. To resume: trilith cluster resume\n"),
-            "{text}"
-        );
+        for expected in [
+            "250 of 257 ranges are in place, 4 moving, paused\n",
+            "4 ranges at a time per node (paused)\n",
+            "N=3 needs 3 active members and the cluster has 2",
+        ] {
+            assert_contains(&text, expected);
+        }
+        let advice = "\nrebalancing is paused. To resume: trilith cluster resume\n";
+        assert_ends_with(&text, advice);
     }
 
     #[test]
     fn a_drained_node_may_be_removed() {
-        let mut report = testing::healthy_report();
+        let mut report = healthy_report();
         report.status.members[1].state = "draining".into();
-        let text = status(&report, Palette::OFF);
-        assert!(
-            text.contains(
-                "2b0000 is drained. Stop it, then run: trilith cluster remove 2b0000 --yes\n"
-            ),
-            "{text}"
-        );
+        let advice = "2b0000 is drained. Stop it, then run: trilith cluster remove 2b0000 --yes\n";
+        assert_contains(&status(&report, Palette::OFF), advice);
     }
 
     #[test]
     fn a_stale_cluster_map_prevents_convergence() {
-        let mut report = testing::healthy_report();
-        testing::reply_mut(&mut report, 2).version = 6;
+        let mut report = healthy_report();
+        reply_mut(&mut report, 2).version = 6;
         assert!(!report.has_converged());
-    }
-
-    #[test]
-    fn members_are_listed_with_their_full_ids() {
-        let mut report = testing::healthy_report();
-        report.replies.insert(NODES[1], Err("timed out".into()));
-        assert_eq!(
-            nodes(&report, Palette::OFF),
-            "node              address         zone  weight  state             leaders  replicas  map\n\
-             1a00000000000001  127.0.0.1:7001  a          1  active                 86       256    7  queried\n\
-             2b00000000000002  127.0.0.1:7002  b          1  active, no reply       85       256    -  timed out\n\
-             3c00000000000003  127.0.0.1:7003  c          1  active                 85       256    7\n"
-        );
     }
 }

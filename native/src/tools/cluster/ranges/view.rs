@@ -1,24 +1,24 @@
 //! The state of all ranges, assembled from each node's reply to `RING RANGES`.
 
+use std::cmp::Reverse;
 use std::fmt::Write;
 
 use serde_json::{Value, json};
-
+use trilith_redis::slot::SLOTS;
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold_by_key};
 
-use super::id::{Id, RangeName, digits_needed};
-use super::node_status::{ReplicaStatus, Status};
-use super::query::ClusterClient;
+use crate::tools::client::ClusterClient;
+use crate::tools::client::id::{Id, RangeName, format_ranges};
+use crate::tools::client::status::{ReplicaStatus, Status};
 use crate::tools::output::table::{Cell, Palette, Severity, Table, plain};
 
-/// The number of hash slots.
-const SLOT_COUNT: u64 = 16384;
+const SLOT_COUNT: u64 = SLOTS as u64;
 
 /// The number of entries by which a replica may lag and still count as caught up, because some are always in flight.
 const MAX_LAG_ENTRIES: u64 = 1000;
 
-/// The maximum number of ranges that a message lists individually.
-const MAX_LISTED_RANGES: usize = 8;
+/// Each member's reply to `RING RANGES`, or the error from querying it.
+type Replies = SortedMap<Id, Result<Vec<ReplicaStatus>, String>>;
 
 /// The state of the cluster's ranges, and the members that could not be queried.
 pub struct Ranges {
@@ -45,20 +45,15 @@ impl Ranges {
     }
 
     /// Groups the replicas in the nodes' replies by range.
-    pub fn from_replies(
-        status: &Status,
-        replies: SortedMap<Id, Result<Vec<ReplicaStatus>, String>>,
-    ) -> Self {
+    fn from_replies(status: &Status, replies: Replies) -> Self {
         let mut by_range: SortedMap<RangeName, SortedMap<Id, ReplicaStatus>> = SortedMap::new();
         let mut unreachable = Vec::new();
         for (node, reply) in replies {
             match reply {
                 Ok(replicas) => {
                     for replica in replicas.into_iter().filter(|replica| !replica.is_empty()) {
-                        by_range
-                            .entry(replica.range)
-                            .or_default()
-                            .insert(node, replica);
+                        let holders = by_range.entry(replica.range).or_default();
+                        holders.insert(node, replica);
                     }
                 }
                 Err(reason) => unreachable.push((node, reason)),
@@ -68,23 +63,18 @@ impl Ranges {
         let last = by_range.keys().rfind(|name| **name != RangeName::META);
         let min_count = last.map_or(0, |name| u64::from(name.0) + 1);
         // The ranges divide the slots evenly, so their number is a power of two.
-        let range_count = leaders
-            .max(min_count)
-            .clamp(1, SLOT_COUNT)
-            .next_power_of_two();
-        let expected = (0..range_count as u32)
-            .map(RangeName)
-            .chain([RangeName::META]);
-        let lost = expected
-            .filter(|name| !by_range.contains_key(name))
-            .collect();
+        let range_count = leaders.max(min_count).clamp(1, SLOT_COUNT);
+        let range_count = range_count.next_power_of_two();
+        let data_ranges = (0..range_count as u32).map(RangeName);
+        let mut lost: Vec<RangeName> = data_ranges.chain([RangeName::META]).collect();
+        lost.retain(|name| !by_range.contains_key(name));
         let view = |(name, replicas)| RangeView { name, replicas };
         Self {
             all: by_range.into_iter().map(view).collect(),
             lost,
             unreachable,
             range_count,
-            id_digits: digits_needed(status.members.iter().map(|member| member.id)),
+            id_digits: status.id_digits(),
         }
     }
 
@@ -118,7 +108,7 @@ impl Ranges {
 
     /// Sorts the ranges by request count, highest first.
     pub fn sort_by_requests(&mut self) {
-        sort_cold_by_key(&mut self.all, |range| std::cmp::Reverse(range.requests()));
+        sort_cold_by_key(&mut self.all, |range| Reverse(range.requests()));
     }
 
     /// Returns the first and the last slot of a range, or `None` for the meta range.
@@ -185,16 +175,13 @@ impl Ranges {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let mut warnings: Vec<String> = self
-            .unreachable
-            .iter()
-            .map(|(id, reason)| format!("cannot query node {}: {reason}", self.short_id(*id)))
-            .collect();
+        let describe = |(id, reason): &(Id, String)| {
+            format!("cannot query node {}: {reason}", self.short_id(*id))
+        };
+        let mut warnings: Vec<String> = self.unreachable.iter().map(describe).collect();
         if !self.lost.is_empty() {
-            warnings.push(format!(
-                "no reachable node has a replica of {}",
-                format_ranges(&self.lost)
-            ));
+            let lost = format_ranges(&self.lost);
+            warnings.push(format!("no reachable node has a replica of {lost}"));
         }
         warnings
     }
@@ -231,35 +218,28 @@ impl Ranges {
 impl RangeView {
     /// Returns the leader. If two replicas claim leadership, the one with the higher term wins.
     pub fn leader(&self) -> Option<(Id, &ReplicaStatus)> {
-        let leaders = self
-            .replicas
-            .iter()
-            .filter(|(_, replica)| replica.is_leader());
+        let replicas = self.replicas.iter();
+        let leaders = replicas.filter(|(_, replica)| replica.is_leader());
         let (id, replica) = leaders.max_by_key(|(_, replica)| replica.term)?;
         Some((*id, replica))
     }
 
     /// Returns the most authoritative replica: the leader, or else the most up-to-date one.
     pub fn best_replica(&self) -> Option<&ReplicaStatus> {
-        let most_up_to_date = || {
-            self.replicas
-                .values()
-                .max_by_key(|replica| (replica.commit, replica.last, replica.term))
-        };
-        self.leader()
-            .map(|(_, replica)| replica)
-            .or_else(most_up_to_date)
+        if let Some((_, leader)) = self.leader() {
+            return Some(leader);
+        }
+        let replicas = self.replicas.values();
+        replicas.max_by_key(|replica| (replica.commit, replica.last, replica.term))
     }
 
     /// Returns the voters, with the preferred leader first.
     pub fn voters(&self) -> &[Id] {
-        self.best_replica()
-            .map_or(&[], |best| best.voters.as_slice())
+        self.best_replica().map_or(&[], |best| &best.voters)
     }
 
     fn learners(&self) -> &[Id] {
-        self.best_replica()
-            .map_or(&[], |best| best.learners.as_slice())
+        self.best_replica().map_or(&[], |best| &best.learners)
     }
 
     /// Whether `node` has a replica of the range, or is configured to have one.
@@ -271,11 +251,8 @@ impl RangeView {
 
     /// Returns the voters that replied and are not void.
     pub fn available_voters(&self) -> SortedSet<Id> {
-        let is_available = |id: &&Id| {
-            self.replicas
-                .get(id)
-                .is_some_and(|replica| !replica.is_void())
-        };
+        let is_available =
+            |id: &&Id| matches!(self.replicas.get(id), Some(replica) if !replica.is_void());
         self.voters().iter().filter(is_available).copied().collect()
     }
 
@@ -294,21 +271,16 @@ impl RangeView {
         let last = self.best_replica().map_or(0, |best| best.last);
         let voters = self.available_voters();
         let replicas = voters.iter().filter_map(|id| self.replicas.get(id));
-        let min_applied = replicas
-            .map(|replica| replica.applied)
-            .min()
-            .unwrap_or(last);
-        last.saturating_sub(min_applied)
+        let applied = replicas.map(|replica| replica.applied);
+        last.saturating_sub(applied.min().unwrap_or(last))
     }
 
     /// With fewer than N nodes, learners are never promoted, so their placement does not show whether they have the data.
     fn learners_have_caught_up(&self) -> bool {
         let last = self.best_replica().map_or(0, |best| best.last);
-        let is_caught_up =
-            |replica: &ReplicaStatus| replica.applied > last.saturating_sub(MAX_LAG_ENTRIES);
-        self.learners()
-            .iter()
-            .all(|id| self.replicas.get(id).is_some_and(is_caught_up))
+        let threshold = last.saturating_sub(MAX_LAG_ENTRIES);
+        let mut learners = self.learners().iter().map(|id| self.replicas.get(id));
+        learners.all(|replica| replica.is_some_and(|replica| replica.applied > threshold))
     }
 
     fn sum(&self, metric: impl Fn(&ReplicaStatus) -> u64) -> u64 {
@@ -333,37 +305,26 @@ impl RangeView {
             "node", "role", "#term", "#last", "#commit", "#applied", "leader", "#writes", "#reads",
         ]);
         for (node, replica) in &self.replicas {
-            let tone = if replica.is_void() {
-                Severity::Bad
-            } else {
-                Severity::Plain
+            let role = match replica.is_leader() {
+                true => plain("leader"),
+                false if replica.is_void() => Cell::new(&replica.role, Severity::Bad),
+                false => plain(&replica.role),
             };
-            let role = if replica.is_leader() {
-                "leader"
-            } else {
-                replica.role.as_str()
-            };
+            let leader = replica.leader.map(|id| ranges.short_id(id));
             table.add_row(vec![
                 plain(node),
-                Cell::new(role, tone),
+                role,
                 plain(replica.term),
                 plain(replica.last),
                 plain(replica.commit),
                 plain(replica.applied),
-                plain(
-                    replica
-                        .leader
-                        .map_or_else(|| "none".to_owned(), |id| ranges.short_id(id)),
-                ),
+                plain(leader.as_deref().unwrap_or("none")),
                 plain(replica.writes),
                 plain(replica.reads),
             ]);
         }
-        for node in self
-            .voters()
-            .iter()
-            .filter(|node| !self.replicas.contains_key(node))
-        {
+        let voters = self.voters().iter();
+        for node in voters.filter(|node| !self.replicas.contains_key(node)) {
             let mut row = vec![plain(node), Cell::new("unavailable", Severity::Bad)];
             row.resize_with(9, || plain(""));
             table.add_row(row);
@@ -373,51 +334,18 @@ impl RangeView {
     }
 }
 
-/// Lists up to `MAX_LISTED_RANGES` names, followed by the number of the remaining ones.
-fn list_names(names: &[RangeName]) -> String {
-    let listed = names
-        .iter()
-        .take(MAX_LISTED_RANGES)
-        .map(ToString::to_string);
-    let mut text = listed.collect::<Vec<_>>().join(", ");
-    if names.len() > MAX_LISTED_RANGES {
-        let _ = write!(text, " and {} more", names.len() - MAX_LISTED_RANGES);
-    }
-    text
-}
-
-/// Formats ranges for a message: `range 3`, `ranges 3, 17` or `102 ranges: 3, 5, ... and 94 more`.
-pub fn format_ranges(names: &[RangeName]) -> String {
-    match names.len() {
-        0 | 1 => format!("range {}", list_names(names)),
-        2..=MAX_LISTED_RANGES => format!("ranges {}", list_names(names)),
-        count => format!("{count} ranges: {}", list_names(names)),
-    }
-}
-
-/// Like [`format_ranges`], but takes range numbers.
-pub fn format_range_ids(ranges: &[u32]) -> String {
-    let names: Vec<RangeName> = ranges.iter().copied().map(RangeName).collect();
-    format_ranges(&names)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::cluster::testing::{self, NODES, replica};
+    use crate::tools::cluster::testing::{
+        self, NODES, assert_contains, assert_ends_with, assert_starts_with, replica,
+    };
 
     /// Builds range 0 with replicas on three nodes, and the meta range with a replica on one.
-    fn ranges(
-        modify: impl FnOnce(&mut SortedMap<Id, Result<Vec<ReplicaStatus>, String>>),
-    ) -> Ranges {
+    fn ranges(modify: impl FnOnce(&mut Replies)) -> Ranges {
+        let meta = replica(u32::MAX, "master", 4);
         let mut replies = SortedMap::from([
-            (
-                NODES[0],
-                Ok(vec![
-                    replica(0, "master", 12),
-                    replica(u32::MAX, "master", 4),
-                ]),
-            ),
+            (NODES[0], Ok(vec![replica(0, "master", 12), meta])),
             (NODES[1], Ok(vec![replica(0, "voter", 12)])),
             (NODES[2], Ok(vec![replica(0, "voter", 10)])),
         ]);
@@ -467,23 +395,12 @@ mod tests {
         assert_eq!(range.available_voters().len(), 2);
         assert!(!ranges.are_caught_up());
         let text = ranges.table(Palette::OFF);
-        assert!(
-            text.contains("\ncannot query node 1a0000: connection refused\n"),
-            "{text}"
-        );
-        assert!(
-            text.ends_with("\nno reachable node has a replica of range meta\n"),
-            "{text}"
-        );
+        assert_contains(&text, "\ncannot query node 1a0000: connection refused\n");
+        assert_ends_with(&text, "\nno reachable node has a replica of range meta\n");
         let detail = range.detail(Palette::OFF, &ranges);
-        assert!(
-            detail.starts_with("range 0 (slots 0-16383), N=3, W=2, R=2: no leader\n"),
-            "{detail}"
-        );
-        assert!(
-            detail.ends_with("\n1a00000000000001  unavailable\n"),
-            "{detail}"
-        );
+        let title = "range 0 (slots 0-16383), N=3, W=2, R=2: no leader\n";
+        assert_starts_with(&detail, title);
+        assert_ends_with(&detail, "\n1a00000000000001  unavailable\n");
     }
 
     #[test]
@@ -505,17 +422,13 @@ mod tests {
     fn a_learner_without_its_snapshot_is_not_caught_up() {
         for (applied, is_caught_up) in [(None, false), (Some(0), false), (Some(19), true)] {
             let ranges = ranges(|replies| {
-                let (mut leader, mut meta) =
-                    (replica(0, "master", 20), replica(u32::MAX, "master", 4));
+                let mut leader = replica(0, "master", 20);
+                let mut meta = replica(u32::MAX, "master", 4);
                 leader.learners = leader.voters.split_off(1);
                 meta.voters.truncate(1);
                 replies.insert(NODES[0], Ok(vec![leader, meta]));
-                replies.insert(
-                    NODES[1],
-                    Ok(Vec::from_iter(
-                        applied.map(|applied| replica(0, "learner", applied)),
-                    )),
-                );
+                let learner = applied.map(|applied| replica(0, "learner", applied));
+                replies.insert(NODES[1], Ok(Vec::from_iter(learner)));
             });
             assert_eq!(ranges.are_caught_up(), is_caught_up, "{applied:?}");
         }
@@ -523,10 +436,10 @@ mod tests {
 
     #[test]
     fn the_leader_with_the_higher_term_wins() {
-        let ranges = ranges(|answers| {
+        let ranges = ranges(|replies| {
             let mut newer_leader = replica(0, "master", 12);
             newer_leader.term = 4;
-            answers.insert(NODES[1], Ok(vec![newer_leader]));
+            replies.insert(NODES[1], Ok(vec![newer_leader]));
         });
         let range = ranges.get(RangeName(0)).unwrap();
         assert_eq!(range.leader().map(|(id, _)| id), Some(NODES[1]));

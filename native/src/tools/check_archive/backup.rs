@@ -5,20 +5,18 @@ use std::path::Path;
 use serde_json::{Value, json};
 use trilith_store::sorted::SortedMap;
 
-use super::load::{FileCheck, check_files};
-use super::manifest::Manifest;
-use super::settings::{self, without_passwords};
 use crate::block_on;
 use crate::server::format_size;
 use crate::server::process::timestamp;
+use crate::tools::backup::libraries;
+use crate::tools::backup::manifest::Manifest;
+use crate::tools::backup::settings::{self, without_passwords};
+use crate::tools::backup::verify::{FileCheck, check_files};
 use crate::tools::error::CliError;
 use crate::tools::output::table::{Cell, Palette, Severity, Table, plain};
 use crate::tools::output::{count, print_line};
 
 /// Checks that every file of the backup is present and intact, and prints a report.
-///
-/// # Errors
-/// A file is missing or corrupt.
 pub fn check(dir: &Path, as_json: bool) -> Result<(), CliError> {
     let manifest = Manifest::read(dir)?;
     let results = block_on(check_files(dir, &manifest));
@@ -28,20 +26,18 @@ pub fn check(dir: &Path, as_json: bool) -> Result<(), CliError> {
         true => json_report(dir, &manifest, &results, &valid_users).to_string(),
         false => text_report(dir, &manifest, &results, &valid_users),
     })?;
-    super::libraries::read(dir, &manifest)?;
+    libraries::read(dir, &manifest)?;
     if let Err(reason) = users {
         return Err(CliError::failed(
             format!("the backup's users file is missing or corrupt: {reason}"),
             "restore it from another copy of the backup, or skip it with trilith import --users no",
         ));
     }
+    let total = results.len();
     match results.iter().filter(|file| file.error.is_some()).count() {
         0 => Ok(()),
         count => Err(CliError::failed(
-            format!(
-                "the backup is corrupt: {count} of {} files failed the check",
-                results.len()
-            ),
+            format!("the backup is corrupt: {count} of {total} files failed the check"),
             "restore these files from another copy of the backup, or use another backup; intact files can be \
              loaded one by one with trilith import",
         )),
@@ -64,10 +60,8 @@ fn text_report(
         timestamp::format_time(manifest.ended_ms / 1000),
     );
     let mut table = Table::new(&["#range", "file", "#index", "#keys", "#bytes", "status"]);
-    let mut has_errors = false;
     for FileCheck { file, error } in results {
         let Some(error) = error else { continue };
-        has_errors = true;
         table.add_row(vec![
             plain(file.range),
             plain(&file.file),
@@ -77,7 +71,7 @@ fn text_report(
             Cell::new(error, Severity::Bad),
         ]);
     }
-    match has_errors {
+    match results.iter().any(|file| file.error.is_some()) {
         true => text.push_str(&table.render(Palette::for_stdout())),
         false => text.push_str("All range files are intact; checksums OK.\n"),
     }

@@ -3,28 +3,23 @@
 use trilith_cluster::ring::health::Condition;
 
 use super::clock_skew;
-use super::id::{Id, digits_needed};
-use super::node_status::{Member, StorageFault};
-use super::query::ClusterReport;
-use super::redundancy::{has_spare, shortage_warning};
-use super::replace_after::{self, Delay};
+use crate::tools::client::id::Id;
+use crate::tools::client::status::{Member, StorageFault};
+use crate::tools::cluster::redundancy::{has_spare, shortage_warning};
+use crate::tools::cluster::replace_after::{self, Delay};
+use crate::tools::cluster::report::ClusterReport;
 use crate::tools::output::count;
 
 /// Returns all warnings, the most urgent first.
 pub fn warnings(report: &ClusterReport) -> Vec<String> {
     let status = &report.status;
-    let digits = digits_needed(status.members.iter().map(|member| member.id));
-    let undrained = status
-        .members
-        .iter()
-        .filter(|member| !is_drained(report, member));
-    let dead = undrained
-        .clone()
-        .filter(|member| report.is_dead(member))
-        .count();
-    let (undrained, leaderless) = (undrained.count(), report.leaderless_count());
-    // If half of the members are unreachable, they are more likely to have moved than to be lost, and none could be
-    // removed.
+    let digits = status.id_digits();
+    let members = status.members.iter();
+    let undrained = members.filter(|member| !is_drained(report, member));
+    let dead = undrained.clone().filter(|member| report.is_dead(member));
+    let (dead, undrained) = (dead.count(), undrained.count());
+    let leaderless = report.leaderless_count();
+    // If half of the members are unreachable, they have more likely moved than been lost, and none could be removed.
     let lacks_majority = dead > 0 && 2 * dead >= undrained;
     let mut warnings = Vec::new();
     if lacks_majority {
@@ -108,7 +103,7 @@ fn health_warnings(report: &ClusterReport, node: Id, id: &str) -> Vec<String> {
     let Some(reply) = report.reply(node) else {
         return Vec::new();
     };
-    let is_member = report.status.members.iter().any(|member| member.id == node);
+    let is_member = report.status.member(node).is_some();
     let reason =
         (report.abnormal_condition(node)).map(|name| reply.not_ready.as_deref().unwrap_or(name));
     // The measurement supplies the size of the skew. It decides whether a clock is skewed only for nodes of older versions.
@@ -153,7 +148,7 @@ fn no_majority_warning(dead: usize, members: usize) -> String {
     )
 }
 
-fn storage_fault_warning(id: impl std::fmt::Display, fault: &StorageFault) -> String {
+fn storage_fault_warning(id: &str, fault: &StorageFault) -> String {
     let cause = &fault.message;
     match (fault.stopped, fault.full) {
         (true, _) => format!(
@@ -172,7 +167,7 @@ fn storage_fault_warning(id: impl std::fmt::Display, fault: &StorageFault) -> St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::cluster::testing::{grow, healthy_report, kill, reply_mut};
+    use crate::tools::cluster::testing::{assert_contains, grow, healthy_report, kill, reply_mut};
 
     #[test]
     fn stopped_drained_members_do_not_trigger_recovery_advice() {
@@ -204,8 +199,7 @@ mod tests {
             (3, Some(600), "\nreplace-after has no effect"),
             (3, None, "unreachable. If it is permanently lost, run"),
         ] {
-            let text = advice(members, after_s);
-            assert!(text.contains(expected), "{expected}: {text}");
+            assert_contains(&advice(members, after_s), expected);
         }
     }
 
