@@ -26,8 +26,7 @@ fn numbers(reply: Reply) -> Vec<i64> {
 }
 
 fn mget(client: &mut Client) -> io::Result<Reply> {
-    let args: Vec<&str> = ["MGET"].into_iter().chain(KEYS).collect();
-    client.call(&args)
+    client.call(&[&["MGET"][..], &KEYS].concat())
 }
 
 fn mset(value: usize) -> Vec<String> {
@@ -102,11 +101,8 @@ fn transfer(client: &mut Client, from: &str, to: &str) -> io::Result<bool> {
 fn concurrent_transfers_preserve_the_total_balance() {
     const INITIAL_BALANCE: i64 = 100;
     let (_directory, server) = start();
-    server
-        .connect()
-        .unwrap()
-        .call(&mset(INITIAL_BALANCE as usize))
-        .unwrap();
+    let initial = mset(INITIAL_BALANCE as usize);
+    server.connect().unwrap().call(&initial).unwrap();
     let deadline = Instant::now() + Duration::from_secs(3);
     thread::scope(|scope| {
         for client in 0..6 {
@@ -128,14 +124,18 @@ fn concurrent_transfers_preserve_the_total_balance() {
             let mut connection = server.connect().unwrap();
             while Instant::now() < deadline {
                 let balances = numbers(mget(&mut connection).unwrap());
-                assert_eq!(
-                    balances.iter().sum::<i64>(),
-                    5 * INITIAL_BALANCE,
-                    "{balances:?}"
-                );
+                let total: i64 = balances.iter().sum();
+                assert_eq!(total, 5 * INITIAL_BALANCE, "{balances:?}");
             }
         });
     });
+}
+
+/// Asserts that all keys have the same value, and returns it.
+fn common_value(client: &mut Client) -> i64 {
+    let values = numbers(mget(client).unwrap());
+    assert!(values.iter().all(|&n| n == values[0]), "{values:?}");
+    values[0]
 }
 
 #[test]
@@ -149,20 +149,12 @@ fn no_reader_sees_a_partial_mset() {
                 let mut connection = server.connect().unwrap();
                 let mut last = 0;
                 while !stop.load(SeqCst) {
-                    let values = numbers(mget(&mut connection).unwrap());
-                    assert!(
-                        values.iter().all(|&number| number == values[0]),
-                        "{values:?}"
-                    );
-                    assert!(values[0] >= last, "{} after {last}", values[0]);
+                    let value = common_value(&mut connection);
+                    assert!(value >= last, "{value} after {last}");
                     // Later single-key reads may return newer values, but never older ones.
                     for key in KEYS {
                         let current = number(&connection.call(&["GET", key]).unwrap());
-                        assert!(
-                            current >= values[0],
-                            "{key} is {current} after {}",
-                            values[0]
-                        );
+                        assert!(current >= value, "{key} is {current} after {value}");
                         last = last.max(current);
                     }
                 }
@@ -190,12 +182,8 @@ fn a_multi_slot_write_is_atomic_across_kill_9() {
         let server = options.start(&data).unwrap();
         let mut client = server.connect().unwrap();
         if round > 0 {
-            let values = numbers(mget(&mut client).unwrap());
-            assert!(
-                values.iter().all(|&number| number == values[0]),
-                "{values:?}"
-            );
-            assert!(values[0] as usize >= acknowledged, "{values:?}");
+            let value = common_value(&mut client);
+            assert!(value as usize >= acknowledged, "{value}");
         }
         // Ensure that every round has an acknowledged write, however busy the machine is.
         acknowledged += 1;

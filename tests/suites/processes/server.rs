@@ -7,6 +7,8 @@ use std::time::Duration;
 use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 use trilith_tests::{Reply, Server, ServerOptions};
 
+use crate::support::all_ok;
+
 fn set(i: usize) -> Vec<String> {
     vec!["SET".into(), format!("key:{i:06}"), format!("value of {i}")]
 }
@@ -18,10 +20,8 @@ fn assert_survives_restart(appendfsync: &'static str, stop: impl FnOnce(Server))
     let options = ServerOptions::default().appendfsync(appendfsync);
 
     let server = options.start(&data)?;
-    let replies = server
-        .connect()?
-        .pipeline(&(0..10_000).map(set).collect::<Vec<_>>())?;
-    assert!(replies.iter().all(|reply| *reply == Reply::ok()));
+    let sets = Vec::from_iter((0..10_000).map(set));
+    assert!(all_ok(&server.connect()?.pipeline(&sets)?));
     stop(server);
 
     let server = options.start(&data)?;
@@ -66,12 +66,9 @@ fn a_port_in_use_is_reported_as_addr_in_use() -> io::Result<()> {
     let directory = tempfile::tempdir()?;
     let port = cluster_port()?;
     let _bus = TcpListener::bind((Ipv4Addr::LOCALHOST, port + BUS_OFFSET))?;
-    let started = ServerOptions::default()
-        .port(port)
-        .start(&directory.path().join("store"));
-    let error = started
-        .err()
-        .expect("the node started without its cluster bus port");
+    let options = ServerOptions::default().port(port);
+    let started = options.start(&directory.path().join("store"));
+    let error = started.err().expect("the node started");
     assert_eq!(error.kind(), io::ErrorKind::AddrInUse, "{error}");
     Ok(())
 }
@@ -87,10 +84,8 @@ fn a_node_runs_and_stops_when_its_log_cannot_be_written() -> io::Result<()> {
     let options = ServerOptions::default().launcher(REDIRECT_TO_DEV_FULL);
     let server = options.start(&directory.path().join("store"))?;
     let script = "redis.log(redis.LOG_WARNING, 'lost') return 1";
-    assert_eq!(
-        server.connect()?.call(&["EVAL", script, "0"])?,
-        Reply::Integer(1)
-    );
+    let reply = server.connect()?.call(&["EVAL", script, "0"])?;
+    assert_eq!(reply, Reply::Integer(1));
     assert!(server.terminate(Duration::from_secs(20))?.success());
     Ok(())
 }

@@ -4,56 +4,32 @@
 //! Every run uses new seeds, and a failure prints the command that replays it. `TRILITH_SIM_SEED` sets the first seed, and
 //! `TRILITH_LONG=1` runs fifteen times as many.
 
-use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use serde_json::Value;
-use trilith_tests::server::binary;
+
+use crate::support::{CommandExt, is_long, now_ms, split_args, tool};
 
 /// Simulated seconds of each run.
 const SECONDS: &str = "60";
 
 /// `TRILITH_SIM_SEED` if it is set, and otherwise a new seed derived from the time.
 fn first_seed() -> u64 {
-    if let Some(seed) = std::env::var("TRILITH_SIM_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok())
-    {
-        return seed;
-    }
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    since.as_secs() * 1000
+    let seed = std::env::var("TRILITH_SIM_SEED").ok();
+    let seed = seed.and_then(|seed| seed.parse().ok());
+    seed.unwrap_or_else(|| now_ms() / 1000 * 1000)
 }
 
 /// The number of seeds for each setting of N, W and R.
 fn seed_count() -> u64 {
-    if std::env::var_os("TRILITH_LONG").is_some() {
-        300
-    } else {
-        20
-    }
+    if is_long() { 300 } else { 20 }
 }
 
 /// Runs `trilith sim --json`, and returns one report per seed.
 fn simulate(args: &[&str]) -> Vec<Value> {
-    let output = Command::new(binary().expect("the binary builds"))
-        .arg("sim")
-        .arg("--json")
-        .args(args)
-        .output()
-        .expect("trilith starts");
+    let output = tool(&["sim", "--json"]).args(args).run();
     let text = String::from_utf8_lossy(&output.stdout);
-    let reports: Vec<Value> = text
-        .lines()
-        .filter_map(|line| serde_json::from_str(line).ok())
-        .collect();
-    assert!(
-        !reports.is_empty(),
-        "trilith sim {args:?}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let parse = |line| serde_json::from_str(line).ok();
+    let reports: Vec<Value> = text.lines().filter_map(parse).collect();
+    assert!(!reports.is_empty(), "trilith sim {args:?}: {output:?}");
     reports
 }
 
@@ -64,28 +40,12 @@ fn run_setting([n, w, r]: [&str; 3]) -> Vec<(String, Value)> {
     let first = first_seed();
     let mut reports = Vec::new();
     for (from, sync) in [(first, "always"), (first + half, "everysec")] {
-        let (from, count) = (from.to_string(), half.to_string());
-        let setting = [
-            "--n",
-            n,
-            "--w",
-            w,
-            "--r",
-            r,
-            "--sync",
-            sync,
-            "--seconds",
-            SECONDS,
-            "--seed",
-            &from,
-        ];
-        let found = simulate(&[&setting[..], &["--seeds", &count]].concat());
-        assert_eq!(found.len() as u64, half, "{setting:?}");
+        let setting = format!("--n {n} --w {w} --r {r} --sync {sync} --seconds {SECONDS}");
+        let args = format!("{setting} --seed {from} --seeds {half}");
+        let found = simulate(&split_args(&args));
+        assert_eq!(found.len() as u64, half, "{args}");
         for report in found {
-            let replay = format!(
-                "trilith sim --seed {} --seconds {SECONDS} --n {n} --w {w} --r {r} --sync {sync}",
-                report["seed"]
-            );
+            let replay = format!("trilith sim {setting} --seed {}", report["seed"]);
             reports.push((replay, report));
         }
     }
@@ -93,9 +53,8 @@ fn run_setting([n, w, r]: [&str; 3]) -> Vec<(String, Value)> {
 }
 
 fn count(report: &Value, field: &str) -> u64 {
-    report[field]
-        .as_u64()
-        .unwrap_or_else(|| panic!("no {field}: {report}"))
+    let count = report[field].as_u64();
+    count.unwrap_or_else(|| panic!("no {field}: {report}"))
 }
 
 fn assert_guarantees(setting: [&str; 3]) {
@@ -105,11 +64,8 @@ fn assert_guarantees(setting: [&str; 3]) {
         let is_clean = report["violations"].as_array().is_some_and(Vec::is_empty);
         assert!(is_clean, "{replay}\n{:#}", report["violations"]);
         assert_eq!(report["linearizable"], Value::Bool(true), "{replay}");
-        assert_eq!(
-            (count(&report, "lost"), count(&report, "stale")),
-            (0, 0),
-            "{replay}"
-        );
+        assert_eq!(count(&report, "lost"), 0, "{replay}");
+        assert_eq!(count(&report, "stale"), 0, "{replay}");
         acknowledged += count(&report, "acknowledged");
         popped += count(&report, "popped");
         locked += count(&report, "locked");
@@ -121,10 +77,9 @@ fn assert_guarantees(setting: [&str; 3]) {
     assert!(acknowledged > 1_000 * seed_count(), "{acknowledged}");
     assert!(popped > 100 * seed_count(), "{popped}");
     assert!(locked > 10 * seed_count(), "{locked}");
-    let has_enough = transactions
-        .iter()
-        .all(|&(_, total)| total > 10 * seed_count());
-    assert!(has_enough, "{transactions:?}");
+    for (kind, total) in transactions {
+        assert!(total > 10 * seed_count(), "{kind}: {total}");
+    }
 }
 
 #[test]
@@ -150,12 +105,7 @@ fn losses_of_asynchronous_ranges_are_detected_and_recorded() {
         let is_clean = report["violations"].as_array().is_some_and(Vec::is_empty);
         assert!(is_clean, "{replay}\n{:#}", report["violations"]);
     }
-    let total = |field| {
-        reports
-            .iter()
-            .map(|(_, report)| count(report, field))
-            .sum::<u64>()
-    };
+    let total = |field| -> u64 { reports.iter().map(|(_, report)| count(report, field)).sum() };
     assert!(total("lost") > 0 && total("stale") > 0);
     assert!(total("unnamed") < total("lost"));
 }
@@ -165,7 +115,7 @@ fn losses_of_asynchronous_ranges_are_detected_and_recorded() {
 fn a_single_node_is_linearizable_in_either_mode() {
     for (seed, mode) in (first_seed()..).zip(["--mode standalone", "--ranges 256"]) {
         let args = format!("--nodes 1 --n 1 --w 1 --r 1 {mode} --seconds 20 --seed {seed}");
-        let report = simulate(&Vec::from_iter(args.split(' '))).remove(0);
+        let report = simulate(&split_args(&args)).remove(0);
         let replay = format!("trilith sim {args}");
         assert_eq!(report["violations"], Value::Array(Vec::new()), "{replay}");
         assert_eq!(report["linearizable"], Value::Bool(true), "{replay}");
@@ -180,7 +130,7 @@ fn fast_writes_lost_with_a_leaders_disk_are_detected() {
         let args = format!(
             "--n 3 --w 1 --r 3 --faults disk-swap,partition --beyond --seconds 30 --seed {seed}"
         );
-        simulate(&Vec::from_iter(args.split(' ')))
+        simulate(&split_args(&args))
     };
     let shows_loss =
         |report: Value| count(&report, "lost") > 0 && report["linearizable"] == Value::Bool(false);
@@ -211,10 +161,8 @@ fn the_safest_writes_are_unavailable_while_a_replica_is_down() {
 /// server alone, as for a release, and that binary must reject the option.
 #[test]
 fn a_mutation_is_detected_by_a_test_build_and_rejected_by_any_other() {
-    let output = Command::new(binary().expect("the binary builds"))
-        .args("sim --mutation apply-uncommitted --faults none --seconds 2".split(' '))
-        .output()
-        .unwrap();
+    let args = split_args("sim --mutation apply-uncommitted --faults none --seconds 2");
+    let output = tool(&args).run();
     assert!(!output.status.success(), "{output:?}");
     let is_rejected = String::from_utf8_lossy(&output.stderr).contains("--features mutations");
     if std::env::var_os("TRILITH_BIN").is_none() {
@@ -230,13 +178,8 @@ fn a_mutation_is_detected_by_a_test_build_and_rejected_by_any_other() {
 #[test]
 fn a_seed_gives_the_same_run_in_another_process() {
     let args = ["--seed", "11", "--seeds", "2", "--seconds", "20"];
-    let hashes = || -> Vec<Value> {
-        let reports = simulate(&args);
-        reports
-            .iter()
-            .map(|report| report["trace_hash"].clone())
-            .collect()
-    };
+    let hash = |report: &Value| report["trace_hash"].clone();
+    let hashes = || Vec::from_iter(simulate(&args).iter().map(hash));
     let first = hashes();
     assert_eq!(first, hashes());
     assert_ne!(first[0], first[1]);
@@ -253,15 +196,10 @@ fn a_demo_script_is_replayed_and_checked() {
     let from_file = simulate(&["--script", &path.to_string_lossy()]);
     std::fs::remove_file(&path).unwrap();
     assert_eq!(from_argument, from_file);
-    assert!(
-        from_argument[0]["acknowledged"].as_u64() > Some(10),
-        "{from_argument:?}"
-    );
-    assert_eq!(from_argument[0]["promises"], Value::Bool(false));
-    let rejected = Command::new(binary().expect("the binary builds"))
-        .args(["sim", "--script", "trilith-ring 1; 5 fly 2"])
-        .output()
-        .unwrap();
+    let report = &from_argument[0];
+    assert!(count(report, "acknowledged") > 10, "{report}");
+    assert_eq!(report["promises"], Value::Bool(false));
+    let rejected = tool(&["sim", "--script", "trilith-ring 1; 5 fly 2"]).run();
     assert!(!rejected.status.success());
     assert!(String::from_utf8_lossy(&rejected.stderr).contains("fly 2"));
 }

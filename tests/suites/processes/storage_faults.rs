@@ -1,15 +1,17 @@
 //! A node whose files are removed or corrupted reports the fault, and causes no further data loss.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
 use trilith_store::random::Random;
 use trilith_tests::cluster::poll_for;
-use trilith_tests::{Reply, Server, ServerOptions, server};
+use trilith_tests::{Reply, Server, ServerOptions};
 
-use crate::archive::live::{await_info, info};
+use crate::archive::files::restore_until;
+use crate::support::{
+    ClientExt, CommandExt, TextExt, is_error, output_text, to_str, tool, wait_until,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -57,12 +59,6 @@ fn a_node_whose_directory_was_moved_stops_and_never_touches_its_successors_files
     Ok(())
 }
 
-/// Runs `trilith` and returns its stdout and stderr.
-fn run_tool(arguments: &[&str]) -> io::Result<String> {
-    let output = Command::new(server::binary()?).args(arguments).output()?;
-    Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
-}
-
 /// Returns random text, which stays verbatim in compressed blocks.
 fn random_text(bytes: usize) -> String {
     let mut random = Random::new(bytes as u64);
@@ -96,13 +92,11 @@ fn a_corrupt_read_is_reported_and_the_advice_repairs_it() -> io::Result<()> {
     }
     // Filler keys push the node's internal records, which it reads at startup, into other blocks.
     for number in 0..500 {
-        call(
-            &node,
-            &["SET", &format!("k{number}"), &random_text(100 + number)],
-        )?;
+        let (key, value) = (format!("k{number}"), random_text(100 + number));
+        call(&node, &["SET", &key, &value])?;
     }
     call(&node, &["COMPACT"])?;
-    assert_eq!(info(&mut node.connect()?, "corruption")?, "");
+    assert_eq!(node.connect()?.info("corruption")?, "");
     assert!(node.shutdown(TIMEOUT)?.success());
     for (_, value) in &values {
         let (path, mut content, at) = find(&data, "table", &value[100..130])?;
@@ -119,28 +113,25 @@ fn a_corrupt_read_is_reported_and_the_advice_repairs_it() -> io::Result<()> {
         &["KEYS", "*"],
         &script,
     ] {
-        let before: u64 = info(&mut client, "corrupt_reads")?.parse().unwrap();
-        assert!(
-            matches!(client.call(command)?, Reply::Error(_)),
-            "{command:?}"
-        );
-        let after: u64 = info(&mut client, "corrupt_reads")?.parse().unwrap();
+        let before = client.info_number("corrupt_reads");
+        assert!(is_error(&client.call(command)?), "{command:?}");
+        let after = client.info_number("corrupt_reads");
         assert!(after > before, "{command:?}");
     }
     client.pipeline(&vec![vec!["GET", "small"]; 200])?;
-    assert_eq!(info(&mut client, "corrupt_files")?, "2");
-    assert!(info(&mut client, "corruption")?.contains("checksum"));
-    let status = run_tool(&["cluster", "status", "--at", &node.address().to_string()])?;
-    assert!(status.contains("stored data is corrupt"), "{status}");
+    assert_eq!(client.info("corrupt_files")?, "2");
+    assert!(client.info("corruption")?.contains("checksum"));
+    let address = node.address().to_string();
+    let status = output_text(&tool(&["cluster", "status", "--at", &address]).run());
+    status.assert_contains(&["stored data is corrupt"]);
     assert_eq!(node.readiness()?, "ready");
     let lines = node.output().matches("read corrupt data").count();
     assert!((2..10).contains(&lines), "{}", node.output());
     assert!(node.shutdown(TIMEOUT)?.success());
 
-    let advice = run_tool(&["verify", data.to_str().unwrap()])?;
-    let flag = advice
-        .split_whitespace()
-        .find(|word| word.starts_with("--recover"));
+    let advice = output_text(&tool(&["verify", to_str(&data)]).run());
+    let mut words = advice.split_whitespace();
+    let flag = words.find(|word| word.starts_with("--recover"));
     let node = options().arguments([flag.unwrap()]).start(&data)?;
     for (key, value) in &values {
         assert_eq!(call(&node, &["GET", key])?, Reply::bulk(value));
@@ -157,12 +148,10 @@ fn a_node_reports_how_much_a_truncated_wal_has_lost() -> io::Result<()> {
     for number in 0..10 {
         client.call(&["SET", &format!("{{k}}{number}"), &format!("value-{number}")])?;
     }
-    await_info(&mut client, "aof_buffer_length", "0")?;
+    client.await_info("aof_buffer_length", "0")?;
     // The buffer is emptied just before it is written.
-    let aof_directory = data.join("archive/appendonlydir");
-    poll_for("the AOF", TIMEOUT, || {
-        find(&aof_directory, "aof", "value-9").ok()
-    })?;
+    let aof = data.join("archive/appendonlydir");
+    wait_until("the AOF", TIMEOUT, || find(&aof, "aof", "value-9").is_ok());
     node.kill()?;
     let (path, content, at) = find(&data, "segment", "value-7")?;
     fs::write(path, &content[..at])?;
@@ -170,28 +159,15 @@ fn a_node_reports_how_much_a_truncated_wal_has_lost() -> io::Result<()> {
     let node = start(&data)?;
     assert_eq!(call(&node, &["DBSIZE"])?, Reply::Integer(7));
     let log = node.output();
-    assert!(log.contains("discarded_bytes="), "{log}");
-    assert!(log.contains("lost_entries=3 "), "{log}");
+    log.assert_contains(&["discarded_bytes=", "lost_entries=3 "]);
 
-    await_info(&mut node.connect()?, "aof_rewrite_in_progress", "0")?;
+    node.connect()?.await_info("aof_rewrite_in_progress", "0")?;
     assert!(node.shutdown(TIMEOUT)?.success());
     let mut words = log.split_whitespace();
     let time = words.find_map(|word| word.strip_prefix("archived_until="));
     let restored = root.path().join("restored");
-    let [from, into] = [&data, &restored].map(|path| path.to_str().unwrap());
-    let output = run_tool(&[
-        "restore",
-        "--from",
-        from,
-        "--to",
-        time.unwrap(),
-        "--into",
-        into,
-    ])?;
-    assert_eq!(
-        call(&start(&restored)?, &["DBSIZE"])?,
-        Reply::Integer(10),
-        "{output}"
-    );
+    let output = restore_until(&data, &restored, time.unwrap()).run();
+    let size = call(&start(&restored)?, &["DBSIZE"])?;
+    assert_eq!(size, Reply::Integer(10), "{output:?}");
     Ok(())
 }

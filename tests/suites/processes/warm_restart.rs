@@ -7,6 +7,8 @@ use std::time::Duration;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
+use crate::support::{ClientExt, RawClient, TextExt, wait_until};
+
 const KEYS: usize = 20_000;
 const HOT_KEYS: usize = 1_000;
 /// Generous timeout for work that is due after a second, to allow for a busy machine.
@@ -29,28 +31,12 @@ fn value(i: usize) -> String {
     format!("{i:0200}")
 }
 
-/// Returns a numeric field of `INFO store`.
 fn metric(client: &mut Client, name: &str) -> io::Result<u64> {
-    let Reply::Bulk(text) = client.call(&["INFO", "store"])? else {
-        return Err(io::Error::other("INFO has no text"));
-    };
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let mut lines = text.lines().filter_map(|line| line.split_once(':'));
-    let found = lines.find(|(found, _)| *found == name);
-    found
-        .and_then(|(_, value)| value.trim().parse().ok())
-        .ok_or_else(|| io::Error::other(format!("INFO has no {name}")))
+    client.field("INFO store", name)
 }
 
-fn await_metric(
-    client: &mut Client,
-    name: &str,
-    predicate: impl Fn(u64) -> bool,
-) -> io::Result<()> {
-    poll_for(name, TIMEOUT, || match metric(client, name) {
-        Ok(found) => predicate(found).then_some(Ok(())),
-        Err(error) => Some(Err(error)),
-    })?
+fn await_metric(client: &mut Client, name: &str, predicate: impl Fn(u64) -> bool) {
+    wait_until(name, TIMEOUT, || predicate(metric(client, name).unwrap()));
 }
 
 /// Indexes of the hot keys, evenly spread. Excludes the last keys written, which WAL replay restores to memory anyway.
@@ -88,17 +74,16 @@ fn start_warmed(data: &Path, interval_secs: &str) -> io::Result<(Server, Client)
 }
 
 /// Waits until the saved list covers the hot keys. Earlier lists may predate the reads of some of them.
-fn await_hot_keys_saved(client: &mut Client) -> io::Result<()> {
-    await_metric(client, "warm_restart_keys_noted", |keys| {
-        keys as usize >= HOT_KEYS - HOT_KEYS / 20
-    })
+fn await_hot_keys_saved(client: &mut Client) {
+    let is_enough = |keys| keys as usize >= HOT_KEYS - HOT_KEYS / 20;
+    await_metric(client, "warm_restart_keys_noted", is_enough);
 }
 
 /// Restarts the server and waits until the saved hot keys are reloaded.
 fn restart(data: &Path, interval_secs: &str) -> io::Result<(Server, Client)> {
     let server = options(interval_secs).start(data)?;
     let mut client = server.connect()?;
-    await_metric(&mut client, "warm_restart_in_progress", |flag| flag == 0)?;
+    await_metric(&mut client, "warm_restart_in_progress", |flag| flag == 0);
     Ok((server, client))
 }
 
@@ -112,17 +97,13 @@ fn hot_keys_are_served_from_memory_after_a_graceful_restart() -> io::Result<()> 
 
     let (server, mut client) = restart(&data, "300")?;
     let loaded = metric(&mut client, "warm_restart_keys_loaded")?;
-    assert!(
-        loaded as usize > HOT_KEYS / 2,
-        "{loaded} keys were read back"
-    );
+    assert!(loaded as usize > HOT_KEYS / 2, "{loaded} keys were loaded");
     let cold = read_hot(&mut client)?;
     assert!(cold as usize <= HOT_KEYS / 20, "{cold} cold reads");
-    let metrics = fetch_metrics(&server)?;
-    assert!(
-        metrics.contains(&format!("trilith_warm_restart_keys_loaded_total {loaded}")),
-        "{metrics}"
-    );
+    let mut http = RawClient::connect(server.http_address());
+    http.send("GET /metrics HTTP/1.0\r\n\r\n");
+    let sample = format!("trilith_warm_restart_keys_loaded_total {loaded}");
+    http.read_to_end().assert_contains(&[&sample]);
 
     // Control: the same restart with warm restart disabled.
     drop(client);
@@ -139,7 +120,7 @@ fn a_killed_server_reloads_the_last_saved_hot_keys() -> io::Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("store");
     let (server, mut client) = start_warmed(&data, "1")?;
-    await_hot_keys_saved(&mut client)?;
+    await_hot_keys_saved(&mut client);
     server.kill()?;
 
     let (_server, mut client) = restart(&data, "1")?;
@@ -153,7 +134,7 @@ fn a_corrupt_hot_key_file_does_not_prevent_startup() -> io::Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("store");
     let (server, mut client) = start_warmed(&data, "1")?;
-    await_hot_keys_saved(&mut client)?;
+    await_hot_keys_saved(&mut client);
     server.kill()?;
     std::fs::write(data.join("archive/warm/hot.keys"), b"TRLHOTKY and so on")?;
 
@@ -164,13 +145,4 @@ fn a_corrupt_hot_key_file_does_not_prevent_startup() -> io::Result<()> {
     poll_for("a warning that names hot.keys", TIMEOUT, || {
         server.output().contains("hot.keys").then_some(())
     })
-}
-
-fn fetch_metrics(server: &Server) -> io::Result<String> {
-    use std::io::{Read, Write};
-    let mut stream = std::net::TcpStream::connect(server.http_address())?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text)?;
-    Ok(text)
 }

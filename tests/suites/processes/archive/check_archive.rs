@@ -2,14 +2,18 @@
 
 use std::fs;
 use std::io;
+use std::process::Command;
 
 use trilith_store::random::Random;
 
-use crate::archive::files::{encode_aof, run_err, run_ok, to_str, write_aof};
+use crate::archive::files::{encode_aof, read_store, write_aof};
 use crate::archive::keys::random_pairs;
+use crate::support::{CommandExt, TextExt, cli, to_str, tool};
+
+const INCREMENT: &str = "appendonlydir/appendonly.aof.1.incr.aof";
 
 fn check_report(path: &str) -> serde_json::Value {
-    let output = crate::archive::files::run_trilith(&["check-archive", path, "--json"]);
+    let output = tool(&["check-archive", path, "--json"]).run();
     serde_json::from_slice(&output.stdout).expect("the output is JSON")
 }
 
@@ -19,22 +23,15 @@ fn a_torn_tail_is_reported_truncated_and_saved() -> io::Result<()> {
     let mut random = Random::new(43);
     let pairs = random_pairs(&mut random, 50);
     let bytes = encode_aof(&mut random, &pairs);
-    let manifest = write_aof(root.path(), &bytes)?;
+    write_aof(root.path(), &bytes)?;
     let path = to_str(root.path());
-    let output = run_ok(&["check-archive", path]);
-    assert!(
-        output.contains("OK") && output.contains("Restorable times: 2023-11-"),
-        "{output}"
-    );
+    let output = tool(&["check-archive", path]).succeeds();
+    output.assert_contains(&["OK", "Restorable times: 2023-11-"]);
 
-    let file = manifest.with_file_name("appendonly.aof.1.incr.aof");
+    let file = root.path().join(INCREMENT);
     let torn = &bytes[..bytes.len() - 5];
     fs::write(&file, torn)?;
-    let output = run_err(&["check-archive", path]);
-    assert!(
-        output.contains("torn tail") && output.contains("--fix"),
-        "{output}"
-    );
+    tool(&["check-archive", path]).fails_with(&["torn tail", "--fix"]);
     let report = check_report(path);
     let tear = &report[0]["files"][0]["torn"];
     let (offset, length) = (tear["offset"].as_u64(), tear["bytes"].as_u64());
@@ -42,11 +39,11 @@ fn a_torn_tail_is_reported_truncated_and_saved() -> io::Result<()> {
     assert_eq!(offset + length, torn.len());
     assert_eq!(fs::read(&file)?, torn, "a check does not modify the file");
 
-    run_ok(&["check-archive", path, "--mend"]);
+    tool(&["check-archive", path, "--mend"]).succeeds();
     assert_eq!(fs::read(&file)?, bytes[..offset]);
-    let saved_tail = file.with_file_name(format!("appendonly.aof.1.incr.aof.cut-{offset}"));
+    let saved_tail = root.path().join(format!("{INCREMENT}.cut-{offset}"));
     assert_eq!(fs::read(saved_tail)?, torn[offset..]);
-    run_ok(&["check-archive", path]);
+    tool(&["check-archive", path]).succeeds();
     Ok(())
 }
 
@@ -56,26 +53,15 @@ fn corruption_is_reported_with_its_file_and_offset() -> io::Result<()> {
     let mut random = Random::new(47);
     let pairs = random_pairs(&mut random, 50);
     let mut bytes = encode_aof(&mut random, &pairs);
-    let at = bytes
-        .windows(5)
-        .position(|window| window == b"\r\nSET")
-        .unwrap_or(0);
-    bytes[at] = b'x';
+    let at = bytes.windows(5).position(|window| window == b"\r\nSET");
+    bytes[at.unwrap_or(0)] = b'x';
     write_aof(root.path(), &bytes)?;
     let path = to_str(root.path());
-    let output = run_err(&["check-archive", path]);
-    assert!(output.contains("found 1 corrupt file"), "{output}");
+    tool(&["check-archive", path]).fails_with(&["found 1 corrupt file"]);
     let error = check_report(path)[0]["files"][0]["error"].to_string();
-    assert!(
-        error.contains("appendonly.aof.1.incr.aof") && error.contains("offset"),
-        "{error}"
-    );
+    error.assert_contains(&["appendonly.aof.1.incr.aof", "offset"]);
     let into = root.path().join("into");
-    let output = run_err(&["restore", "--from", path, "--into", to_str(&into)]);
-    assert!(
-        output.contains("corrupt") && output.contains("trilith check-archive"),
-        "{output}"
-    );
+    cli::restore(root.path(), &into).fails_with(&["corrupt", "trilith check-archive"]);
     assert!(!into.exists());
     Ok(())
 }
@@ -85,36 +71,27 @@ fn trailing_garbage_is_truncated_as_by_redis_check_aof() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let intact = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n";
     let transaction = b"*1\r\n$5\r\nMULTI\r\n";
-    for (index, tail) in [&b"garbage"[..], b"\xff\0\x01", transaction]
-        .into_iter()
-        .enumerate()
-    {
+    let tails = [&b"garbage"[..], b"\xff\0\x01", transaction];
+    for (index, tail) in tails.into_iter().enumerate() {
         let dir = root.path().join(index.to_string());
         let corrupt = [intact, tail, b"more\r\n"].concat();
-        let file = write_aof(&dir, &corrupt)?.with_file_name("appendonly.aof.1.incr.aof");
+        write_aof(&dir, &corrupt)?;
+        let file = dir.join(INCREMENT);
         let path = to_str(&dir);
-        let output = run_err(&["check-archive", path]);
-        assert!(output.contains("--fix"), "{output}");
-        assert_eq!(
-            fs::read(&file)?,
-            corrupt,
-            "a check does not modify the file"
-        );
-        run_ok(&["check-archive", path, "--fix"]);
+        tool(&["check-archive", path]).fails_with(&["--fix"]);
+        assert_eq!(fs::read(&file)?, corrupt, "the check modified the file");
+        tool(&["check-archive", path, "--fix"]).succeeds();
         assert_eq!(fs::read(&file)?, intact);
-        let saved_tail =
-            file.with_file_name(format!("appendonly.aof.1.incr.aof.cut-{}", intact.len()));
+        let saved_tail = dir.join(format!("{INCREMENT}.cut-{}", intact.len()));
         assert_eq!(fs::read(saved_tail)?, corrupt[intact.len()..]);
-        run_ok(&["check-archive", path]);
+        tool(&["check-archive", path]).succeeds();
 
         if trilith_tests::redis::version().is_some() {
             let redis_copy = dir.join("theirs.aof");
             fs::write(&redis_copy, &corrupt)?;
-            let fix = std::process::Command::new("sh")
-                .args(["-c", r#"echo y | redis-check-aof --fix "$1""#, "sh"])
-                .arg(&redis_copy)
-                .output()?;
-            assert!(fix.status.success(), "{fix:?}");
+            let script = r#"echo y | redis-check-aof --fix "$1""#;
+            let args = ["-c", script, "sh", to_str(&redis_copy)];
+            Command::new("sh").args(args).succeeds();
             assert_eq!(fs::read(&redis_copy)?, intact);
         }
     }
@@ -131,13 +108,11 @@ fn a_newer_format_is_distinguished_from_corruption() -> io::Result<()> {
         ("REDIS0x09", false),
     ] {
         fs::write(&file, [header.as_bytes(), b"\xff\0\0\0\0\0\0\0\0"].concat())?;
-        let output = run_err(&["check-archive", to_str(&file)]);
+        let output = tool(&["check-archive", to_str(&file)]).fails_with(&[]);
         assert_eq!(output.contains("newer format"), is_newer, "{output}");
         assert_eq!(output.contains("corrupt file"), !is_newer, "{output}");
-        assert_eq!(
-            check_report(to_str(&file))[0]["files"][0]["newer"],
-            is_newer
-        );
+        let report = check_report(to_str(&file));
+        assert_eq!(report[0]["files"][0]["newer"], is_newer);
     }
     Ok(())
 }
@@ -146,12 +121,10 @@ fn a_newer_format_is_distinguished_from_corruption() -> io::Result<()> {
 fn a_valkey_rdb_file_is_imported() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let (file, into) = (root.path().join("b.rdb"), root.path().join("into"));
-    fs::write(
-        &file,
-        b"VALKEY080\xfe\0\0\x04city\x04Bern\xff\0\0\0\0\0\0\0\0",
-    )?;
-    run_ok(&["import", to_str(&file), "--into", to_str(&into)]);
-    let found = crate::archive::files::read_store(&into)?;
+    let rdb = b"VALKEY080\xfe\0\0\x04city\x04Bern\xff\0\0\0\0\0\0\0\0";
+    fs::write(&file, rdb)?;
+    cli::import(&file, &into).succeeds();
+    let found = read_store(&into)?;
     let expected = [(b"city".to_vec(), (b"Bern".to_vec(), 0))];
     assert_eq!(found, expected.into_iter().collect());
     Ok(())
@@ -160,28 +133,13 @@ fn a_valkey_rdb_file_is_imported() -> io::Result<()> {
 #[test]
 fn paths_that_are_not_archives_are_rejected() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let error = run_err(&["check-archive", to_str(root.path())]);
-    assert!(
-        error.contains("no AOF, RDB snapshot or backup found"),
-        "{error}"
-    );
+    let check = |path| tool(&["check-archive", to_str(path)]);
+    check(root.path()).fails_with(&["no AOF, RDB snapshot or backup found"]);
     let file = root.path().join("picture.png");
     fs::write(&file, b"\x89PNG")?;
-    let error = run_err(&["check-archive", to_str(&file)]);
-    assert!(
-        error.contains("neither an RDB file nor an append-only file"),
-        "{error}"
-    );
-    let error = run_err(&["export", "--from", to_str(root.path()), "--to", "x.rdb"]);
-    assert!(error.contains("not a Trilith data directory"), "{error}");
+    check(&file).fails_with(&["neither an RDB file nor an append-only file"]);
+    cli::export(root.path(), "x.rdb".as_ref()).fails_with(&["not a Trilith data directory"]);
     let into = root.path().join("into");
-    let error = run_err(&[
-        "restore",
-        "--from",
-        "/nowhere/at/all",
-        "--into",
-        to_str(&into),
-    ]);
-    assert!(error.contains("cannot read"), "{error}");
+    cli::restore("/nowhere/at/all".as_ref(), &into).fails_with(&["cannot read"]);
     Ok(())
 }

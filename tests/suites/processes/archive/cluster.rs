@@ -12,9 +12,9 @@ use trilith_store::random::Random;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::{Cluster, ClusterOptions, Reply, ServerOptions};
 
-use crate::archive::files::{read_store, run_err, run_ok, to_str};
-use crate::archive::keys::{Pairs, assert_same, now_ms, random_pairs, read_all};
-use crate::archive::live::{await_info, info};
+use crate::archive::files::{read_store, restore_until};
+use crate::archive::keys::{Pairs, assert_same, random_pairs, read_cluster, set_command};
+use crate::support::{ClientExt, CommandExt, TextExt, cli, is_error, now_ms, tool};
 
 /// Generous, to allow for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -38,9 +38,7 @@ fn call_with_retry(cluster: &Cluster, command: &[Vec<u8>]) -> io::Result<()> {
     poll_for("a reply", TIMEOUT, || {
         let nodes = cluster.running().into_iter();
         let mut replies = nodes.filter_map(|node| cluster.connect(node).ok()?.call(command).ok());
-        replies
-            .any(|reply| !matches!(reply, Reply::Error(_)))
-            .then_some(())
+        replies.any(|reply| !is_error(&reply)).then_some(())
     })
 }
 
@@ -73,8 +71,7 @@ fn write(cluster: &Cluster, pairs: &mut Pairs, random: &mut Random, rounds: u64)
                 _ => vec![b"SET".to_vec(), key, random.next().to_string().into_bytes()],
             }
         });
-        let commands = commands.collect();
-        run_all(cluster, pairs, commands)?;
+        run_all(cluster, pairs, commands.collect())?;
     }
     Ok(())
 }
@@ -127,8 +124,8 @@ pub fn await_archives(cluster: &Cluster) -> io::Result<()> {
         poll_for("an archive without a gap", TIMEOUT, || {
             let reply = client.call(&["BGREWRITEAOF"]).ok()?;
             matches!(reply, Reply::Simple(_)).then_some(())?;
-            await_info(&mut client, "aof_rewrite_in_progress", "0").ok()?;
-            let gap = info(&mut client, "aof_gap_since").ok()?;
+            client.await_info("aof_rewrite_in_progress", "0").ok()?;
+            let gap = client.info("aof_gap_since").ok()?;
             (gap == "0").then_some(())
         })?;
     }
@@ -141,8 +138,8 @@ fn gapless_restore_point(cluster: &Cluster) -> io::Result<String> {
     let gaps_and_rewrites = || -> io::Result<Vec<[String; 2]>> {
         let read_node = |node| {
             let mut client = cluster.connect(node)?;
-            let gap = info(&mut client, "aof_gap_since")?;
-            Ok([gap, info(&mut client, "aof_rewrites")?])
+            let gap = client.info("aof_gap_since")?;
+            Ok([gap, client.info("aof_rewrites")?])
         };
         cluster.running().into_iter().map(read_node).collect()
     };
@@ -166,27 +163,14 @@ fn node_dir(root: &Path, name: &str, number: usize) -> PathBuf {
     root.join(name).join(format!("node-{number}"))
 }
 
-fn read_cluster(cluster: &Cluster) -> io::Result<Pairs> {
-    let mut pairs = Pairs::new();
-    for node in cluster.running() {
-        pairs.extend(read_all(&mut cluster.connect(node)?)?);
-    }
-    Ok(pairs)
-}
-
 #[test]
 fn a_point_in_time_restore_is_exact_across_membership_changes() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let mut random = Random::new(83);
     let mut source = start_cluster(4, root.path(), "source")?;
     let mut pairs = random_pairs(&mut random, 3_000);
-    for (key, (value, deadline_ms)) in &pairs {
-        let deadline = deadline_ms.to_string().into_bytes();
-        let mut set = vec![b"SET".to_vec(), key.clone(), value.clone()];
-        if *deadline_ms != 0 {
-            set.extend([b"PXAT".to_vec(), deadline]);
-        }
-        call_with_retry(&source, &set)?;
+    for (key, pair) in &pairs {
+        call_with_retry(&source, &set_command(key, pair))?;
     }
     write(&source, &mut pairs, &mut random, 40)?;
     // Ranges move to a new node. The archives of their former nodes still contain their keys.
@@ -204,42 +188,25 @@ fn a_point_in_time_restore_is_exact_across_membership_changes() -> io::Result<()
 
     let single_node = root.path().join("alone");
     let from = root.path().join("source");
-    let output = run_ok(&[
-        "restore",
-        "--from",
-        to_str(&from),
-        "--to",
-        &point,
-        "--into",
-        to_str(&single_node),
-    ]);
-    assert!(
-        output.contains(&format!(": {} keys.", expected.len())),
-        "{output}"
-    );
-    assert!(
-        !output.contains("missing") && !output.contains("MISSING"),
-        "{output}"
-    );
+    let output = restore_until(&from, &single_node, &point).succeeds();
+    output.assert_contains(&[&format!(": {} keys.", expected.len())]);
+    output.assert_lacks(&["missing", "MISSING"]);
     assert_same(&read_store(&single_node)?, &expected);
 
     let target = start_cluster(3, root.path(), "into")?;
     let port = target.address(1).port().to_string();
-    let nodes: Vec<PathBuf> = (0..5)
-        .map(|number| node_dir(root.path(), "source", number))
-        .collect();
-    let mut args = vec!["restore", "--to", &point, "--port", &port, "--json"];
-    for node in &nodes {
-        args.extend(["--from", to_str(node)]);
+    let mut restore = tool(&["restore", "--to", &point, "--port", &port, "--json"]);
+    for node in 0..5 {
+        let directory = node_dir(root.path(), "source", node);
+        restore.arg("--from").arg(directory);
     }
-    let report: serde_json::Value = serde_json::from_str(&run_ok(&args))?;
+    let report = restore.json();
     assert_eq!(report["keys"], expected.len());
     // A node lists only the ranges that it leads.
     target.await_converged(TIMEOUT)?;
     assert_same(&read_cluster(&target)?, &expected);
     // A second restore is rejected, because it would mix with the existing data.
-    let error = run_err(&args);
-    assert!(error.contains("is not empty"), "{error}");
+    restore.fails_with(&["is not empty"]);
     Ok(())
 }
 
@@ -261,8 +228,7 @@ fn a_cluster_is_restored_to_before_and_after_a_flushall() -> io::Result<()> {
     let from = root.path().join("source");
     for (second, expected) in [(point, before), (later, after)] {
         let into = root.path().join(&second);
-        let args = ["restore", "--from", to_str(&from), "--to", &second];
-        run_ok(&[&args[..], &["--into", to_str(&into)]].concat());
+        restore_until(&from, &into, &second).succeeds();
         assert_same(&read_store(&into)?, &expected);
     }
     Ok(())
@@ -281,39 +247,19 @@ fn a_restore_from_too_few_nodes_is_reported_as_partial_or_rejected() -> io::Resu
     let [one, other] = [0, 1].map(|number| node_dir(root.path(), "source", number));
 
     let partial = path_of("part");
-    let output = run_ok(&[
-        "restore",
-        "--from",
-        to_str(&one),
-        "--to",
-        &point,
-        "--into",
-        to_str(&partial),
-    ]);
-    for expected in [
-        "Partial restore:",
-        "of a cluster of 5 nodes",
-        "MISSING: all keys of",
-        "trilith restore --from",
-    ] {
-        assert!(output.contains(expected), "{output}");
-    }
+    let output = restore_until(&one, &partial, &point).succeeds();
+    output.assert_contains(&["Partial restore:", "of a cluster of 5 nodes"]);
+    output.assert_contains(&["MISSING: all keys of", "trilith restore --from"]);
     let restored = read_store(&partial)?;
     assert!(!restored.is_empty() && restored.len() < pairs.len());
 
     let combined = path_of("whole");
-    let mut args = vec!["restore", "--from", to_str(&one), "--from", to_str(&other)];
-    args.extend(["--to", &point, "--into", to_str(&combined)]);
-    let output = run_err(&args);
-    assert!(
-        output.contains("has complete data") && output.contains("--partial"),
-        "{output}"
-    );
+    let mut restore = restore_until(&one, &combined, &point);
+    restore.arg("--from").arg(&other);
+    restore.fails_with(&["has complete data", "--partial"]);
     assert!(!combined.exists());
-    args.push("--partial");
-    let output = run_ok(&args);
-    assert!(output.contains("MISSING: all keys of"), "{output}");
-    assert!(output.contains("No data directory was given"), "{output}");
+    let output = restore.arg("--partial").succeeds();
+    output.assert_contains(&["MISSING: all keys of", "No data directory was given"]);
     Ok(())
 }
 
@@ -334,30 +280,15 @@ fn an_archive_with_a_gap_for_new_replicas_allows_only_a_partial_restore() -> io:
         .max_by_key(|path| path.file_name().map(|name| (name.len(), name.to_owned())))
         .ok_or_else(|| io::Error::other("there is no append-only file"))?;
     let gap = format!("#GAP:{}\r\n#GAPOF:3,17\r\n", now_ms() / 1000);
-    fs::OpenOptions::new()
-        .append(true)
-        .open(newest)?
-        .write_all(gap.as_bytes())?;
+    let mut file = fs::File::options().append(true).open(newest)?;
+    file.write_all(gap.as_bytes())?;
 
     let into = root.path().join("part");
-    let mut args = vec![
-        "restore",
-        "--from",
-        to_str(&data_dir),
-        "--into",
-        to_str(&into),
-    ];
-    let output = run_err(&args);
-    for expected in [
-        "the AOF has a gap",
-        "belongs to a cluster of 2 nodes",
-        "--partial",
-    ] {
-        assert!(output.contains(expected), "{output}");
-    }
-    assert!(!output.contains("--skip-unsupported"), "{output}");
-    args.push("--partial");
-    let output = run_ok(&args);
+    let mut restore = cli::restore(&data_dir, &into);
+    let error = restore.fails_with(&["the AOF has a gap", "--partial"]);
+    error.assert_contains(&["belongs to a cluster of 2 nodes"]);
+    error.assert_lacks(&["--skip-unsupported"]);
+    let output = restore.arg("--partial").succeeds();
     assert!(
         output.contains("MISSING: all keys of 2 ranges")
             || output.contains("MISSING: all keys of range"),

@@ -6,15 +6,8 @@ use std::process::Command;
 use trilith_redis::archive::aof::encode;
 use trilith_tests::server::{ServerOptions, binary};
 
-use crate::archive::files::{to_str, write_aof};
-
-/// Runs a command, asserts that it exits with code 1, and returns its stderr.
-fn expect_failure(command: &mut Command) -> io::Result<String> {
-    let output = command.output()?;
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{stderr}");
-    Ok(stderr)
-}
+use crate::archive::files::write_aof;
+use crate::support::{CommandExt, TextExt, to_str, tool};
 
 #[test]
 #[cfg(unix)]
@@ -31,11 +24,9 @@ fn a_full_disk_is_reported_as_such() -> io::Result<()> {
         let mut limited = Command::new("sh");
         limited.args(["-c", "trap '' XFSZ; ulimit -f 64; exec \"$@\"", "sh"]);
         limited.arg(binary()?).args(tool);
-        let stderr = expect_failure(limited.args([to_str(&log), "--into", to_str(&node)]))?;
-        assert!(
-            stderr.contains("disk space") && !stderr.contains("UNKNOWN"),
-            "{stderr}"
-        );
+        limited.args([to_str(&log), "--into", to_str(&node)]);
+        let error = limited.fails_with(&["disk space"]);
+        error.assert_lacks(&["UNKNOWN"]);
         assert!(!node.exists());
     }
     Ok(())
@@ -51,15 +42,12 @@ fn a_wrong_missing_or_empty_password_gets_advice_on_passwords() -> io::Result<()
     client.call(&["CONFIG", "SET", "requirepass", "secret"])?;
     let address = server.address().to_string();
     for (password, code) in [("wrong", "WRONGPASS"), ("", "NOAUTH")] {
-        for tool in [["import", to_str(&log)], ["cluster", "status"]] {
-            let mut command = Command::new(binary()?);
-            command.args(tool).args(["--at", &address]);
-            command.env_remove("REDISCLI_AUTH");
-            let stderr = expect_failure(command.env("TRILITH_PASSWORD", password))?;
-            assert!(
-                stderr.contains(code) && stderr.contains("set TRILITH_PASSWORD"),
-                "{stderr}"
-            );
+        for args in [["import", to_str(&log)], ["cluster", "status"]] {
+            tool(&args)
+                .args(["--at", &address])
+                .env_remove("REDISCLI_AUTH")
+                .env("TRILITH_PASSWORD", password)
+                .fails_with(&[code, "set TRILITH_PASSWORD"]);
         }
     }
     Ok(())

@@ -1,8 +1,7 @@
 //! Exports to Redis, and imports from it.
 
 use std::io;
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use trilith_store::random::Random;
@@ -10,19 +9,16 @@ use trilith_tests::cluster::ClusterOptions;
 use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::server::ServerOptions;
 
-use crate::archive::files::{encode_aof, read_store, run_err, run_ok, to_str, write_aof};
+use crate::archive::files::{encode_aof, read_store, write_aof};
 use crate::archive::keys::{Pairs, assert_same, random_pairs, read_all};
-use crate::archive::redis_tools::{check_aof, stop};
+use crate::archive::redis_tools::{assert_valid_aof, assert_valid_rdb, stop};
+use crate::support::{CommandExt, TempCluster, cli, to_str, tool};
 
 /// Creates a data directory that contains `pairs`.
-fn create_data_dir(
-    root: &Path,
-    random: &mut Random,
-    pairs: &Pairs,
-) -> io::Result<std::path::PathBuf> {
+fn create_data_dir(root: &Path, random: &mut Random, pairs: &Pairs) -> io::Result<PathBuf> {
     let (log, node) = (root.join("log"), root.join("node"));
     write_aof(&log, &encode_aof(random, pairs))?;
-    run_ok(&["import", to_str(&log), "--into", to_str(&node)]);
+    cli::import(&log, &node).succeeds();
     Ok(node)
 }
 
@@ -36,37 +32,23 @@ fn redis_loads_exported_rdb_and_aof_files() -> io::Result<()> {
     let pairs = random_pairs(&mut random, 20_000);
     let node = create_data_dir(root.path(), &mut random, &pairs)?;
     let rdb = root.path().join("dump.rdb");
-    run_ok(&["export", "--from", to_str(&node), "--to", to_str(&rdb)]);
-    assert!(
-        Command::new("redis-check-rdb")
-            .arg(&rdb)
-            .output()?
-            .status
-            .success()
-    );
+    cli::export(&node, &rdb).succeeds();
+    assert_valid_rdb(&rdb)?;
     let redis = RedisServer::start(root.path(), &[""; 0])?;
     assert_same(&read_all(&mut redis.connect()?)?, &pairs);
     stop(&redis)?;
 
     let dir = root.path().join("as-log");
-    run_ok(&[
-        "export",
-        "--from",
-        to_str(&node),
-        "--to",
-        to_str(&dir),
-        "--rdb-version",
-        "10",
-    ]);
+    let mut export = cli::export(&node, &dir);
+    export.args(["--rdb-version", "10"]).succeeds();
     let manifest = dir.join("appendonlydir/appendonly.aof.manifest");
-    assert!(check_aof(&[], &manifest)?.status.success());
+    assert_valid_aof(&[], &manifest)?;
     let redis = RedisServer::start(&dir, &["--appendonly", "yes"])?;
     assert_same(&read_all(&mut redis.connect()?)?, &pairs);
     stop(&redis)?;
 
     // An existing file is not overwritten, and the data directory is unchanged.
-    let error = run_err(&["export", "--from", to_str(&node), "--to", to_str(&rdb)]);
-    assert!(error.contains("already exists"), "{error}");
+    cli::export(&node, &rdb).fails_with(&["already exists"]);
     assert_same(&read_store(&node)?, &pairs);
     Ok(())
 }
@@ -83,7 +65,8 @@ fn an_aof_is_imported_into_a_running_server() -> io::Result<()> {
     write_aof(&log, &encode_aof(&mut random, &pairs))?;
     let server = ServerOptions::default().start(&root.path().join("data"))?;
     let port = server.address().port().to_string();
-    run_ok(&["import", to_str(&log), "--port", &port]);
+    let import = |from: &Path| tool(&["import", to_str(from), "--port", &port]);
+    import(&log).succeeds();
     assert_same(&read_all(&mut server.connect()?)?, &pairs);
 
     // A FLUSHALL in the source must not erase the target's data by default.
@@ -91,20 +74,12 @@ fn an_aof_is_imported_into_a_running_server() -> io::Result<()> {
     let mut bytes = Vec::new();
     trilith_redis::archive::aof::encode::flush_all(&mut bytes);
     write_aof(&flushing, &bytes)?;
-    let error = run_err(&["import", to_str(&flushing), "--port", &port]);
-    assert!(error.contains("--allow-flush"), "{error}");
+    import(&flushing).fails_with(&["--allow-flush"]);
     assert_same(&read_all(&mut server.connect()?)?, &pairs);
-    run_ok(&[
-        "import",
-        to_str(&flushing),
-        "--port",
-        &port,
-        "--allow-flush",
-    ]);
+    import(&flushing).arg("--allow-flush").succeeds();
     assert_same(&read_all(&mut server.connect()?)?, &Pairs::new());
     server.terminate(Duration::from_secs(30))?;
-    let error = run_err(&["import", to_str(&log), "--port", &port]);
-    assert!(error.contains("cannot reach the server"), "{error}");
+    import(&log).fails_with(&["cannot reach the server"]);
     Ok(())
 }
 
@@ -129,20 +104,9 @@ fn a_redis_snapshot_is_imported() -> io::Result<()> {
     client.call(&["SAVE"])?;
     stop(&redis)?;
     let (rdb, into) = (root.path().join("dump.rdb"), root.path().join("into"));
-    let error = run_err(&["import", to_str(&rdb), "--into", to_str(&into)]);
-    assert!(
-        error.contains("database 16") && error.contains("at offset"),
-        "{error}"
-    );
-    let json = run_ok(&[
-        "import",
-        to_str(&rdb),
-        "--into",
-        to_str(&into),
-        "--skip-unsupported",
-        "--json",
-    ]);
-    let report: serde_json::Value = serde_json::from_str(&json)?;
+    let mut import = cli::import(&rdb, &into);
+    import.fails_with(&["database 16", "at offset"]);
+    let report = import.args(["--skip-unsupported", "--json"]).json();
     assert_eq!(report["skipped"], serde_json::json!({ "database 16": 1 }));
     assert_eq!(report["keys"], 3000);
     assert_same(&read_store(&into)?, &pairs);
@@ -156,20 +120,14 @@ fn an_import_into_a_cluster_counts_the_keys_of_all_nodes() -> io::Result<()> {
     let pairs = random_pairs(&mut random, 1000);
     let node = create_data_dir(root.path(), &mut random, &pairs)?;
     let rdb = root.path().join("keys.rdb");
-    run_ok(&["export", "--from", to_str(&node), "--to", to_str(&rdb)]);
-    let dir = root.path().join("cluster");
-    std::fs::create_dir(&dir)?;
+    cli::export(&node, &rdb).succeeds();
     // No replication: each key is on exactly one node.
-    let cluster = ClusterOptions::default()
-        .nodes(2)
-        .quorum(1, 1, 1)
-        .start(&dir)?;
-    let address = cluster.address(0).to_string();
+    let cluster = TempCluster::start(ClusterOptions::default().nodes(2).quorum(1, 1, 1));
     // First an AOF, then an RDB snapshot.
     for source in [root.path().join("log"), rdb] {
-        let json = run_ok(&["import", to_str(&source), "--at", &address, "--json"]);
-        let report: serde_json::Value = serde_json::from_str(&json)?;
-        assert_eq!(report["keys"], 1000, "{json}");
+        let mut import = cli::import_at(&source, cluster.address(0));
+        let report = import.arg("--json").json();
+        assert_eq!(report["keys"], 1000, "{report}");
     }
     Ok(())
 }

@@ -1,57 +1,32 @@
-//! Helpers that write AOF directories with Trilith's encoder, and run the `trilith` program.
+//! Writes AOF directories with Trilith's encoder, and restores and reads data directories.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::Command;
+use std::time::Duration;
 
 use trilith_redis::archive::aof::{File, Kind, Manifest, Positions, encode, names};
 use trilith_store::random::Random;
-use trilith_tests::server::{Server, ServerOptions, binary};
+use trilith_tests::server::ServerOptions;
 
 use crate::archive::keys::{Pairs, read_all};
+use crate::support::cli;
 
-pub fn run_trilith(args: &[&str]) -> Output {
-    let binary = binary().expect("the binary is built");
-    let output = Command::new(binary)
-        .args(args)
-        .stdin(Stdio::null())
-        .output();
-    output.expect("the program starts")
-}
-
-/// Runs `trilith`, asserts that it succeeds, and returns its stdout.
-pub fn run_ok(args: &[&str]) -> String {
-    let output = run_trilith(args);
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{args:?}: {error}");
-    String::from_utf8(output.stdout).expect("the output is UTF-8")
-}
-
-/// Runs `trilith`, asserts that it exits with code 1, and returns its stderr.
-pub fn run_err(args: &[&str]) -> String {
-    let output = run_trilith(args);
-    assert_eq!(output.status.code(), Some(1), "{args:?}");
-    String::from_utf8(output.stderr).expect("the output is UTF-8")
-}
-
-/// Converts a path to a command-line argument.
-pub fn to_str(path: &Path) -> &str {
-    path.to_str().expect("test paths are UTF-8")
+/// Builds a point-in-time restore.
+pub fn restore_until(from: &Path, into: &Path, time: &str) -> Command {
+    let mut command = cli::restore(from, into);
+    command.args(["--to", time]);
+    command
 }
 
 /// Starts a server on a data directory and reads all of its string keys.
 pub fn read_store(directory: &Path) -> io::Result<Pairs> {
     let server = ServerOptions::default().start(directory)?;
     let pairs = read_all(&mut server.connect()?)?;
-    stop(server)?;
-    Ok(pairs)
-}
-
-fn stop(server: Server) -> io::Result<()> {
-    let status = server.terminate(std::time::Duration::from_secs(30))?;
+    let status = server.terminate(Duration::from_secs(30))?;
     assert!(status.success(), "{status}");
-    Ok(())
+    Ok(pairs)
 }
 
 /// Creates an AOF directory with one incremental file that contains `bytes`. Returns the manifest's path.

@@ -2,15 +2,19 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use trilith_redis::archive::aof::Manifest;
 use trilith_store::random::Random;
 use trilith_tests::Client;
 use trilith_tests::redis::{RedisServer, version};
 
-use crate::archive::files::{read_store, run_err, run_ok, to_str};
-use crate::archive::keys::{assert_same, now_ms, random_bytes, read_all};
+use crate::archive::files::read_store;
+use crate::archive::keys::{assert_same, random_bytes, read_all};
 use crate::archive::redis_tools::stop;
+use crate::support::{
+    ClientExt, CommandExt, TextExt, cli, now_ms, split_args, to_str, tool, wait_until,
+};
 
 /// Runs random string commands, including transactions.
 fn run_workload(client: &mut Client, random: &mut Random, rounds: usize) -> io::Result<()> {
@@ -21,9 +25,8 @@ fn run_workload(client: &mut Client, random: &mut Random, rounds: usize) -> io::
         let other = format!("key:{}", random.below(3000)).into_bytes();
         let number = format!("number:{}", random.below(100)).into_bytes();
         let value = random_bytes(random, 50);
-        let deadline = (in_one_hour_ms + random.below(1 << 32))
-            .to_string()
-            .into_bytes();
+        let deadline_ms = in_one_hour_ms + random.below(1 << 32);
+        let deadline = deadline_ms.to_string().into_bytes();
         let arg = |arg: &str| arg.as_bytes().to_vec();
         let set = vec![arg("SET"), key.clone(), value.clone()];
         let command = match random.below(24) {
@@ -67,45 +70,30 @@ fn run_workload(client: &mut Client, random: &mut Random, rounds: usize) -> io::
 }
 
 /// Starts an AOF rewrite and waits for it to finish.
-fn rewrite_aof(client: &mut Client) -> io::Result<()> {
-    client.call(&["BGREWRITEAOF"])?;
-    let timeout = std::time::Duration::from_secs(30);
-    trilith_tests::cluster::poll_for("the rewrite", timeout, || {
-        let reply = client.call(&["INFO", "persistence"]).ok()?;
-        let trilith_tests::Reply::Bulk(info) = reply else {
-            return None;
-        };
-        let info = String::from_utf8_lossy(&info).into_owned();
-        let is_done =
-            info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0");
-        is_done.then_some(())
-    })
+fn rewrite_aof(client: &mut Client) {
+    client.execute("BGREWRITEAOF");
+    wait_until("the rewrite", Duration::from_secs(30), || {
+        let info = client.query("INFO persistence");
+        info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+    });
 }
 
 fn assert_imports(root: &Path, preamble: &str) -> io::Result<()> {
-    let settings = [
-        "--appendonly",
-        "yes",
-        "--appendfsync",
-        "no",
-        "--aof-timestamp-enabled",
-        "yes",
-        "--aof-use-rdb-preamble",
-        preamble,
-    ];
+    let mut settings = split_args("--appendonly yes --appendfsync no --aof-timestamp-enabled yes");
+    settings.extend(["--aof-use-rdb-preamble", preamble]);
     let from = root.join("redis");
     std::fs::create_dir_all(&from)?;
     let redis = RedisServer::start(&from, &settings)?;
     let mut client = redis.connect()?;
     let mut random = Random::new(preamble.len() as u64);
     run_workload(&mut client, &mut random, 20_000)?;
-    rewrite_aof(&mut client)?;
+    rewrite_aof(&mut client);
     run_workload(&mut client, &mut random, 20_000)?;
     let expected = read_all(&mut client)?;
     assert!(expected.len() > 1000);
     stop(&redis)?;
     let into = root.join("trilith");
-    run_ok(&["import", to_str(&from), "--into", to_str(&into)]);
+    cli::import(&from, &into).succeeds();
     assert_same(&read_store(&into)?, &expected);
     Ok(())
 }
@@ -147,7 +135,7 @@ fn a_single_file_aof_with_an_rdb_preamble_is_imported() -> io::Result<()> {
     let mut client = redis.connect()?;
     let mut random = Random::new(53);
     run_workload(&mut client, &mut random, 5000)?;
-    rewrite_aof(&mut client)?;
+    rewrite_aof(&mut client);
     run_workload(&mut client, &mut random, 5000)?;
     let expected = read_all(&mut client)?;
     stop(&redis)?;
@@ -156,10 +144,10 @@ fn a_single_file_aof_with_an_rdb_preamble_is_imported() -> io::Result<()> {
     let (file, into) = (root.path().join("old.aof"), root.path().join("into"));
     // Add a torn tail as well.
     std::fs::write(&file, [&bytes[..], b"*3\r\n$3\r\nSET"].concat())?;
-    let output = run_ok(&["import", to_str(&file), "--into", to_str(&into)]);
-    assert!(output.contains("ends within a command"), "{output}");
+    let output = cli::import(&file, &into).succeeds();
+    output.assert_contains(&["ends within a command"]);
     assert_same(&read_store(&into)?, &expected);
-    run_err(&["check-archive", to_str(&file)]);
+    tool(&["check-archive", to_str(&file)]).fails_with(&[]);
     Ok(())
 }
 
@@ -171,33 +159,16 @@ fn unsupported_data_is_reported_as_an_error_or_skipped_and_counted() -> io::Resu
     let root = tempfile::tempdir()?;
     let redis = RedisServer::start(root.path(), &["--appendonly", "yes", "--databases", "32"])?;
     let mut client = redis.connect()?;
-    client.call(&["SET", "a", "1"])?;
-    client.call(&["APPEND", "a", "2"])?;
-    client.call(&["SELECT", "30"])?;
-    client.call(&["SET", "elsewhere", "1"])?;
-    client.call(&["SELECT", "0"])?;
-    client.call(&["APPEND", "a", "3"])?;
+    client.run_all("SET a 1; APPEND a 2; SELECT 30; SET elsewhere 1; SELECT 0; APPEND a 3")?;
     let expected = read_all(&mut client)?;
     stop(&redis)?;
     let into = root.path().join("trilith");
-    let error = run_err(&["import", to_str(root.path()), "--into", to_str(&into)]);
-    assert!(
-        error.contains("database 30") && error.contains("at offset"),
-        "{error}"
-    );
-    assert!(error.contains("--skip-unsupported"), "{error}");
+    let mut import = cli::import(root.path(), &into);
+    import.fails_with(&["database 30", "at offset", "--skip-unsupported"]);
     assert!(!into.exists(), "nothing is left behind");
-    let json = run_ok(&[
-        "import",
-        to_str(root.path()),
-        "--into",
-        to_str(&into),
-        "--skip-unsupported",
-        "--json",
-    ]);
-    let report: serde_json::Value = serde_json::from_str(&json)?;
+    let report = import.args(["--skip-unsupported", "--json"]).json();
     let skipped = serde_json::json!({ "database 30": 1 });
-    assert_eq!(report["skipped"], skipped, "{json}");
+    assert_eq!(report["skipped"], skipped, "{report}");
     assert_same(&read_store(&into)?, &expected);
     Ok(())
 }

@@ -5,21 +5,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use crate::archive::files::{run_ok, to_str};
-use crate::archive::keys::now_ms;
+use crate::support::{ClientExt, CommandExt, TextExt, now_ms, to_str, tool, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn load_library(client: &mut Client, name: &str) -> io::Result<()> {
     let code =
         format!("#!lua name={name}\nredis.register_function('{name}', function() return 1 end)");
-    assert_eq!(
-        client.call(&["FUNCTION", "LOAD", &code])?,
-        Reply::bulk(name)
-    );
+    let reply = client.call(&["FUNCTION", "LOAD", &code])?;
+    assert_eq!(reply, Reply::bulk(name));
     Ok(())
 }
 
@@ -39,23 +35,20 @@ fn functions(server: &Server) -> io::Result<Vec<&'static str>> {
 /// returned second.
 fn stopped_node(root: &Path) -> io::Result<(PathBuf, String)> {
     let data = root.join("data");
-    let server = ServerOptions::default()
-        .arguments(["--save", ""])
-        .start(&data)?;
+    let options = ServerOptions::default().arguments(["--save", ""]);
+    let server = options.start(&data)?;
     let mut client = server.connect()?;
     load_library(&mut client, "early")?;
     client.call(&["SET", "key", "value"])?;
-    assert_eq!(client.call(&["SAVE"])?, Reply::ok());
+    client.assert_ok("SAVE");
     client.call(&["BGREWRITEAOF"])?;
     let base = data.join("archive/appendonlydir/appendonly.aof.2.base.rdb");
-    poll_for("a second base", TIMEOUT, || base.exists().then_some(()))?;
-    assert_eq!(client.call(&["SAVE"])?, Reply::ok());
+    wait_until("a second base", TIMEOUT, || base.exists());
+    client.assert_ok("SAVE");
     // A range-by-range restore skips the commands before a FLUSHALL.
     client.call(&["FLUSHALL"])?;
     let second = now_ms() / 1000;
-    poll_for("the next second", TIMEOUT, || {
-        (now_ms() / 1000 > second).then_some(())
-    })?;
+    wait_until("the next second", TIMEOUT, || now_ms() / 1000 > second);
     client.call(&["FUNCTION", "DELETE", "early"])?;
     load_library(&mut client, "late")?;
     assert!(server.terminate(TIMEOUT)?.success());
@@ -74,11 +67,8 @@ fn restore_and_recovery_load_the_functions_as_of_the_restore_point() -> io::Resu
         let mut args = vec!["restore", "--into", to_str(&into)];
         args.extend(from.iter().flat_map(|from| ["--from", to_str(from)]));
         args.extend(extra_args);
-        let output = run_ok(&args);
-        assert!(
-            output.contains(&format!("libraries: {expected}.")),
-            "{output}"
-        );
+        let output = tool(&args).succeeds();
+        output.assert_contains(&[&format!("libraries: {expected}.")]);
         let found = functions(&Server::start(&into)?)?;
         assert_eq!(found, [expected], "{args:?}");
         io::Result::Ok(())

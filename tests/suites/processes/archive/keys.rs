@@ -2,22 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use trilith_store::random::Random;
-use trilith_tests::{Client, Reply};
+use trilith_tests::{Client, Cluster, Reply};
 
-/// The number of keys read per pipeline.
-const PIPELINE_LEN: usize = 1000;
+use crate::support::now_ms;
+
+const READS_PER_PIPELINE: usize = 1000;
+const WRITES_PER_PIPELINE: usize = 500;
 
 /// Maps each key to its value and its expiry time in Unix milliseconds (0 for none).
 pub type Pairs = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
-
-/// Returns the Unix time in milliseconds.
-pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.unwrap_or_default().as_millis() as u64
-}
 
 /// Generates a decimal number, or up to `max_len` repeated or random bytes.
 pub fn random_bytes(random: &mut Random, max_len: u64) -> Vec<u8> {
@@ -53,7 +48,7 @@ pub fn read_all(client: &mut Client) -> io::Result<Pairs> {
         return Err(io::Error::other("KEYS has no list"));
     };
     let mut pairs = Pairs::new();
-    for keys in keys.chunks(PIPELINE_LEN) {
+    for keys in keys.chunks(READS_PER_PIPELINE) {
         let keys: Vec<Vec<u8>> = keys
             .iter()
             .filter_map(|key| match key {
@@ -61,11 +56,8 @@ pub fn read_all(client: &mut Client) -> io::Result<Pairs> {
                 _ => None,
             })
             .collect();
-        let commands = |name: &'static str| -> Vec<Vec<Vec<u8>>> {
-            keys.iter()
-                .map(|key| vec![name.into(), key.clone()])
-                .collect()
-        };
+        let commands =
+            |name: &str| Vec::from_iter(keys.iter().map(|key| vec![name.into(), key.clone()]));
         let values = client.pipeline(&commands("GET"))?;
         let deadlines = client.pipeline(&commands("PEXPIRETIME"))?;
         for (key, replies) in keys.into_iter().zip(values.into_iter().zip(deadlines)) {
@@ -82,6 +74,33 @@ pub fn read_all(client: &mut Client) -> io::Result<Pairs> {
     Ok(pairs)
 }
 
+/// Reads all string keys from all running nodes.
+pub fn read_cluster(cluster: &Cluster) -> io::Result<Pairs> {
+    let mut pairs = Pairs::new();
+    for node in cluster.running() {
+        pairs.extend(read_all(&mut cluster.connect(node)?)?);
+    }
+    Ok(pairs)
+}
+
+pub fn set_command(key: &[u8], (value, deadline_ms): &(Vec<u8>, u64)) -> Vec<Vec<u8>> {
+    let mut args = vec![b"SET".to_vec(), key.to_vec(), value.clone()];
+    if *deadline_ms != 0 {
+        args.extend([b"PXAT".to_vec(), deadline_ms.to_string().into_bytes()]);
+    }
+    args
+}
+
+pub fn set_all(client: &mut Client, pairs: &Pairs) -> io::Result<()> {
+    let commands = Vec::from_iter(pairs.iter().map(|(key, pair)| set_command(key, pair)));
+    for batch in commands.chunks(WRITES_PER_PIPELINE) {
+        for reply in client.pipeline(batch)? {
+            assert_eq!(reply, Reply::ok());
+        }
+    }
+    Ok(())
+}
+
 /// Panics at the first key that differs.
 #[track_caller]
 pub fn assert_same(found: &Pairs, expected: &Pairs) {
@@ -90,11 +109,6 @@ pub fn assert_same(found: &Pairs, expected: &Pairs) {
         assert_eq!(actual, Some(pair), "key {}", key.escape_ascii());
     }
     let extra_key = found.keys().find(|key| !expected.contains_key(*key));
-    assert_eq!(
-        extra_key,
-        None,
-        "{} keys instead of {}",
-        found.len(),
-        expected.len()
-    );
+    let (count, wanted) = (found.len(), expected.len());
+    assert_eq!(extra_key, None, "{count} keys instead of {wanted}");
 }

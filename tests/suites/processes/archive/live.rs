@@ -3,7 +3,6 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
@@ -13,8 +12,9 @@ use trilith_tests::cluster::poll_for;
 use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use crate::archive::keys::{Pairs, assert_same, now_ms, random_bytes, read_all};
-use crate::archive::redis_tools::{check_aof, stop};
+use crate::archive::keys::{Pairs, assert_same, random_bytes, read_all};
+use crate::archive::redis_tools::{assert_valid_aof, assert_valid_rdb, stop};
+use crate::support::{ClientExt, copy_dir, now_ms, wait_until};
 
 /// The size of the key space: small enough that many keys are overwritten, deleted or incremented.
 const KEYS: u64 = 20_000;
@@ -23,33 +23,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn options() -> ServerOptions {
     ServerOptions::default().appendfsync("everysec")
-}
-
-/// Returns the value of an INFO field.
-pub fn info(client: &mut Client, field: &str) -> io::Result<String> {
-    let Reply::Bulk(text) = client.call(&["INFO"])? else {
-        return Err(io::Error::other("INFO has no text"));
-    };
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let mut lines = text.lines().filter_map(|line| line.split_once(':'));
-    let found = lines.find(|(name, _)| *name == field);
-    found
-        .map(|(_, value)| value.trim().to_owned())
-        .ok_or_else(|| io::Error::other(format!("INFO has no {field}")))
-}
-
-/// Waits until an INFO field equals `value`.
-pub fn await_info(client: &mut Client, field: &str, value: &str) -> io::Result<()> {
-    poll_for(&format!("{field}:{value}"), TIMEOUT, || {
-        match info(client, field) {
-            Ok(found) => (found == value).then_some(Ok(())),
-            Err(error) => Some(Err(error)),
-        }
-    })?
-}
-
-fn to_bytes(text: impl Into<Vec<u8>>) -> Vec<u8> {
-    text.into()
 }
 
 /// Generates a random write command.
@@ -64,7 +37,7 @@ fn random_command(random: &mut Random) -> Vec<Vec<u8>> {
         0 => random_bytes(random, 300_000),
         _ => random_bytes(random, 60),
     };
-    let arg = |arg: &str| to_bytes(arg.to_owned());
+    let arg = |arg: &str| arg.as_bytes().to_vec();
     match random.below(12) {
         0 => vec![arg("DEL"), key],
         1 => vec![arg("INCRBY"), [&b"count:"[..], &key].concat(), arg("7")],
@@ -97,35 +70,13 @@ fn run_writer(client: io::Result<Client>, seed: u64, stop: &AtomicBool) -> io::R
     Ok(())
 }
 
-/// Copies a directory recursively. Needed because redis-server modifies the files that it starts on.
-pub fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let to = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            copy_dir(&entry.path(), &to)?;
-        } else {
-            fs::copy(entry.path(), &to)?;
-        }
-    }
-    Ok(())
-}
-
 /// Asserts that redis-check-aof and redis-check-rdb accept the archive.
 fn check_files(archive: &Path) -> io::Result<()> {
     let manifest = archive.join("appendonlydir/appendonly.aof.manifest");
-    let check = check_aof(&[], &manifest)?;
-    let output = String::from_utf8_lossy(&check.stdout);
-    assert!(check.status.success(), "{output}");
+    assert_valid_aof(&[], &manifest)?;
     let dump = archive.join("dump.rdb");
     if dump.exists() {
-        let check = Command::new("redis-check-rdb")
-            .arg(&dump)
-            .stdin(Stdio::null())
-            .output()?;
-        let output = String::from_utf8_lossy(&check.stdout);
-        assert!(check.status.success(), "{output}");
+        assert_valid_rdb(&dump)?;
     }
     Ok(())
 }
@@ -137,11 +88,11 @@ fn long_lived(mut pairs: Pairs) -> Pairs {
     pairs
 }
 
-/// Starts redis-server on a copy of the archive and reads its long-lived keys.
-fn read_via_redis(archive: &Path, args: &[&str]) -> io::Result<Pairs> {
+/// Reads the long-lived keys of an archive through redis-server. It gets a copy, because it modifies the files.
+fn read_via_redis(archive: &Path, appendonly: &str) -> io::Result<Pairs> {
     let root = tempfile::tempdir()?;
     copy_dir(archive, root.path())?;
-    let redis = RedisServer::start(root.path(), args)?;
+    let redis = RedisServer::start(root.path(), &["--appendonly", appendonly])?;
     let pairs = read_all(&mut redis.connect()?)?;
     stop(&redis)?;
     Ok(long_lived(pairs))
@@ -165,7 +116,7 @@ fn kill_under_load(data: &Path, seed: u64) -> io::Result<()> {
             .map(|(seed, client)| scope.spawn(move || run_writer(client, seed, stop)))
             .collect();
         let mut client = server.connect()?;
-        await_info(&mut client, "aof_rewrite_in_progress", "0")?;
+        client.await_info("aof_rewrite_in_progress", "0")?;
         thread::sleep(Duration::from_millis(1_500));
         // Retry: BGSAVE is rejected during the AOF rewrites that this load triggers.
         let started = Reply::Simple("Background saving started".into());
@@ -173,9 +124,9 @@ fn kill_under_load(data: &Path, seed: u64) -> io::Result<()> {
             let reply = client.call(&["BGSAVE"]).ok()?;
             (reply == started).then_some(())
         })?;
-        await_info(&mut client, "rdb_bgsave_in_progress", "0")?;
-        assert_eq!(info(&mut client, "rdb_last_bgsave_status")?, "ok");
-        assert_eq!(info(&mut client, "aof_last_write_status")?, "ok");
+        client.await_info("rdb_bgsave_in_progress", "0")?;
+        assert_eq!(client.info("rdb_last_bgsave_status")?, "ok");
+        assert_eq!(client.info("aof_last_write_status")?, "ok");
         let _reply = client.call(&["BGREWRITEAOF"])?;
         thread::sleep(Duration::from_millis(seed * 137 % 700));
         server.kill()?;
@@ -199,29 +150,23 @@ fn redis_has_the_same_keys_from_the_files_of_a_server_that_was_killed() -> io::R
         let archive = data.join("archive");
         kill_under_load(&data, seed * 1000)?;
         // Redis loads the files as the kill left them, ignoring a torn tail.
-        let dump = read_via_redis(&archive, &["--appendonly", "no"])?;
+        let dump = read_via_redis(&archive, "no")?;
         assert!(dump.len() > 1000, "{}", dump.len());
-        let torn = read_via_redis(&archive, &["--appendonly", "yes"])?;
+        let torn = read_via_redis(&archive, "yes")?;
         assert!(torn.len() > 1000, "{}", torn.len());
 
         let server = options().start(&data)?;
         let mut client = server.connect()?;
-        await_info(&mut client, "aof_buffer_length", "0")?;
-        assert_eq!(client.call(&["SAVE"])?, Reply::ok());
+        client.await_info("aof_buffer_length", "0")?;
+        client.assert_ok("SAVE");
         let expected = read_server(&server)?;
         assert!(server.shutdown(TIMEOUT)?.success());
         check_files(&archive)?;
-        assert_same(
-            &read_via_redis(&archive, &["--appendonly", "yes"])?,
-            &expected,
-        );
-        assert_same(
-            &read_via_redis(&archive, &["--appendonly", "no"])?,
-            &expected,
-        );
+        assert_same(&read_via_redis(&archive, "yes")?, &expected);
+        assert_same(&read_via_redis(&archive, "no")?, &expected);
         // After another restart, the server has the same keys too.
         let server = options().start(&data)?;
-        assert_eq!(info(&mut server.connect()?, "aof_gap_since")?, "0");
+        assert_eq!(server.connect()?.info("aof_gap_since")?, "0");
         assert_same(&read_server(&server)?, &expected);
     }
     Ok(())
@@ -239,14 +184,12 @@ fn flushall_and_expiry_are_recorded_in_the_aof() -> io::Result<()> {
     for n in 0..1000 {
         client.call(&["SET".to_owned(), format!("before {n}"), "v".into()])?;
     }
-    assert_eq!(client.call(&["FLUSHALL"])?, Reply::ok());
+    client.assert_ok("FLUSHALL");
     client.call(&["SET", "soon", "gone", "PX", "300"])?;
     client.call(&["SET", "after", "stays"])?;
-    poll_for("the key's expiry", TIMEOUT, || {
-        let size = client.call(&["DBSIZE"]);
-        size.is_ok_and(|size| size == Reply::Integer(1))
-            .then_some(())
-    })?;
+    wait_until("the key's expiry", TIMEOUT, || {
+        client.query("DBSIZE") == "1"
+    });
     assert!(server.shutdown(TIMEOUT)?.success());
     let archive = data.join("archive");
     check_files(&archive)?;
@@ -262,10 +205,7 @@ fn flushall_and_expiry_are_recorded_in_the_aof() -> io::Result<()> {
     assert_eq!(log.matches("FLUSHALL").count(), 1);
     assert_eq!(log.matches("DEL").count(), 1, "the key that has expired");
     let expected: Pairs = [(b"after".to_vec(), (b"stays".to_vec(), 0))].into();
-    assert_same(
-        &read_via_redis(&archive, &["--appendonly", "yes"])?,
-        &expected,
-    );
+    assert_same(&read_via_redis(&archive, "yes")?, &expected);
     Ok(())
 }
 
@@ -276,30 +216,24 @@ fn persistence_commands_reply_as_in_redis() -> io::Result<()> {
     let server = options().start(&data)?;
     let mut client = server.connect()?;
     client.call(&["SET", "k", "v"])?;
-    await_info(&mut client, "aof_rewrite_in_progress", "0")?;
+    client.await_info("aof_rewrite_in_progress", "0")?;
     let before = now_ms() / 1000;
-    assert_eq!(client.call(&["SAVE"])?, Reply::ok());
+    client.assert_ok("SAVE");
     let Reply::Integer(saved) = client.call(&["LASTSAVE"])? else {
         panic!("LASTSAVE has no number");
     };
     assert!(saved.unsigned_abs() >= before && saved.unsigned_abs() <= now_ms() / 1000);
-    assert_eq!(info(&mut client, "rdb_changes_since_last_save")?, "0");
+    assert_eq!(client.info("rdb_changes_since_last_save")?, "0");
     let simple = |text: &str| Reply::Simple(text.into());
-    assert_eq!(
-        client.call(&["BGSAVE"])?,
-        simple("Background saving started")
-    );
-    await_info(&mut client, "rdb_bgsave_in_progress", "0")?;
-    assert_eq!(
-        client.call(&["BGSAVE", "often"])?,
-        Reply::Error("ERR syntax error".into())
-    );
-    assert_eq!(
-        client.call(&["BGREWRITEAOF"])?,
-        simple("Background append only file rewriting started")
-    );
-    await_info(&mut client, "aof_rewrite_in_progress", "0")?;
-    assert_eq!(info(&mut client, "aof_enabled")?, "1");
+    let started = simple("Background saving started");
+    assert_eq!(client.execute("BGSAVE"), started);
+    client.await_info("rdb_bgsave_in_progress", "0")?;
+    let rejected = Reply::Error("ERR syntax error".into());
+    assert_eq!(client.execute("BGSAVE often"), rejected);
+    let started = simple("Background append only file rewriting started");
+    assert_eq!(client.execute("BGREWRITEAOF"), started);
+    client.await_info("aof_rewrite_in_progress", "0")?;
+    assert_eq!(client.info("aof_enabled")?, "1");
     assert!(data.join("archive/dump.rdb").exists());
     assert!(server.shutdown(TIMEOUT)?.success());
 
@@ -311,7 +245,7 @@ fn persistence_commands_reply_as_in_redis() -> io::Result<()> {
         .start(&off)?;
     let mut client = server.connect()?;
     client.call(&["SET", "k", "v"])?;
-    assert_eq!(info(&mut client, "aof_enabled")?, "0");
+    assert_eq!(client.info("aof_enabled")?, "0");
     assert!(matches!(client.call(&["BGREWRITEAOF"])?, Reply::Error(_)));
     assert!(server.shutdown(TIMEOUT)?.success());
     assert!(!off.join("archive").exists());

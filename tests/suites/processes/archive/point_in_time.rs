@@ -8,10 +8,11 @@ use trilith_redis::archive::aof::encode;
 use trilith_store::random::Random;
 use trilith_tests::redis::{RedisServer, version};
 
-use crate::archive::files::{read_store, run_err, run_ok, run_trilith, to_str, write_aof};
+use crate::archive::files::{read_store, restore_until, write_aof};
 use crate::archive::in_memory;
-use crate::archive::keys::{assert_same, now_ms, random_bytes, read_all};
-use crate::archive::redis_tools::{check_aof, stop};
+use crate::archive::keys::{assert_same, random_bytes, read_all};
+use crate::archive::redis_tools::{assert_valid_aof, stop};
+use crate::support::{CommandExt, cli, now_ms, to_str, tool};
 
 const FIRST_SECOND: u64 = 1_700_000_000;
 
@@ -37,17 +38,12 @@ fn random_aof(random: &mut Random) -> (Vec<u8>, u64) {
                 encode::command(&mut out, &["EXEC"]);
             }
             choice => {
-                let deadline_ms = if choice % 2 == 0 {
-                    0
-                } else {
-                    tomorrow_ms + choice
+                let deadline_ms = match choice % 2 {
+                    0 => 0,
+                    _ => tomorrow_ms + choice,
                 };
-                encode::set(
-                    &mut out,
-                    key.as_bytes(),
-                    &random_bytes(random, 30),
-                    deadline_ms,
-                );
+                let value = random_bytes(random, 30);
+                encode::set(&mut out, key.as_bytes(), &value, deadline_ms);
             }
         }
     }
@@ -73,23 +69,12 @@ fn restore_and_redis_check_aof_truncate_at_the_same_offsets() -> io::Result<()> 
         let redis_dir = tempfile::tempdir()?;
         let redis_manifest = write_aof(redis_dir.path(), &bytes)?;
         let time = second.to_string();
-        let check = check_aof(&["--truncate-to-timestamp", &time], &redis_manifest)?;
-        assert!(
-            check.status.success(),
-            "{}",
-            String::from_utf8_lossy(&check.stdout)
-        );
-        let length =
-            fs::metadata(aof_dir(&redis_manifest).join("appendonly.aof.1.incr.aof"))?.len();
-        assert_eq!(
-            report.files[0].cutoff.unwrap_or(bytes.len() as u64),
-            length,
-            "second {second}"
-        );
-        assert_same(
-            &in_memory::load(aof_dir(&redis_manifest), None)?.0,
-            &restored,
-        );
+        assert_valid_aof(&["--truncate-to-timestamp", &time], &redis_manifest)?;
+        let truncated = aof_dir(&redis_manifest);
+        let length = fs::metadata(truncated.join("appendonly.aof.1.incr.aof"))?.len();
+        let cutoff = report.files[0].cutoff.unwrap_or(bytes.len() as u64);
+        assert_eq!(cutoff, length, "second {second}");
+        assert_same(&in_memory::load(truncated, None)?.0, &restored);
     }
     Ok(())
 }
@@ -108,22 +93,10 @@ fn a_restored_directory_matches_redis_after_truncation() -> io::Result<()> {
         let second = FIRST_SECOND + random.below(last - FIRST_SECOND + 1);
         let into = root.path().join(format!("into-{round}"));
         let time = second.to_string();
-        run_ok(&[
-            "restore",
-            "--from",
-            to_str(&from),
-            "--to",
-            &time,
-            "--into",
-            to_str(&into),
-        ]);
+        restore_until(&from, &into, &time).succeeds();
         let redis_dir = tempfile::tempdir()?;
         let manifest = write_aof(redis_dir.path(), &bytes)?;
-        assert!(
-            check_aof(&["--truncate-to-timestamp", &time], &manifest)?
-                .status
-                .success()
-        );
+        assert_valid_aof(&["--truncate-to-timestamp", &time], &manifest)?;
         let redis = RedisServer::start(redis_dir.path(), &["--appendonly", "yes"])?;
         let expected = read_all(&mut redis.connect()?)?;
         stop(&redis)?;
@@ -144,38 +117,14 @@ fn uncovered_times_are_rejected_and_the_covered_span_is_reported() -> io::Result
     let into = root.path().join("into");
     write_aof(&from, &bytes)?;
     for second in [FIRST_SECOND - 1, last + 1, 0] {
-        let error = run_err(&[
-            "restore",
-            "--from",
-            to_str(&from),
-            "--to",
-            &second.to_string(),
-            "--into",
-            to_str(&into),
-        ]);
-        assert!(
-            error.contains("the archive covers 2023-11-14T22:13:20Z to "),
-            "{error}"
-        );
+        let mut restore = restore_until(&from, &into, &second.to_string());
+        restore.fails_with(&["the archive covers 2023-11-14T22:13:20Z to "]);
         assert!(!into.exists());
     }
-    let json = run_ok(&[
-        "restore",
-        "--from",
-        to_str(&from),
-        "--to",
-        "2023-11-14T22:13:20Z",
-        "--into",
-        to_str(&into),
-        "--json",
-    ]);
-    let report: serde_json::Value = serde_json::from_str(&json)?;
-    assert_eq!(
-        report["covered"],
-        serde_json::json!([{ "from": FIRST_SECOND, "to": last }])
-    );
-    let error = run_err(&["restore", "--from", to_str(&from), "--into", to_str(&into)]);
-    assert!(error.contains("already exists"), "{error}");
+    let mut restore = restore_until(&from, &into, "2023-11-14T22:13:20Z");
+    let covered = serde_json::json!([{ "from": FIRST_SECOND, "to": last }]);
+    assert_eq!(restore.arg("--json").json()["covered"], covered);
+    cli::restore(&from, &into).fails_with(&["already exists"]);
     Ok(())
 }
 
@@ -189,19 +138,11 @@ fn the_tools_warn_of_an_archive_that_ends_in_the_future() -> io::Result<()> {
         }
         let root = tempfile::tempdir()?;
         let manifest = write_aof(root.path(), &log)?;
-        let (from, to) = (to_str(&manifest), FIRST_SECOND.to_string());
         let into = root.path().join("restored");
-        let restore = [
-            "restore",
-            "--from",
-            from,
-            "--to",
-            &to,
-            "--into",
-            to_str(&into),
-        ];
-        for command in [&["check-archive", from][..], &restore] {
-            let output = run_trilith(command);
+        let check = tool(&["check-archive", to_str(&manifest)]);
+        let restore = restore_until(&manifest, &into, &FIRST_SECOND.to_string());
+        for mut command in [check, restore] {
+            let output = command.run();
             let errors = String::from_utf8_lossy(&output.stderr);
             assert!(output.status.success(), "{errors}");
             assert_eq!(errors.contains("ends in the future"), warns, "{command:?}");

@@ -6,10 +6,11 @@ use std::process::{Command, Output};
 
 use trilith_store::random::Random;
 use trilith_tests::server::binary;
-use trilith_tests::skip;
+use trilith_tests::{Server, skip};
 
-use crate::archive::files::{encode_aof, read_store, run_ok, to_str, write_aof};
+use crate::archive::files::{encode_aof, read_store, write_aof};
 use crate::archive::keys::{assert_same, random_pairs};
+use crate::support::{CommandExt, TextExt, cli, to_str};
 
 /// Runs `trilith` with `directory` mounted read-only. Reports a skip and returns `None` if the system does not permit the
 /// mount.
@@ -48,25 +49,23 @@ fn a_read_only_directory_is_verified_and_exported() -> io::Result<()> {
     let pairs = random_pairs(&mut random, 3000);
     let (log, node) = (root.path().join("log"), root.path().join("node"));
     write_aof(&log, &encode_aof(&mut random, &pairs))?;
-    run_ok(&["import", to_str(&log), "--into", to_str(&node)]);
+    cli::import(&log, &node).succeeds();
     // Leave a write that is only in the WAL, so that opening the store must replay it.
-    let server = trilith_tests::server::ServerOptions::default().start(&node)?;
+    let server = Server::start(&node)?;
     server.connect()?.call(&["SET", "last", "written"])?;
     drop(server);
 
     let Some(output) = run_read_only(&node, &["verify", to_str(&node)])? else {
         return Ok(());
     };
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{stderr}");
+    assert!(output.status.success(), "{output:?}");
     let rdb = root.path().join("dump.rdb");
     let export = ["export", "--from", to_str(&node), "--to", to_str(&rdb)];
     let output = run_read_only(&node, &export)?.expect("the first mount succeeded");
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{stderr}");
+    assert!(output.status.success(), "{output:?}");
 
     let into = root.path().join("into");
-    run_ok(&["import", to_str(&rdb), "--into", to_str(&into)]);
+    cli::import(&rdb, &into).succeeds();
     let mut expected = pairs;
     expected.insert(b"last".to_vec(), (b"written".to_vec(), 0));
     assert_same(&read_store(&into)?, &expected);
@@ -82,8 +81,8 @@ fn a_read_only_directory_is_checkpointed_to_a_writable_one() -> io::Result<()> {
     let pairs = random_pairs(&mut Random::new(62), 2000);
     let log = root.path().join("log");
     write_aof(&log, &encode_aof(&mut Random::new(63), &pairs))?;
-    run_ok(&["import", to_str(&log), "--into", to_str(&node)]);
-    let server = trilith_tests::server::ServerOptions::default().start(&node)?;
+    cli::import(&log, &node).succeeds();
+    let server = Server::start(&node)?;
     server.connect()?.call(&["SET", "last", "written"])?;
     drop(server);
     let copy = |to: &Path| {
@@ -94,8 +93,7 @@ fn a_read_only_directory_is_checkpointed_to_a_writable_one() -> io::Result<()> {
     let Some(output) = copy(&to)? else {
         return Ok(());
     };
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{stderr}");
+    assert!(output.status.success(), "{output:?}");
     let mut expected = pairs;
     expected.insert(b"last".to_vec(), (b"written".to_vec(), 0));
     assert_same(&read_store(&to)?, &expected);
@@ -103,7 +101,7 @@ fn a_read_only_directory_is_checkpointed_to_a_writable_one() -> io::Result<()> {
     let output = copy(&node.join("copy"))?.expect("the first mount succeeded");
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(1), "{stderr}");
-    assert!(stderr.contains("Read-only file system"), "{stderr}");
-    assert!(!stderr.contains("--data"), "{stderr}");
+    stderr.assert_contains(&["Read-only file system"]);
+    stderr.assert_lacks(&["--data"]);
     Ok(())
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use trilith_store::random::Random;
 use trilith_tests::cluster::poll_for;
-use trilith_tests::{Client, Reply, ServerOptions};
+use trilith_tests::{Reply, ServerOptions};
 
-use crate::archive::keys::{Pairs, assert_same, random_pairs, read_all};
-use crate::archive::live::{await_info, copy_dir, info};
+use crate::archive::keys::{Pairs, assert_same, random_pairs, read_all, set_all};
+use crate::support::{ClientExt, TextExt, copy_dir, start_error, to_str, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const RECOVER_FLAG: &str = "--recover-from-archive";
@@ -35,22 +35,6 @@ fn recovery_options() -> ServerOptions {
     options().arguments([RECOVER_FLAG])
 }
 
-fn set_all(client: &mut Client, pairs: &Pairs) -> io::Result<()> {
-    let commands = pairs.iter().map(|(key, (value, deadline_ms))| {
-        let mut args = vec![b"SET".to_vec(), key.clone(), value.clone()];
-        if *deadline_ms != 0 {
-            args.extend([b"PXAT".to_vec(), deadline_ms.to_string().into_bytes()]);
-        }
-        args
-    });
-    for commands in commands.collect::<Vec<_>>().chunks(1000) {
-        for reply in client.pipeline(commands)? {
-            assert_eq!(reply, Reply::ok());
-        }
-    }
-    Ok(())
-}
-
 /// Creates a data directory whose archive has an AOF base, a snapshot and later commands. Returns its keys.
 fn populate(data: &Path, seed: u64) -> io::Result<Pairs> {
     let mut random = Random::new(seed);
@@ -59,10 +43,10 @@ fn populate(data: &Path, seed: u64) -> io::Result<Pairs> {
     let server = options().start(data)?;
     let mut client = server.connect()?;
     set_all(&mut client, &pairs)?;
-    await_info(&mut client, "aof_rewrite_in_progress", "0")?;
-    assert_eq!(client.call(&["SAVE"])?, Reply::ok());
+    client.await_info("aof_rewrite_in_progress", "0")?;
+    client.assert_ok("SAVE");
     client.call(&["BGREWRITEAOF"])?;
-    await_info(&mut client, "aof_rewrite_in_progress", "0")?;
+    client.await_info("aof_rewrite_in_progress", "0")?;
     let later_pairs = random_pairs(&mut random, 5_000);
     set_all(&mut client, &later_pairs)?;
     pairs.extend(later_pairs);
@@ -72,27 +56,25 @@ fn populate(data: &Path, seed: u64) -> io::Result<Pairs> {
         assert_eq!(client.call(&[&b"DEL"[..], &key])?, Reply::Integer(1));
         pairs.remove(&key);
     }
-    await_info(&mut client, "aof_buffer_length", "0")?;
+    client.await_info("aof_buffer_length", "0")?;
     assert!(server.shutdown(TIMEOUT)?.success());
     Ok(pairs)
 }
 
-/// Lists the files in `data` whose names end with `suffix`.
+fn list(directory: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
+    let paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
+    let mut paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
+    paths.retain(|path| is_wanted(to_str(path)));
+    Ok(paths)
+}
+
 fn files(data: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(data)?;
-    let paths = entries.map(|entry| Ok(entry?.path()));
-    let paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
-    let has_suffix = |path: &PathBuf| path.to_string_lossy().ends_with(suffix);
-    Ok(paths.into_iter().filter(has_suffix).collect())
+    list(data, |path| path.ends_with(suffix))
 }
 
 /// Lists the directories to which recoveries have moved the old files.
 fn condemned_dirs(data: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(data)?;
-    let paths = entries.map(|entry| Ok(entry?.path()));
-    let paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
-    let is_condemned = |path: &PathBuf| path.to_string_lossy().contains("condemned-");
-    Ok(paths.into_iter().filter(is_condemned).collect())
+    list(data, |path| path.contains("condemned-"))
 }
 
 /// Flips one bit in each of `len` bytes, starting `permille` thousandths into the file.
@@ -113,18 +95,7 @@ fn remove_all(data: &Path, suffix: &str) -> io::Result<()> {
 
 fn largest(files: Vec<PathBuf>) -> PathBuf {
     let length = |path: &PathBuf| fs::metadata(path).map_or(0, |metadata| metadata.len());
-    files
-        .into_iter()
-        .max_by_key(length)
-        .expect("at least one file")
-}
-
-/// Asserts that the server fails to start, and returns the error message.
-fn startup_error(options: &ServerOptions, data: &Path) -> String {
-    match options.start(data) {
-        Ok(server) => panic!("the server started:\n{}", server.output()),
-        Err(error) => error.to_string(),
-    }
+    files.into_iter().max_by_key(length).expect("a file")
 }
 
 fn start_and_read(options: &ServerOptions, data: &Path) -> io::Result<Pairs> {
@@ -153,10 +124,8 @@ fn a_lost_or_corrupt_store_is_fully_recovered() -> io::Result<()> {
         }),
         ("an SSTable is truncated", |data| {
             let table = largest(files(data, ".table")?);
-            let mut content = fs::read(&table)?;
-            let half = content.len() / 2;
-            content.truncate(half);
-            fs::write(&table, content)
+            let content = fs::read(&table)?;
+            fs::write(&table, &content[..content.len() / 2])
         }),
         ("the WAL is corrupt", |data| {
             let mut segments = files(data, ".segment")?;
@@ -168,27 +137,23 @@ fn a_lost_or_corrupt_store_is_fully_recovered() -> io::Result<()> {
         let data = root.path().join("data");
         copy_dir(&intact, &data)?;
         inject(&data)?;
-        let output = startup_error(&options(), &data);
-        assert!(
-            output.contains(RECOVER_FLAG) && output.contains("is complete up to 20"),
-            "{case}: {output}"
-        );
+        println!("case: {case}");
+        start_error(&options(), &data).assert_contains(&[RECOVER_FLAG, "is complete up to 20"]);
         assert!(condemned_dirs(&data)?.is_empty(), "{case}");
 
         let server = recovery_options().start(&data)?;
         let output = server.output();
-        assert!(
-            output.contains("Recovered the store in") && output.contains(".base.rdb"),
-            "{case}: {output}"
-        );
+        output.assert_contains(&["Recovered the store in", ".base.rdb"]);
         let found = read_all(&mut server.connect()?)?;
         assert_same(&found, &expected);
-        assert_eq!(info(&mut server.connect()?, "aof_enabled")?, "1");
-        let recovered = info(&mut server.connect()?, "recovered_from_archive")?;
+        assert_eq!(server.connect()?.info("aof_enabled")?, "1");
+        let recovered = server.connect()?.info("recovered_from_archive")?;
         assert_eq!(recovered, "1");
         // The recovered node accepts writes and has an archive again.
         server.connect()?.call(&["SET", "since", "then"])?;
-        await_info(&mut server.connect()?, "aof_rewrite_in_progress", "0")?;
+        server
+            .connect()?
+            .await_info("aof_rewrite_in_progress", "0")?;
         assert!(server.shutdown(TIMEOUT)?.success());
         let [condemned] = &condemned_dirs(&data)?[..] else {
             panic!("{case}: expected exactly one condemned directory");
@@ -212,7 +177,7 @@ fn a_lost_or_corrupt_store_is_fully_recovered() -> io::Result<()> {
 fn log_few_deletes(data: &Path, pairs: &mut Pairs) -> io::Result<()> {
     let server = options().start(data)?;
     let mut client = server.connect()?;
-    assert_eq!(client.call(&["COMPACT"])?, Reply::ok());
+    client.assert_ok("COMPACT");
     let keys = pairs.keys().filter(|key| *key != b"large").step_by(500);
     for key in Vec::from_iter(keys.cloned()) {
         assert_eq!(client.call(&[&b"DEL"[..], &key])?, Reply::Integer(1));
@@ -240,14 +205,11 @@ fn corruption_found_during_wal_replay_triggers_recovery() -> io::Result<()> {
     }
     let server = options().start(&data)?;
     let output = server.output();
-    assert!(
-        output.contains("its storage failed") && output.contains(RECOVER_FLAG),
-        "{output}"
-    );
+    output.assert_contains(&["its storage failed", RECOVER_FLAG]);
     server.kill()?;
     let server = recovery_options().start(&data)?;
     let output = server.output();
-    assert!(output.contains("Recovered the store in"), "{output}");
+    output.assert_contains(&["Recovered the store in"]);
     assert_same(&read_all(&mut server.connect()?)?, &expected);
     assert!(server.shutdown(TIMEOUT)?.success());
     assert_same(&start_and_read(&options(), &data)?, &expected);
@@ -272,12 +234,8 @@ fn latent_corruption_triggers_recovery_only_with_verify() -> io::Result<()> {
     }
     assert!(is_corrupt, "the large value is in no file");
     // Without `verify`, the store opens normally.
-    assert!(
-        recovery_options()
-            .start(&data)?
-            .terminate(TIMEOUT)?
-            .success()
-    );
+    let server = recovery_options().start(&data)?;
+    assert!(server.terminate(TIMEOUT)?.success());
     assert!(condemned_dirs(&data)?.is_empty());
     let verifying = options().arguments([format!("{RECOVER_FLAG}=verify")]);
     assert_same(&start_and_read(&verifying, &data)?, &expected);
@@ -299,10 +257,7 @@ fn recovery_skips_and_reports_corrupt_archive_files() -> io::Result<()> {
     // Recovery falls back to an older base or the snapshot, plus the later commands.
     let server = recovery_options().start(&data)?;
     let output = server.output();
-    assert!(
-        output.contains("not used") && output.contains("checksum"),
-        "{output}"
-    );
+    output.assert_contains(&["not used", "checksum"]);
     assert_same(&read_all(&mut server.connect()?)?, &expected);
     assert!(server.shutdown(TIMEOUT)?.success());
 
@@ -316,11 +271,8 @@ fn recovery_skips_and_reports_corrupt_archive_files() -> io::Result<()> {
     if dump.exists() {
         fs::write(dump, "x")?;
     }
-    let output = startup_error(&recovery_options(), &data);
-    assert!(
-        output.contains("recovery from the archive also failed"),
-        "{output}"
-    );
+    let output = start_error(&recovery_options(), &data);
+    output.assert_contains(&["recovery from the archive also failed"]);
     assert!(!files(&data, ".segment")?.is_empty(), "nothing was changed");
     Ok(())
 }
@@ -359,20 +311,15 @@ fn a_recovery_killed_at_any_point_restarts_or_is_complete() -> io::Result<()> {
                 server.kill()?;
             }
             Err(error) => {
-                assert!(
-                    error.to_string().contains(RECOVER_FLAG),
-                    "{point}:{count}: {error}"
-                );
+                let error = error.to_string();
+                assert!(error.contains(RECOVER_FLAG), "{point}:{count}: {error}");
             }
         }
         assert_same(&start_and_read(&recovery_options(), &data)?, &expected);
         assert_eq!(condemned_dirs(&data)?.len(), 1, "{point}:{count}");
-        for leftover in [
-            "recovery.unfinished",
-            "recovery.complete",
-            "recovery.placing",
-        ] {
-            assert!(!data.join(leftover).exists(), "{point}:{count}: {leftover}");
+        for phase in ["unfinished", "complete", "placing"] {
+            let leftover = data.join(format!("recovery.{phase}"));
+            assert!(!leftover.exists(), "{point}:{count}: {phase}");
         }
         fs::remove_dir_all(&data)?;
     }
@@ -388,10 +335,7 @@ fn a_node_of_a_cluster_is_not_recovered_from_its_archive() -> io::Result<()> {
     let one = options().in_cluster().start(&first)?;
     one.connect()?.call(&["SET", "k", "v"])?;
     let join = ["--join".to_owned(), one.address().to_string()];
-    let two = options()
-        .in_cluster()
-        .arguments(join.clone())
-        .start(&second)?;
+    let two = options().in_cluster().arguments(join).start(&second)?;
     for data in [&first, &second] {
         poll_for("both members in the cluster map", TIMEOUT, || {
             let map = fs::read(data.join("cluster.json")).ok()?;
@@ -399,35 +343,25 @@ fn a_node_of_a_cluster_is_not_recovered_from_its_archive() -> io::Result<()> {
             (map["members"].as_object()?.len() == 2).then_some(())
         })?;
     }
-    poll_for("an archive", TIMEOUT, || {
-        let manifest = "archive/appendonlydir/appendonly.aof.manifest";
-        [&first, &second]
-            .iter()
-            .all(|data| data.join(manifest).exists())
-            .then_some(())
-    })?;
+    let manifest = "archive/appendonlydir/appendonly.aof.manifest";
+    wait_until("an archive", TIMEOUT, || {
+        first.join(manifest).exists() && second.join(manifest).exists()
+    });
     two.kill()?;
     one.kill()?;
     let rejection = "cannot recover from the archive";
     for data in [&first, &second] {
         fs::remove_file(data.join("META"))?;
         for options in [options(), recovery_options()] {
-            let output = startup_error(&options, data);
-            assert!(
-                output.contains("a cluster of 2 nodes") && output.contains("cluster remove"),
-                "{output}"
-            );
-            assert!(output.contains(rejection), "{output}");
+            let output = start_error(&options, data);
+            output.assert_contains(&["a cluster of 2 nodes", "cluster remove", rejection]);
         }
     }
     // Without a cluster map, `--join` still marks the node as a cluster member.
     fs::remove_file(first.join("cluster.json"))?;
     let join_options = recovery_options().arguments(["--join", "127.0.0.1:1"]);
-    let output = startup_error(&join_options, &first);
-    assert!(
-        output.contains("--join") && output.contains(rejection),
-        "{output}"
-    );
+    let output = start_error(&join_options, &first);
+    output.assert_contains(&["--join", rejection]);
     assert!(condemned_dirs(&first)?.is_empty() && condemned_dirs(&second)?.is_empty());
     Ok(())
 }

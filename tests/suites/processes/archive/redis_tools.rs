@@ -1,8 +1,8 @@
-//! Helpers that shut down redis-server and run redis-check-aof.
+//! Shuts down redis-server, and runs Redis's file checkers.
 
 use std::io;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use trilith_tests::Client;
@@ -20,11 +20,19 @@ pub fn stop(redis: &RedisServer) -> io::Result<()> {
     })
 }
 
-/// Runs redis-check-aof on a manifest or a file.
-pub fn check_aof(args: &[&str], path: &Path) -> io::Result<Output> {
-    Command::new("redis-check-aof")
-        .args(args)
-        .arg(path)
-        .stdin(Stdio::null())
-        .output()
+/// Asserts that redis-check-aof accepts a manifest or a file.
+pub fn assert_valid_aof(args: &[&str], path: &Path) -> io::Result<String> {
+    run_checker(Command::new("redis-check-aof").args(args).arg(path))
+}
+
+pub fn assert_valid_rdb(path: &Path) -> io::Result<String> {
+    run_checker(Command::new("redis-check-rdb").arg(path))
+}
+
+/// Asserts that a checker succeeds, and returns its stdout.
+fn run_checker(command: &mut Command) -> io::Result<String> {
+    let output = command.stdin(Stdio::null()).output()?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{command:?}: {text}");
+    Ok(text)
 }

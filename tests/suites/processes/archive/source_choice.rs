@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 use trilith_redis::archive::aof::{encode, names};
 use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 
-use crate::archive::files::{read_store, run_err, run_ok, to_str, write_aof};
-use crate::archive::keys::now_ms;
+use crate::archive::files::{read_store, write_aof};
+use crate::support::{CommandExt, cli, now_ms};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -17,11 +17,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 fn create_redis_dir(root: &Path, log: &[u8]) -> io::Result<()> {
     write_aof(root, log)?;
     let mut encoder = Encoder::new(EncodeOptions::default()).map_err(io::Error::other)?;
-    let (mut out, seconds) = (Vec::new(), now_ms() / 1000 - 3600);
-    let aux = [("ctime", seconds.to_string())];
-    let aux = aux
-        .each_ref()
-        .map(|(name, value)| (*name, value.as_bytes()));
+    let (mut out, ctime) = (Vec::new(), (now_ms() / 1000 - 3600).to_string());
+    let aux = [("ctime", ctime.as_bytes())];
     encoder.header(&mut out, &aux, KeyCounts::default());
     encoder.entry(&mut out, b"a", b"2", 0);
     encoder.end(&mut out);
@@ -39,21 +36,17 @@ fn encode_log(seconds: Option<u64>) -> Vec<u8> {
 
 fn imported_value(root: &Path) -> io::Result<Vec<u8>> {
     let into = root.join("into");
-    run_ok(&["import", to_str(root), "--into", to_str(&into)]);
-    Ok(read_store(&into)?
-        .remove(b"a".as_slice())
-        .unwrap_or_default()
-        .0)
+    cli::import(root, &into).succeeds();
+    let pair = read_store(&into)?.remove(b"a".as_slice());
+    Ok(pair.unwrap_or_default().0)
 }
 
 #[test]
 fn a_snapshot_that_is_newer_than_the_log_is_loaded() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     create_redis_dir(root.path(), &encode_log(None))?;
-    let increment = root
-        .path()
-        .join(names::DIRECTORY)
-        .join(names::incremental(1));
+    let aof_dir = root.path().join(names::DIRECTORY);
+    let increment = aof_dir.join(names::incremental(1));
     let file = File::options().write(true).open(increment)?;
     file.set_modified(SystemTime::now() - 2 * HOUR)?;
     assert_eq!(imported_value(root.path())?, b"2");
@@ -73,12 +66,10 @@ fn ambiguous_file_times_give_an_error_that_names_both_files() -> io::Result<()> 
     let root = tempfile::tempdir()?;
     create_redis_dir(root.path(), &encode_log(None))?;
     let into = root.path().join("into");
-    let error = run_err(&["import", to_str(root.path()), "--into", to_str(&into)]);
-    assert!(error.contains("appendonly.aof.manifest"), "{error}");
-    assert!(error.contains("dump.rdb"), "{error}");
+    cli::import(root.path(), &into).fails_with(&["appendonly.aof.manifest", "dump.rdb"]);
     assert!(!into.exists());
     // A file that is specified explicitly is loaded.
     let dump = root.path().join("dump.rdb");
-    run_ok(&["import", to_str(&dump), "--into", to_str(&into)]);
+    cli::import(&dump, &into).succeeds();
     Ok(())
 }

@@ -11,7 +11,9 @@ use trilith_redis::archive::rdb::EncodeOptions;
 use trilith_tests::redis::{self, RedisServer};
 use trilith_tests::{Client, Reply};
 
-use rdb_files::{Dump, RdbContent, random_dump, read, write};
+use crate::archive::keys::{Pairs, set_all};
+use crate::support::{ClientExt, is_error};
+use rdb_files::{RdbContent, random_dump, read, write};
 
 /// The number of keys per pipeline.
 const PIPELINE_LEN: usize = 500;
@@ -24,10 +26,8 @@ fn options(version: u16, compress: bool) -> EncodeOptions {
 fn check_rdb(file: &Path) -> io::Result<(bool, String)> {
     let output = Command::new("redis-check-rdb").arg(file).output()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    Ok((
-        output.status.success() && text.contains("RDB looks OK!"),
-        text,
-    ))
+    let is_accepted = output.status.success() && text.contains("RDB looks OK!");
+    Ok((is_accepted, text))
 }
 
 /// Returns the highest RDB version that a Redis release can read.
@@ -41,7 +41,7 @@ fn max_rdb_version(redis: (u32, u32)) -> u16 {
 }
 
 /// Asserts that the server has exactly the keys, values and expiry times of `dump`.
-fn assert_matches_dump(server: &RedisServer, dump: &Dump) -> io::Result<()> {
+fn assert_matches_dump(server: &RedisServer, dump: &Pairs) -> io::Result<()> {
     let mut client = server.connect()?;
     let count = Reply::Integer(dump.len() as i64);
     assert_eq!(client.call(&["DBSIZE"])?, count);
@@ -55,10 +55,9 @@ fn assert_matches_dump(server: &RedisServer, dump: &Dump) -> io::Result<()> {
         for ((key, (value, deadline_ms)), reply) in batch.iter().zip(replies.chunks(2)) {
             let key = key.escape_ascii();
             assert!(reply[0] == Reply::bulk(value), "the value of {key}");
-            let expected = if *deadline_ms == 0 {
-                -1
-            } else {
-                *deadline_ms as i64
+            let expected = match *deadline_ms {
+                0 => -1,
+                deadline_ms => deadline_ms as i64,
             };
             assert_eq!(reply[1], Reply::Integer(expected), "the deadline of {key}");
         }
@@ -95,11 +94,8 @@ fn redis_accepts_exactly_the_rdb_versions_that_it_supports() {
         for compress in [false, true] {
             write(&file, options(version, compress), &random_dump(2, 2_000)).unwrap();
             let (accepted, text) = check_rdb(&file).unwrap();
-            assert_eq!(
-                accepted,
-                version <= max_rdb_version(redis),
-                "{version}: {text}"
-            );
+            let is_supported = version <= max_rdb_version(redis);
+            assert_eq!(accepted, is_supported, "{version}: {text}");
             assert!(accepted || text.contains("version"), "{text}");
         }
     }
@@ -112,12 +108,12 @@ fn an_empty_file_loads_and_the_default_version_is_that_of_redis_5() {
     }
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("dump.rdb");
-    write(&file, EncodeOptions::default(), &Dump::new()).unwrap();
+    write(&file, EncodeOptions::default(), &Pairs::new()).unwrap();
     assert!(std::fs::read(&file).unwrap().starts_with(b"REDIS0009"));
     let (accepted, text) = check_rdb(&file).unwrap();
     assert!(accepted, "{text}");
     let server = RedisServer::start(directory.path(), &["--appendonly", "no"]).unwrap();
-    assert_matches_dump(&server, &Dump::new()).unwrap();
+    assert_matches_dump(&server, &Pairs::new()).unwrap();
     assert!(server.output().contains("DB loaded from disk"));
 }
 
@@ -176,20 +172,9 @@ fn expand_args(line: &str) -> Vec<Vec<u8>> {
 }
 
 /// Fills two databases with strings, collections and a function library, and saves an RDB file.
-fn fill(client: &mut Client, strings: &Dump) -> io::Result<()> {
-    let assert_ok = |reply: Reply| assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
-    let entries: Vec<_> = strings.iter().collect();
-    for batch in entries.chunks(PIPELINE_LEN) {
-        let set = |(key, (value, deadline_ms)): &(&Vec<u8>, &(Vec<u8>, u64))| {
-            let mut args = vec![b"SET".to_vec(), key.to_vec(), value.clone()];
-            if *deadline_ms > 0 {
-                args.extend([b"PXAT".to_vec(), deadline_ms.to_string().into()]);
-            }
-            args
-        };
-        let commands: Vec<_> = batch.iter().map(set).collect();
-        client.pipeline(&commands)?.into_iter().for_each(assert_ok);
-    }
+fn fill(client: &mut Client, strings: &Pairs) -> io::Result<()> {
+    set_all(client, strings)?;
+    let assert_ok = |reply: Reply| assert!(!is_error(&reply), "{reply:?}");
     let lua = "#!lua name=lib\nredis.register_function('f', function() return 1 end)";
     assert_ok(client.call(&["FUNCTION", "LOAD", lua])?);
     for (_, lines) in COLLECTIONS {
@@ -197,23 +182,18 @@ fn fill(client: &mut Client, strings: &Dump) -> io::Result<()> {
             assert_ok(client.call(&expand_args(line))?);
         }
     }
-    assert_ok(client.call(&["SELECT", "7"])?);
-    assert_ok(client.call(&["SET", "elsewhere", "1"])?);
-    assert_ok(client.call(&["SADD", "elsewhere:set", "1"])?);
-    assert_ok(client.call(&["SAVE"])?);
-    Ok(())
+    client.run_all("SELECT 7; SET elsewhere 1; SADD elsewhere:set 1; SAVE")
 }
 
 /// Returns the expected content of the file that [`fill`] saves.
-fn expected(strings: &Dump) -> RdbContent {
+fn expected(strings: &Pairs) -> RdbContent {
     let mut content = RdbContent {
         strings: strings.clone(),
         functions: 1,
         ..RdbContent::default()
     };
-    content
-        .strings
-        .insert(b"string:large".into(), (vec![b'x'; 100_000], 0));
+    let large = (vec![b'x'; 100_000], 0);
+    content.strings.insert(b"string:large".into(), large);
     for (kind, lines) in COLLECTIONS {
         let key = expand_args(lines[0])[1].clone();
         content.collections.insert((0, key), (*kind).to_owned());
@@ -258,7 +238,7 @@ fn an_independent_reader_agrees_with_us_on_every_key_value_and_expiry() {
         write(&file, options(version, compress), &dump).unwrap();
         let bytes = std::fs::read(&file).unwrap();
         let decoder = rdb::RdbDecoder::new(&bytes[..], rdb::Simple::new()).unwrap();
-        let mut found = Dump::new();
+        let mut found = Pairs::new();
         for item in decoder {
             if let rdb::RdbValue::String { key, value, expiry } = item.unwrap() {
                 let before = found.insert(key, (value, expiry.unwrap_or(0)));

@@ -10,14 +10,13 @@ use trilith::{Durability, MemoryStorage, Object, Storage, Writer as _};
 use trilith_redis::archive::rdb::{EncodeOptions, Item, KeyCounts, Reader, Writer};
 use trilith_store::random::Random;
 
-/// Maps each key to its value and its expiry time (0 for none).
-pub type Dump = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
+use crate::archive::keys::Pairs;
 
 /// The decoded content of an RDB file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RdbContent {
     /// The strings of database 0.
-    pub strings: Dump,
+    pub strings: Pairs,
     pub other_db_strings: BTreeMap<(u64, Vec<u8>), Vec<u8>>,
     /// The type of each non-string value, by database and key.
     pub collections: BTreeMap<(u64, Vec<u8>), String>,
@@ -41,9 +40,9 @@ impl RdbContent {
 
 /// Generates varied keys and values: short and long, text, integers of every width, and compressible and incompressible
 /// bytes.
-pub fn random_dump(seed: u64, keys: usize) -> Dump {
+pub fn random_dump(seed: u64, keys: usize) -> Pairs {
     let mut random = Random::new(seed);
-    let mut dump = Dump::new();
+    let mut dump = Pairs::new();
     while dump.len() < keys {
         let number = dump.len() as u64;
         let deadline_ms = match random.below(3) {
@@ -107,7 +106,7 @@ fn random_text(random: &mut Random) -> Vec<u8> {
 }
 
 /// Writes `dump` as an RDB file.
-pub fn write(file: &Path, options: EncodeOptions, dump: &Dump) -> io::Result<()> {
+pub fn write(file: &Path, options: EncodeOptions, dump: &Pairs) -> io::Result<()> {
     let written = block_on(async {
         let storage = MemoryStorage::new();
         let expiring = dump.values().filter(|(_, deadline_ms)| *deadline_ms > 0);
@@ -173,8 +172,8 @@ impl RdbContent {
                 value,
                 ..
             } => {
-                self.other_db_strings
-                    .insert((database, key.into()), value.into());
+                let location = (database, key.into());
+                self.other_db_strings.insert(location, value.into());
             }
             Item::Collection {
                 database,

@@ -1,11 +1,9 @@
 //! Collections in a cluster: blocked clients on any node, and ranges that move.
 
-use std::process::Command;
-
 use trilith_tests::Client;
-use trilith_tests::server::binary;
 
 use super::*;
+use crate::support::{ClientExt, CommandExt, to_str, tool};
 
 const ELEMENTS: usize = 3_000;
 
@@ -18,14 +16,6 @@ const TYPES: [(&str, &str); 5] = [
     ("XADD stream 1-# field #", "XRANGE stream - +"),
 ];
 
-fn split_args(line: &str) -> Vec<String> {
-    line.split(' ').map(Into::into).collect()
-}
-
-fn call(client: &mut Client, line: &str) -> Reply {
-    client.call(&split_args(line)).unwrap()
-}
-
 fn array(line: &str) -> Reply {
     Reply::Array(line.split(' ').map(Reply::bulk).collect())
 }
@@ -33,62 +23,44 @@ fn array(line: &str) -> Reply {
 /// Connects to a node and selects a database other than 0.
 fn connect(cluster: &Cluster, node: usize) -> Client {
     let mut client = cluster.connect(node).unwrap();
-    assert_eq!(call(&mut client, "SELECT 5"), Reply::ok());
+    client.assert_ok("SELECT 5");
     client
 }
 
 #[test]
 fn clients_block_and_subscribe_on_a_leader_a_follower_and_a_node_without_a_replica() {
-    let directory = temp_dir();
-    let options = ClusterOptions::default()
-        .quorum(2, 2, 1)
-        .concurrent_moves(64);
-    let cluster = options.start(directory.path()).unwrap();
+    let options = ClusterOptions::default().quorum(2, 2, 1);
+    let cluster = TempCluster::start(options.concurrent_moves(64));
     for node in 0..3 {
         let [mut waiter, mut observer] = [(); 2].map(|()| connect(&cluster, node));
         let mut producer = connect(&cluster, (node + 1) % 3);
         waiter.send(b"BLPOP queue 0\r\n").unwrap();
-        poll_for("a blocked client", TIMEOUT, || {
-            let Reply::Bulk(info) = call(&mut observer, "INFO clients") else {
-                return None;
-            };
-            String::from_utf8_lossy(&info).find("blocked_clients:1")
-        })
-        .unwrap();
-        assert_eq!(call(&mut producer, "RPUSH queue job"), Reply::Integer(1));
+        let is_blocked = || observer.query("INFO clients").contains("blocked_clients:1");
+        wait_until("a blocked client", TIMEOUT, is_blocked);
+        assert_eq!(producer.execute("RPUSH queue job"), Reply::Integer(1));
         assert_eq!(waiter.receive().unwrap(), array("queue job"));
 
-        call(&mut observer, &format!("SSUBSCRIBE news-{node}"));
-        call(&mut producer, &format!("SPUBLISH news-{node} rain"));
-        assert_eq!(
-            observer.receive().unwrap(),
-            array(&format!("smessage news-{node} rain"))
-        );
+        observer.execute(&format!("SSUBSCRIBE news-{node}"));
+        producer.execute(&format!("SPUBLISH news-{node} rain"));
+        let message = array(&format!("smessage news-{node} rain"));
+        assert_eq!(observer.receive().unwrap(), message);
     }
 }
 
 #[test]
 fn large_collections_move_with_their_ranges_and_are_verified() {
-    let directory = temp_dir();
-    let options = ClusterOptions::default()
-        .nodes(1)
-        .quorum(1, 1, 1)
-        .concurrent_moves(64);
-    let mut cluster = options.start(directory.path()).unwrap();
+    let options = ClusterOptions::default().nodes(1).quorum(1, 1, 1);
+    let mut cluster = TempCluster::start(options.concurrent_moves(64));
     let read_all =
-        |cluster: &Cluster, node| TYPES.map(|(_, read)| call(&mut connect(cluster, node), read));
+        |cluster: &Cluster, node| TYPES.map(|(_, read)| connect(cluster, node).execute(read));
     for (add, _) in TYPES {
-        let adds = (0..ELEMENTS).map(|number| split_args(&add.replace('#', &number.to_string())));
-        connect(&cluster, 0)
-            .pipeline(&adds.collect::<Vec<_>>())
-            .unwrap();
+        let adds = Vec::from_iter((0..ELEMENTS).map(|n| add.replace('#', &n.to_string())));
+        let mut client = connect(&cluster, 0);
+        client.pipeline_lines(&adds.join("; ")).unwrap();
     }
     let before = read_all(&cluster, 0);
-    assert!(
-        before
-            .iter()
-            .all(|reply| matches!(reply, Reply::Array(all) if all.len() >= ELEMENTS))
-    );
+    let is_large = |reply: &Reply| matches!(reply, Reply::Array(all) if all.len() >= ELEMENTS);
+    assert!(before.iter().all(is_large));
 
     let new = cluster.add().unwrap();
     cluster.await_converged(TIMEOUT).unwrap();
@@ -98,16 +70,11 @@ fn large_collections_move_with_their_ranges_and_are_verified() {
     run(&cluster, new, &["drain", cluster.id(0)]);
     cluster.await_converged(TIMEOUT).unwrap();
     cluster.stop_all().unwrap();
-    let verified = Command::new(binary().unwrap())
-        .arg("verify")
-        .arg(cluster.data_dir(new))
-        .output()
-        .unwrap();
-    assert!(verified.status.success(), "{}", output_text(&verified));
+    tool(&["verify", to_str(&cluster.data_dir(new))]).succeeds();
 
     cluster.restart(new).unwrap();
     assert!(read_all(&cluster, new) == before);
     let mut client = connect(&cluster, new);
-    assert_eq!(call(&mut client, "DBSIZE"), Reply::Integer(5));
-    assert_eq!(call(&mut client, "ZPOPMIN zset"), array("member-0 0"));
+    assert_eq!(client.execute("DBSIZE"), Reply::Integer(5));
+    assert_eq!(client.execute("ZPOPMIN zset"), array("member-0 0"));
 }

@@ -1,31 +1,30 @@
 //! `trilith cluster start`.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 
 use trilith_tests::Client;
-use trilith_tests::server::binary;
 
 use super::*;
+use crate::support::{KillOnDrop, tool};
 
 /// A running `trilith cluster start` process. Dropping it kills the process, and the OS then kills its nodes.
 struct LocalCluster {
-    child: Child,
+    process: KillOnDrop,
     lines: std::io::Lines<BufReader<ChildStdout>>,
 }
 
 impl LocalCluster {
     fn new(directory: &Path, base_port: u16) -> Self {
-        let mut child = Command::new(binary().unwrap())
-            .args(["cluster", "start", "--nodes", "3", "--dir"])
+        let mut child = tool(&["cluster", "start", "--nodes", "3", "--dir"])
             .arg(directory)
             .args(["--base-port", &base_port.to_string()])
-            .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        Self { child, lines }
+        let process = KillOnDrop(child);
+        Self { process, lines }
     }
 
     /// Waits until all nodes have started, and returns their process IDs.
@@ -41,13 +40,6 @@ impl LocalCluster {
             }
         }
         pids
-    }
-}
-
-impl Drop for LocalCluster {
-    fn drop(&mut self) {
-        let _killed = self.child.kill();
-        let _waited = self.child.wait();
     }
 }
 
@@ -79,16 +71,14 @@ fn a_local_cluster_starts_restarts_and_stops_in_order() {
         .unwrap();
         let output = trilith(&["status", "--watch"], &address).unwrap();
         assert!(output.status.success(), "{}", output_text(&output));
-        assert!(signal("-TERM", cluster.child.id()));
+        assert!(signal("-TERM", cluster.process.0.id()));
         let rest: Vec<String> = cluster.lines.by_ref().map(Result::unwrap).collect();
         assert_eq!(rest.len(), 3, "{rest:?}");
         for (line, node) in rest.iter().zip([3, 2, 1]) {
-            assert!(
-                line.starts_with(&format!("node {node} stopped after ")),
-                "{rest:?}"
-            );
+            let expected = format!("node {node} stopped after ");
+            assert!(line.starts_with(&expected), "{rest:?}");
         }
-        assert!(cluster.child.wait().unwrap().success());
+        assert!(cluster.process.0.wait().unwrap().success());
     }
 }
 
@@ -96,11 +86,8 @@ fn a_local_cluster_starts_restarts_and_stops_in_order() {
 fn a_local_cluster_restarts_on_other_ports() {
     let directory = temp_dir();
     let pipeline = |port: u16, commands: &[Vec<String>]| {
-        let address = ([127, 0, 0, 1], port).into();
-        Client::connect(address)
-            .unwrap()
-            .pipeline(commands)
-            .unwrap()
+        let mut client = Client::connect(([127, 0, 0, 1], port).into()).unwrap();
+        client.pipeline(commands).unwrap()
     };
     let sets: Vec<_> = (0..KEYS).map(set_command).collect();
     let first = base_port() + 10;
@@ -119,16 +106,15 @@ fn a_local_cluster_restarts_on_other_ports() {
         })
         .unwrap();
         if base_port == first {
-            let replies = pipeline(first, &sets);
-            assert!(replies.iter().all(|reply| *reply == Reply::ok()));
+            assert!(all_ok(&pipeline(first, &sets)));
         }
         let gets = sets.iter().map(|set| vec!["GET".into(), set[1].clone()]);
         let gets: Vec<_> = gets.collect();
         for (reply, set) in pipeline(base_port + 1, &gets).iter().zip(&sets) {
             assert_eq!(*reply, Reply::bulk(&set[2]), "{}", set[1]);
         }
-        assert!(signal("-TERM", cluster.child.id()));
-        assert!(cluster.child.wait().unwrap().success());
+        assert!(signal("-TERM", cluster.process.0.id()));
+        assert!(cluster.process.0.wait().unwrap().success());
     }
 }
 
@@ -140,8 +126,7 @@ fn killing_the_start_command_kills_its_nodes() {
     let pids = cluster.pids();
     assert!(pids.iter().all(|&pid| signal("-0", pid)));
     drop(cluster);
-    poll_for("the exit of the nodes", TIMEOUT, || {
-        (!pids.iter().any(|&pid| signal("-0", pid))).then_some(())
-    })
-    .unwrap();
+    wait_until("the exit of the nodes", TIMEOUT, || {
+        !pids.iter().any(|&pid| signal("-0", pid))
+    });
 }

@@ -1,12 +1,10 @@
 //! The `trilith cluster` commands while members leave, move or are replaced.
 
-use std::process::Command;
-
 use serde_json::json;
 use trilith_tests::ServerOptions;
-use trilith_tests::server::binary;
 
 use super::*;
+use crate::support::{CommandExt, to_str, tool};
 
 const MODES: [&str; 2] = ["cluster", "standalone"];
 
@@ -15,13 +13,9 @@ fn options(mode: &str) -> ServerOptions {
     ServerOptions::default().appendfsync("no").arguments(args)
 }
 
-fn start(directory: &Path, mode: &str, nodes: usize) -> Cluster {
-    let cluster = ClusterOptions::default().server(options(mode));
-    let cluster = cluster
-        .nodes(nodes)
-        .concurrent_moves(256)
-        .start(directory)
-        .unwrap();
+fn start(mode: &str, nodes: usize) -> TempCluster {
+    let options = ClusterOptions::default().server(options(mode));
+    let cluster = TempCluster::start(options.nodes(nodes).concurrent_moves(256));
     run(&cluster, 0, &["status", "--watch"]);
     cluster
 }
@@ -44,16 +38,13 @@ fn await_status(cluster: &Cluster, parts: &[&str]) -> String {
 #[test]
 fn removing_a_dead_node_of_three_has_the_previewed_effect() {
     for mode in MODES {
-        let directory = temp_dir();
-        let mut cluster = start(directory.path(), mode, 3);
+        let mut cluster = start(mode, 3);
         cluster.kill(2).unwrap();
         let (dead, address) = (cluster.id(2), cluster.address(2));
         let advice = format!("start an empty node at {address} with --replace yes");
         await_status(&cluster, &[&advice]);
         let preview = output_text(&cluster.trilith(0, &["remove", dead]).unwrap());
-        for part in ["nothing was changed", "one voter and no failover", &advice] {
-            assert!(preview.contains(part), "{part}: {preview}");
-        }
+        preview.assert_contains(&["nothing was changed", "one voter and no failover", &advice]);
         let removal = report(&cluster, &["remove", dead, "--yes"]);
         for range in report(&cluster, &["ranges"]).as_array().unwrap() {
             assert_eq!(range["quorum"], removal["redundancy"]["quorum"], "{range}");
@@ -66,16 +57,13 @@ fn removing_a_dead_node_of_three_has_the_previewed_effect() {
 #[test]
 fn scaling_down_by_half_leaves_the_remaining_nodes_ready() {
     for mode in MODES {
-        let directory = temp_dir();
-        let mut cluster = start(directory.path(), mode, 6);
+        let mut cluster = start(mode, 6);
         fill(&cluster, 0);
         for node in 3..6 {
             let output = cluster.trilith(0, &["drain", cluster.id(node)]).unwrap();
             let expected = format!("will have {} active members, enough for N=3", 8 - node);
-            assert!(
-                output.status.success() && output_text(&output).contains(&expected),
-                "{output:?}"
-            );
+            assert!(output.status.success(), "{output:?}");
+            output_text(&output).assert_contains(&[&expected]);
             assert!(cluster.readiness(node).unwrap().starts_with("drained"));
         }
         run(&cluster, 0, &["status", "--watch"]);
@@ -85,14 +73,13 @@ fn scaling_down_by_half_leaves_the_remaining_nodes_ready() {
             "is drained and stopped",
         ];
         let summary = await_status(&cluster, &parts);
-        assert!(!summary.contains("recover"), "{summary}");
+        summary.assert_lacks(&["recover"]);
         for node in 0..3 {
-            poll_for("readiness without the drained members", TIMEOUT, || {
+            wait_until("readiness without the drained members", TIMEOUT, || {
                 let status = cluster.status(node).unwrap();
                 let is_silent = |other| member_row(&status, cluster.id(other))["silent"] == true;
-                ((3..6).all(is_silent) && cluster.readiness(node).unwrap() == "ready").then_some(())
-            })
-            .unwrap();
+                (3..6).all(is_silent) && cluster.readiness(node).unwrap() == "ready"
+            });
         }
         fill(&cluster, 1);
         for node in 3..6 {
@@ -106,20 +93,15 @@ fn scaling_down_by_half_leaves_the_remaining_nodes_ready() {
 
 #[test]
 fn replace_after_is_set_for_the_cluster_and_needs_a_spare() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path(), "standalone", 3);
-    let rejected = cluster
-        .trilith(0, &["set", "--replace-after", "500ms"])
-        .unwrap();
+    let mut cluster = start("standalone", 3);
+    let set = ["set", "--replace-after", "500ms"];
+    let rejected = cluster.trilith(0, &set).unwrap();
     assert_eq!(rejected.status.code(), Some(2));
-    assert!(
-        output_text(&rejected).contains("whole number of seconds"),
-        "{rejected:?}"
-    );
+    output_text(&rejected).assert_contains(&["whole number of seconds"]);
 
     let warning = "no effect without a spare member";
     let output = run(&cluster, 1, &["set", "--replace-after", "10 minutes"]);
-    assert!(output.contains(warning), "{output}");
+    output.assert_contains(&[warning]);
     await_status(&cluster, &["\nreplace-after: 10m\n", warning]);
     cluster.add().unwrap();
     assert!(!await_status(&cluster, &["4 members, "]).contains(warning));
@@ -136,8 +118,7 @@ fn replace_after_is_set_for_the_cluster_and_needs_a_spare() {
 
 #[test]
 fn the_status_gives_the_condition_and_the_reason_of_readyz() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path(), "standalone", 3);
+    let mut cluster = start("standalone", 3);
     let own_row = |cluster: &Cluster| member_row(&report(cluster, &["status"]), cluster.id(0));
     assert_eq!(own_row(&cluster)["condition"], "ready");
     (1..3).for_each(|node| cluster.kill(node).unwrap());
@@ -149,17 +130,11 @@ fn the_status_gives_the_condition_and_the_reason_of_readyz() {
 
 #[test]
 fn a_member_moves_to_another_directory_and_address_as_a_checkpoint() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path(), "standalone", 3);
+    let mut cluster = start("standalone", 3);
     fill(&cluster, 0);
     cluster.stop(2).unwrap();
-    let copy = directory.path().join("copy");
-    let mut checkpoint = Command::new(binary().unwrap());
-    checkpoint
-        .args(["checkpoint", "--data"])
-        .arg(cluster.data_dir(2));
-    let output = checkpoint.arg("--to").arg(&copy).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    let (data, copy) = (cluster.data_dir(2), cluster.path().join("copy"));
+    tool(&["checkpoint", "--data", to_str(&data), "--to", to_str(&copy)]).succeeds();
 
     let moved = options("standalone").in_cluster().start(&copy).unwrap();
     assert_ne!(moved.address(), cluster.address(2));

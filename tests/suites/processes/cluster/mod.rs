@@ -11,12 +11,13 @@ mod redirects;
 mod scripts;
 
 use std::path::Path;
-use std::process::Output;
 use std::time::Duration;
 
 use serde_json::Value;
 use trilith_tests::cluster::{poll_for, trilith};
 use trilith_tests::{Cluster, ClusterOptions, Reply, Server};
+
+use crate::support::{TempCluster, TextExt, all_ok, output_text, wait_until};
 
 const KEYS: usize = 2_000;
 
@@ -29,18 +30,19 @@ fn set_command(i: usize) -> Vec<String> {
 
 /// Starts three nodes and waits until every range accepts writes. Followers must first persist the term, so the delay
 /// depends on their disks.
-fn start(directory: &Path) -> Cluster {
-    let cluster = Cluster::start(directory).unwrap();
-    poll_for("a write in every range", TIMEOUT, || {
-        let sets: Vec<_> = (0..KEYS).map(set_command).collect();
-        let replies = cluster.connect(0).ok()?.pipeline(&sets).ok()?;
-        replies
-            .iter()
-            .all(|reply| *reply == Reply::ok())
-            .then_some(())
-    })
-    .unwrap();
+fn start() -> TempCluster {
+    let cluster = TempCluster::start(ClusterOptions::default());
+    await_fill(&cluster);
     cluster
+}
+
+/// Writes every key through node 0, until all writes succeed.
+fn await_fill(cluster: &Cluster) {
+    let sets: Vec<_> = (0..KEYS).map(set_command).collect();
+    wait_until("a write in every range", TIMEOUT, || {
+        let replies = (cluster.connect(0)).and_then(|mut client| client.pipeline(&sets));
+        replies.is_ok_and(|replies| all_ok(&replies))
+    });
 }
 
 /// Writes every key through one node.
@@ -59,11 +61,8 @@ fn assert_all_keys(cluster: &Cluster, node: usize) {
         .collect();
     let replies = cluster.connect(node).unwrap().pipeline(&gets).unwrap();
     for (i, reply) in replies.into_iter().enumerate() {
-        assert_eq!(
-            reply,
-            Reply::bulk(&set_command(i)[2]),
-            "key {i} by node {node}"
-        );
+        let expected = Reply::bulk(&set_command(i)[2]);
+        assert_eq!(reply, expected, "key {i} by node {node}");
     }
 }
 
@@ -74,19 +73,15 @@ fn member_row(status: &Value, id: &str) -> Value {
     row.cloned().unwrap_or(Value::Null)
 }
 
-fn output_text(output: &Output) -> String {
-    let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    format!("{out}{err}")
+/// Returns the number of a member's replicas, as node 0 reports it.
+fn replica_count(cluster: &Cluster, id: &str) -> Value {
+    member_row(&cluster.status(0).unwrap(), id)["copies"].take()
 }
 
 /// Runs a `trilith cluster` command, asserts that it succeeds, and returns its stdout.
 fn run(cluster: &Cluster, node: usize, args: &[&str]) -> String {
     let output = cluster.trilith(node, args).unwrap();
-    assert!(
-        output.status.success(),
-        "{args:?}: {}",
-        output_text(&output)
-    );
+    assert!(output.status.success(), "{args:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -98,12 +93,8 @@ fn temp_dir() -> tempfile::TempDir {
 fn failed_commands_report_the_error_and_set_the_exit_code() {
     let unreachable = trilith(&["status"], "127.0.0.1:1").unwrap();
     assert_eq!(unreachable.status.code(), Some(1));
-    assert!(
-        output_text(&unreachable)
-            .contains("cannot query the node at 127.0.0.1:1: connection refused"),
-        "{}",
-        output_text(&unreachable)
-    );
+    let error = "cannot query the node at 127.0.0.1:1: connection refused";
+    output_text(&unreachable).assert_contains(&[error]);
     for args in [&["drain"][..], &["set"], &["dance"]] {
         let output = trilith(args, "127.0.0.1:1").unwrap();
         assert_eq!(output.status.code(), Some(2), "{args:?}");
@@ -117,26 +108,17 @@ fn a_single_node_is_a_cluster_of_one() {
     let output = trilith(&["status"], &server.address().to_string()).unwrap();
     let status = output_text(&output);
     assert!(output.status.success(), "{status}");
-    for line in [
-        "1 member",
-        "N=1, W=1, R=1 in effect",
-        "all 257 ranges are online, with no redundancy",
-    ] {
-        assert!(status.contains(line), "{status}");
-    }
+    status.assert_contains(&["1 member", "N=1, W=1, R=1 in effect"]);
+    status.assert_contains(&["all 257 ranges are online, with no redundancy"]);
 }
 
 #[test]
 fn three_nodes_form_a_cluster_and_each_serves_every_key() {
-    let directory = temp_dir();
-    let cluster = start(directory.path());
+    let cluster = start();
     fill(&cluster, 1);
     for node in cluster.running() {
         assert_all_keys(&cluster, node);
-        assert_eq!(
-            member_row(&cluster.status(0).unwrap(), cluster.id(node))["copies"],
-            256
-        );
+        assert_eq!(replica_count(&cluster, cluster.id(node)), 256);
     }
     let sizes = cluster.running().into_iter().map(|node| {
         match cluster.connect(node).unwrap().call(&["DBSIZE"]).unwrap() {
@@ -149,8 +131,7 @@ fn three_nodes_form_a_cluster_and_each_serves_every_key() {
 
 #[test]
 fn a_cluster_survives_the_failure_and_restart_of_any_node() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path());
+    let mut cluster = start();
     fill(&cluster, 0);
     for node in cluster.running() {
         cluster.kill(node).unwrap();
@@ -167,8 +148,7 @@ fn a_cluster_survives_the_failure_and_restart_of_any_node() {
 #[cfg(unix)]
 #[test]
 fn a_rolling_restart_fails_no_request() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path());
+    let mut cluster = start();
     fill(&cluster, 0);
     for node in cluster.running() {
         cluster.stop(node).unwrap();
@@ -182,8 +162,7 @@ fn a_rolling_restart_fails_no_request() {
 #[cfg(unix)]
 #[test]
 fn a_stopping_node_redirects_its_clients_before_it_disconnects_them() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path());
+    let mut cluster = start();
     let mut client = cluster.connect(1).unwrap();
     // Cluster-aware clients are redirected. For other clients, the node forwards the request.
     client.call(&["CLUSTER", "SLOTS"]).unwrap();
@@ -208,8 +187,7 @@ fn a_stopping_node_redirects_its_clients_before_it_disconnects_them() {
 
 #[test]
 fn a_cluster_recovers_after_all_nodes_are_killed() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path());
+    let mut cluster = start();
     fill(&cluster, 0);
     let nodes = cluster.running();
     for &node in &nodes {
@@ -224,24 +202,20 @@ fn a_cluster_recovers_after_all_nodes_are_killed() {
 
 #[test]
 fn a_fourth_node_gets_its_share_of_replicas_and_is_drained() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path());
+    let mut cluster = start();
     fill(&cluster, 0);
     let fourth = cluster.add().unwrap();
     cluster.await_converged(TIMEOUT).unwrap();
     let status = cluster.status(0).unwrap();
     for node in cluster.running() {
-        assert_eq!(
-            member_row(&status, cluster.id(node))["copies"],
-            192,
-            "{status}"
-        );
+        let row = member_row(&status, cluster.id(node));
+        assert_eq!(row["copies"], 192, "{status}");
     }
     assert_all_keys(&cluster, fourth);
 
     let id = cluster.id(fourth).to_owned();
     run(&cluster, 0, &["drain", &id[..8]]);
-    assert_eq!(member_row(&cluster.status(0).unwrap(), &id)["copies"], 0);
+    assert_eq!(replica_count(&cluster, &id), 0);
     cluster.kill(fourth).unwrap();
     run(&cluster, 0, &["remove", &id, "--yes"]);
     assert_eq!(member_row(&cluster.status(0).unwrap(), &id), Value::Null);
@@ -250,8 +224,7 @@ fn a_fourth_node_gets_its_share_of_replicas_and_is_drained() {
 
 #[test]
 fn a_dead_node_is_replaced_by_a_new_one() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path());
+    let mut cluster = start();
     fill(&cluster, 0);
     let dead = cluster.id(1).to_owned();
     cluster.kill(1).unwrap();
@@ -263,45 +236,30 @@ fn a_dead_node_is_replaced_by_a_new_one() {
     })
     .unwrap();
     let unconfirmed = cluster.trilith(0, &["remove", &dead]).unwrap();
-    assert_eq!(
-        unconfirmed.status.code(),
-        Some(2),
-        "{}",
-        output_text(&unconfirmed)
-    );
+    assert_eq!(unconfirmed.status.code(), Some(2), "{unconfirmed:?}");
     run(&cluster, 0, &["remove", &dead, "--yes"]);
     cluster.await_converged(TIMEOUT).unwrap();
-    assert_eq!(
-        member_row(&cluster.status(0).unwrap(), cluster.id(new))["copies"],
-        256
-    );
+    assert_eq!(replica_count(&cluster, cluster.id(new)), 256);
     assert_all_keys(&cluster, new);
 }
 
 #[test]
 fn a_cluster_that_lost_its_majority_is_recovered_from_one_node() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path());
+    let mut cluster = start();
     fill(&cluster, 0);
     let dead = [1, 2].map(|node| cluster.id(node).to_owned());
     cluster.kill(1).unwrap();
     cluster.kill(2).unwrap();
-    let unconfirmed = poll_for("the loss", TIMEOUT, || {
+    let preview = poll_for("the loss", TIMEOUT, || {
         let output = cluster.trilith(0, &["recover", "all"]).ok()?;
-        (output.status.code() == Some(2) && output_text(&output).contains("DATA LOSS"))
-            .then_some(output)
-    })
-    .unwrap();
-    assert!(
-        output_text(&unconfirmed).contains("nothing was changed"),
-        "{}",
-        output_text(&unconfirmed)
-    );
+        let text = output_text(&output);
+        (output.status.code() == Some(2) && text.contains("DATA LOSS")).then_some(text)
+    });
+    preview.unwrap().assert_contains(&["nothing was changed"]);
     // Ranges lose their leaders one by one.
     poll_for("a recovery", TIMEOUT, || {
-        let output = cluster
-            .trilith(0, &["recover", "all", "--yes", "--json"])
-            .ok()?;
+        let recover = ["recover", "all", "--yes", "--json"];
+        let output = cluster.trilith(0, &recover).ok()?;
         let report: Value = serde_json::from_slice(&output.stdout).ok()?;
         (report["recovered"] == Value::Array(Vec::new())).then_some(())
     })
@@ -315,69 +273,44 @@ fn a_cluster_that_lost_its_majority_is_recovered_from_one_node() {
 
 #[test]
 fn settings_are_changed_and_leadership_is_transferred() {
-    let directory = temp_dir();
-    let cluster = start(directory.path());
+    let cluster = start();
     run(&cluster, 1, &["set", "--w", "3", "--r", "1"]);
     assert_eq!(cluster.status(2).unwrap()["quorum"]["w"], 3);
     run(&cluster, 1, &["pause"]);
-    run(
-        &cluster,
-        1,
-        &["rate", "--bytes-per-second", "32mb", "--at-once", "2"],
-    );
+    let rate = ["rate", "--bytes-per-second", "32mb", "--at-once", "2"];
+    run(&cluster, 1, &rate);
     let wanted = serde_json::json!({"paused": true, "bytes_per_second": 32 << 20, "at_once": 2});
     // The change propagates from the meta range's leader.
     poll_for("the settings", TIMEOUT, || {
         (cluster.status(1).ok()?["moving"] == wanted).then_some(())
     })
     .unwrap();
-    assert_eq!(
-        run(&cluster, 2, &["rebalance"]),
-        "all 257 ranges are in place\n"
-    );
+    let output = run(&cluster, 2, &["rebalance"]);
+    assert_eq!(output, "all 257 ranges are in place\n");
 
     let ranges: Value =
         serde_json::from_str(&run(&cluster, 0, &["ranges", "17", "--json"])).unwrap();
     let leader = ranges[0]["master"].as_str().unwrap().to_owned();
-    let other = cluster
-        .running()
-        .into_iter()
-        .find(|&node| cluster.id(node) != leader);
-    let other = cluster.id(other.unwrap());
+    let mut ids = cluster.running().into_iter().map(|node| cluster.id(node));
+    let other = ids.find(|&id| id != leader).unwrap();
     assert!(run(&cluster, 0, &["transfer", "17", other]).contains(other));
 }
 
 #[test]
 fn the_status_is_printed_as_text_and_as_json() {
-    let directory = temp_dir();
-    let cluster = ClusterOptions::default()
-        .zones(["a", "b", "c"])
-        .start(directory.path())
-        .unwrap();
+    let cluster = TempCluster::start(ClusterOptions::default().zones(["a", "b", "c"]));
     let text = run(&cluster, 1, &["status", "--watch"]);
-    assert!(
-        text.contains("3 members, cluster map ") && text.contains("replication: N=3, W=2, R=2\n"),
-        "{text}"
-    );
-    assert!(text.contains("\nall 257 ranges are in place\n"), "{text}");
+    text.assert_contains(&["3 members, cluster map ", "replication: N=3, W=2, R=2\n"]);
+    text.assert_contains(&["\nall 257 ranges are in place\n"]);
     assert!(!text.contains('\x1b'), "{text}");
     let json: Value = serde_json::from_str(&run(&cluster, 1, &["status", "--json"])).unwrap();
     assert_eq!(json["settled"], true);
     assert_eq!(json["members"][1]["answers"], true);
-    let zones: Vec<&str> = json["members"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter_map(|member| member["zone"].as_str())
-        .collect();
-    assert_eq!(zones.len(), 3);
-    let ranges: Value = serde_json::from_str(&run(&cluster, 1, &["ranges", "--json"])).unwrap();
-    assert_eq!(ranges.as_array().unwrap().len(), 257);
-    assert!(
-        ranges
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(|range| range["trouble"].is_null())
-    );
+    let members = json["members"].as_array().unwrap().iter();
+    let zones = members.filter_map(|member| member["zone"].as_str());
+    assert_eq!(zones.count(), 3);
+    let ranges: Vec<Value> =
+        serde_json::from_str(&run(&cluster, 1, &["ranges", "--json"])).unwrap();
+    assert_eq!(ranges.len(), 257);
+    assert!(ranges.iter().all(|range| range["trouble"].is_null()));
 }

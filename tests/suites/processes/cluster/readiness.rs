@@ -3,6 +3,7 @@
 use trilith_tests::ServerOptions;
 
 use super::*;
+use crate::support::ClientExt;
 
 fn await_readiness(cluster: &Cluster, node: usize, wanted: &str) {
     let is_wanted = || (cluster.readiness(node).unwrap() == wanted).then_some(());
@@ -13,14 +14,9 @@ fn await_readiness(cluster: &Cluster, node: usize, wanted: &str) {
 
 #[test]
 fn a_node_is_ready_only_with_a_majority_and_after_it_has_caught_up() {
-    let directory = temp_dir();
-    let server = ServerOptions::default()
-        .appendfsync("no")
-        .arguments(["--memory", "64mb"]);
-    let options = ClusterOptions::default()
-        .server(server)
-        .concurrent_moves(256);
-    let mut cluster = options.nodes(1).start(directory.path()).unwrap();
+    let server = ServerOptions::default().arguments(["--memory", "64mb"]);
+    let options = ClusterOptions::default().server(server.appendfsync("no"));
+    let mut cluster = TempCluster::start(options.nodes(1).concurrent_moves(256));
     // Each node becomes ready before the next one exists.
     await_readiness(&cluster, 0, "ready");
     for _ in 1..3 {
@@ -30,15 +26,7 @@ fn a_node_is_ready_only_with_a_majority_and_after_it_has_caught_up() {
     cluster.await_converged(TIMEOUT).unwrap();
 
     cluster.kill(2).unwrap();
-    let sets: Vec<_> = (0..KEYS).map(set_command).collect();
-    let all_are_written = || {
-        let replies = cluster.connect(0).ok()?.pipeline(&sets).ok()?;
-        replies
-            .iter()
-            .all(|reply| *reply == Reply::ok())
-            .then_some(())
-    };
-    poll_for("the writes", TIMEOUT, all_are_written).unwrap();
+    await_fill(&cluster);
     await_readiness(&cluster, 0, "ready");
     cluster.restart(2).unwrap();
     await_readiness(&cluster, 2, "ready");
@@ -48,12 +36,10 @@ fn a_node_is_ready_only_with_a_majority_and_after_it_has_caught_up() {
     cluster.kill(1).unwrap();
     await_readiness(&cluster, 2, "no majority: 1 of 3 members are reachable");
     let mut client = cluster.connect(2).unwrap();
-    assert_eq!(client.call(&["CONSISTENCY", "WEAK"]).unwrap(), Reply::ok());
-    for set in &sets {
-        assert_eq!(
-            client.call(&["GET", &set[1]]).unwrap(),
-            Reply::bulk(&set[2])
-        );
+    client.assert_ok("CONSISTENCY WEAK");
+    for set in (0..KEYS).map(set_command) {
+        let value = client.call(&["GET", &set[1]]).unwrap();
+        assert_eq!(value, Reply::bulk(&set[2]));
     }
     cluster.restart(0).unwrap();
     await_readiness(&cluster, 0, "ready");

@@ -1,13 +1,12 @@
 //! Redirections and per-connection consistency within a pipeline.
 
 use super::*;
+use crate::support::ClientExt;
 use trilith_tests::Client;
 
 /// Pipelines semicolon-separated commands and joins their replies. Errors are shortened to their code.
 fn pipeline(client: &mut Client, commands: &str) -> String {
-    let commands = commands.split("; ").map(|line| line.split(' ').collect());
-    let commands: Vec<Vec<&str>> = commands.collect();
-    let replies = client.pipeline(&commands).unwrap().into_iter();
+    let replies = client.pipeline_lines(commands).unwrap().into_iter();
     let replies = replies.map(|reply| match reply {
         Reply::Error(text) => text.split(' ').next().unwrap().to_owned(),
         Reply::Integer(number) => number.to_string(),
@@ -20,8 +19,7 @@ fn pipeline(client: &mut Client, commands: &str) -> String {
 
 #[test]
 fn redirections_and_consistency_apply_from_their_position_in_a_pipeline() {
-    let directory = temp_dir();
-    let mut cluster = start(directory.path());
+    let mut cluster = start();
     let client = &mut cluster.connect(0).unwrap();
     // Leadership may still move between choosing the keys and using them.
     poll_for("a pipeline under stable leaders", TIMEOUT, || {
@@ -44,14 +42,11 @@ fn redirections_and_consistency_apply_from_their_position_in_a_pipeline() {
     .unwrap();
 
     cluster.kill(2).unwrap();
-    poll_for("a write to two replicas", TIMEOUT, || {
-        (pipeline(client, "SET k 0") == "OK").then_some(())
-    })
-    .unwrap();
+    wait_until("a write to two replicas", TIMEOUT, || {
+        pipeline(client, "SET k 0") == "OK"
+    });
     client.set_timeout(TIMEOUT).unwrap();
     let replies = pipeline(client, "SET k 1; CONSISTENCY W 3; SET k 2");
-    assert!(
-        replies.starts_with("OK OK ") && replies != "OK OK OK",
-        "{replies}"
-    );
+    assert!(replies.starts_with("OK OK "), "{replies}");
+    assert_ne!(replies, "OK OK OK");
 }

@@ -1,6 +1,7 @@
 //! Scripts, functions and WATCH through each kind of node: the key's leader, a follower, and a node without a replica.
 
 use super::*;
+use crate::support::ClientExt;
 use trilith_tests::Client;
 
 const LIBRARY: &str = "#!lua name=counters
@@ -16,8 +17,8 @@ fn call(client: &mut Client, args: &[&str]) -> Reply {
 
 /// Pipelines command lines and returns the last reply.
 fn last_reply(client: &mut Client, lines: &[&str]) -> Reply {
-    let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
-    client.pipeline(&commands).unwrap().pop().unwrap()
+    let mut replies = client.pipeline_lines(&lines.join("; ")).unwrap();
+    replies.pop().unwrap()
 }
 
 fn expect_error(reply: Reply) -> String {
@@ -29,11 +30,8 @@ fn expect_error(reply: Reply) -> String {
 
 #[test]
 fn scripts_functions_and_watches_work_at_every_node() {
-    let directory = temp_dir();
-    let options = ClusterOptions::default()
-        .quorum(2, 2, 1)
-        .concurrent_moves(64);
-    let cluster = options.start(directory.path()).unwrap();
+    let options = ClusterOptions::default().quorum(2, 2, 1);
+    let cluster = TempCluster::start(options.concurrent_moves(64));
     let connect = |node: usize| cluster.connect(node % 3).unwrap();
     let loaded = call(&mut connect(1), &["FUNCTION", "LOAD", LIBRARY]);
     assert_eq!(loaded, Reply::bulk("counters"));
@@ -66,10 +64,9 @@ fn code_reaches_the_leader(client: &mut Client, node: usize) {
         format!("#!lua name={name}\nredis.register_function('{name}', function() return 7 end)");
     call(client, &["MULTI"]);
     call(client, &["FUNCTION", "LOAD", &library]);
-    assert_eq!(
-        last_reply(client, &[&format!("FCALL {name} 1 k"), "EXEC"]),
-        Reply::Array(vec![Reply::bulk(&name), Reply::Integer(7)])
-    );
+    let reply = last_reply(client, &[&format!("FCALL {name} 1 k"), "EXEC"]);
+    let expected = vec![Reply::bulk(&name), Reply::Integer(7)];
+    assert_eq!(reply, Reply::Array(expected));
 }
 
 fn scripts_run_as_the_calling_user(client: &mut Client, node: usize) {
@@ -117,9 +114,8 @@ fn watch_detects_a_restored_value(client: &mut Client, other: &mut Client) {
     last_reply(other, &["SET w 2", "SET w 1"]);
     assert_eq!(last_reply(client, &["MULTI", "INCR w", "EXEC"]), Reply::Nil);
     // A change of leader aborts a transaction too.
-    poll_for("a transaction that commits", TIMEOUT, || {
+    wait_until("a transaction that commits", TIMEOUT, || {
         let reply = last_reply(client, &["WATCH w", "MULTI", "INCR w", "EXEC"]);
-        (reply == Reply::Array(vec![Reply::Integer(2)])).then_some(())
-    })
-    .unwrap();
+        reply == Reply::Array(vec![Reply::Integer(2)])
+    });
 }

@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 
 use trilith_tests::{Client, Reply, skip};
 
+use crate::support::{TextExt, render};
+
 const KEYS: usize = 200;
 
 /// Writes through each node in turn and follows MOVED, as client libraries do. Asserts that slot maps and redirects contain
@@ -17,17 +19,15 @@ pub fn check_redirects(published: [SocketAddr; 3]) {
         let mut client = Client::connect(entry_node).unwrap();
         let maps = ["SLOTS", "SHARDS", "NODES"].map(|map| client.call(&["CLUSTER", map]).unwrap());
         for map in maps {
-            let map = reply_text(&map);
+            let map = render(map);
             let is_named = |node: &SocketAddr| map.contains(&node.port().to_string());
             assert!(published.iter().all(is_named), "{map}");
-            assert!(map.contains("127.0.0.1") && !map.contains("node-"), "{map}");
+            map.assert_contains(&["127.0.0.1"]);
+            map.assert_lacks(&["node-"]);
         }
         for key in 0..KEYS {
-            let set = [
-                "SET".to_owned(),
-                format!("key:{key}"),
-                entry_node.to_string(),
-            ];
+            let (key, value) = (format!("key:{key}"), entry_node.to_string());
+            let set = ["SET", &key, &value];
             match client.call(&set).unwrap() {
                 Reply::Error(moved) => {
                     let address = moved.rsplit(' ').next().unwrap().parse().unwrap();
@@ -41,17 +41,6 @@ pub fn check_redirects(published: [SocketAddr; 3]) {
         }
     }
     assert!(targets.into_iter().eq(published));
-}
-
-/// Flattens a reply into text.
-fn reply_text(reply: &Reply) -> String {
-    match reply {
-        Reply::Simple(text) | Reply::Error(text) => text.clone(),
-        Reply::Integer(number) => number.to_string(),
-        Reply::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-        Reply::Nil => String::new(),
-        Reply::Array(replies) => replies.iter().map(reply_text).collect::<Vec<_>>().join(" "),
-    }
 }
 
 /// Checks redirects with `redis-cli -c`, if installed. Each session first sends CLUSTER SLOTS, so that the node redirects

@@ -8,20 +8,10 @@ mod packaging;
 
 use serde_json::Value;
 use trilith_tests::cluster::poll_for;
-use trilith_tests::namespaces::{NamespaceStatus, enter};
-use trilith_tests::skip;
 
+use crate::support::{TextExt, in_namespaces, wait_until};
 use nodes::{Nodes, TIMEOUT};
 use packaging::{NodeConfig, compose, stateful_set};
-
-/// Runs a test in Linux namespaces, or skips it if they are unavailable.
-fn in_namespaces(test: impl FnOnce()) {
-    match enter().unwrap() {
-        NamespaceStatus::Inside => test(),
-        NamespaceStatus::Done => {}
-        NamespaceStatus::Unavailable(reason) => skip(reason),
-    }
-}
 
 #[test]
 fn nodes_bound_to_all_interfaces_form_a_cluster_and_reconnect_at_new_addresses() {
@@ -57,18 +47,14 @@ fn unreachable_members_are_reported_without_advice_to_remove_them() {
             nodes.configure(node, NodeConfig::default());
         }
         nodes.start([0; 3]);
-        poll_for("a warning in the log", TIMEOUT, || {
+        wait_until("a warning in the log", TIMEOUT, || {
             let warning = "2 of 3 members are unreachable at their last known addresses";
             let output = nodes.output(1);
-            (output.contains(warning) && output.contains("--join HOST:PORT")).then_some(())
-        })
-        .unwrap();
+            output.contains(warning) && output.contains("--join HOST:PORT")
+        });
         let status = nodes.status(1);
-        assert!(
-            status.contains("their addresses may have changed"),
-            "{status}"
-        );
-        assert!(!status.contains("cluster remove"), "{status}");
+        status.assert_contains(&["their addresses may have changed"]);
+        status.assert_lacks(&["cluster remove"]);
         // It is enough to give a node the address of one other member.
         nodes.stop(2);
         nodes.configure(2, NodeConfig::joining("node-2:6379"));

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use trilith_tests::network::Network;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
 use crate::cluster_addresses::packaging::{NodeConfig, SECRET_PATH};
+use crate::support::{all_ok, is_error, wait_until};
 
 /// The timeout for waits whose duration is not under test.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
@@ -69,6 +70,10 @@ impl Nodes {
         options
     }
 
+    fn data_dir(&self, node: usize) -> PathBuf {
+        self.directory.path().join(format!("node-{node}"))
+    }
+
     fn port(&self, node: usize) -> u16 {
         let port = self.configs[node].variable("TRILITH_PORT");
         port.map_or(PORT, |port| port.parse().unwrap())
@@ -94,7 +99,7 @@ impl Nodes {
         let started = thread::scope(|scope| {
             let starts = [0, 1, 2].map(|node| {
                 let options = self.options(node);
-                let data = self.directory.path().join(format!("node-{node}"));
+                let data = self.data_dir(node);
                 scope.spawn(move || {
                     thread::sleep(Duration::from_millis(delays_ms[node]));
                     options.start(&data).unwrap()
@@ -106,8 +111,7 @@ impl Nodes {
     }
 
     pub fn start_one(&mut self, node: usize) {
-        let data = self.directory.path().join(format!("node-{node}"));
-        self.servers[node] = Some(self.options(node).start(&data).unwrap());
+        self.servers[node] = Some(self.options(node).start(&self.data_dir(node)).unwrap());
     }
 
     pub fn kill_all(&mut self) {
@@ -140,7 +144,7 @@ impl Nodes {
     }
 
     pub fn delete_store(&self, node: usize) {
-        fs::remove_dir_all(self.directory.path().join(format!("node-{node}"))).unwrap();
+        fs::remove_dir_all(self.data_dir(node)).unwrap();
     }
 
     pub fn output(&self, node: usize) -> String {
@@ -212,12 +216,8 @@ impl Nodes {
     /// Writes every key through the last node.
     pub fn write_keys(&self) {
         let sets: Vec<_> = (0..KEYS).map(set_command).collect();
-        poll_for("a write of every key", TIMEOUT, || {
-            let replies = self.pipeline(2, &sets);
-            let all = replies.iter().all(|reply| *reply == Reply::ok());
-            all.then_some(())
-        })
-        .unwrap();
+        let is_written = || all_ok(&self.pipeline(2, &sets));
+        wait_until("a write of every key", TIMEOUT, is_written);
     }
 
     /// Reads and checks every key through each node.
@@ -225,22 +225,15 @@ impl Nodes {
         let gets: Vec<_> = (0..KEYS)
             .map(|key| vec!["GET".to_owned(), set_command(key).swap_remove(1)])
             .collect();
-        let has_no_errors = |replies: &Vec<Reply>| {
-            let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
-            !replies.iter().any(is_error)
-        };
         for node in 0..3 {
             // A range may briefly lack a leader after a start, so errors are retried. The first successful reply must be
             // correct.
             let replies = poll_for("a reply for every key", TIMEOUT, || {
-                Some(self.pipeline(node, &gets)).filter(has_no_errors)
+                Some(self.pipeline(node, &gets)).filter(|replies| !replies.iter().any(is_error))
             });
             for (key, reply) in replies.unwrap().into_iter().enumerate() {
-                assert_eq!(
-                    reply,
-                    Reply::bulk(&set_command(key)[2]),
-                    "key {key} by node {node}"
-                );
+                let expected = Reply::bulk(&set_command(key)[2]);
+                assert_eq!(reply, expected, "key {key} by node {node}");
             }
         }
     }
@@ -258,9 +251,6 @@ fn forward(client: TcpStream, node: TcpStream) -> io::Result<()> {
 }
 
 fn set_command(key: usize) -> Vec<String> {
-    vec![
-        "SET".into(),
-        format!("key:{key}"),
-        format!("value of {key}"),
-    ]
+    let value = format!("value of {key}");
+    vec!["SET".into(), format!("key:{key}"), value]
 }

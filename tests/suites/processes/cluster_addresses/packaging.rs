@@ -10,7 +10,6 @@ pub const SECRET_PATH: &str = "/run/secrets/trilith";
 /// One node's configuration, in addition to the image's defaults.
 #[derive(Clone, Debug, Default)]
 pub struct NodeConfig {
-    /// Environment variables.
     pub variables: Vec<(String, String)>,
     /// A wrapper command that execs the node.
     pub wrapper: Vec<String>,
@@ -25,7 +24,6 @@ impl NodeConfig {
         }
     }
 
-    /// Returns the value of an environment variable.
     pub fn variable(&self, wanted: &str) -> Option<&str> {
         let mut variables = self.variables.iter();
         let (_, value) = variables.find(|(name, _)| name == wanted)?;
@@ -105,10 +103,7 @@ fn every_deployment_replaces_dead_members_and_every_member_has_a_stable_address(
         let text = read(name);
         let mut lines = text.lines().filter(|line| !line.trim().starts_with('#'));
         assert!(lines.any(|line| line.contains(setting)), "{name}");
-        assert_eq!(
-            text.matches("TRILITH_ANNOUNCE: node-").count(),
-            addresses,
-            "{name}"
-        );
+        let announced = text.matches("TRILITH_ANNOUNCE: node-").count();
+        assert_eq!(announced, addresses, "{name}");
     }
 }

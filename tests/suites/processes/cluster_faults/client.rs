@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use trilith_tests::{Client, Reply};
 
 use crate::cluster_faults::recorder::RequestResult;
-use crate::cluster_faults::rng::Rng;
+use crate::support::Lcg;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -39,7 +39,7 @@ pub struct ClusterClient {
     current: usize,
     /// The nodes that failed recently, with the time of the failure.
     avoided: BTreeMap<SocketAddr, Instant>,
-    rng: Rng,
+    rng: Lcg,
 }
 
 impl ClusterClient {
@@ -51,7 +51,7 @@ impl ClusterClient {
             slot_map: None,
             current,
             avoided: BTreeMap::new(),
-            rng: Rng::new(current as u64),
+            rng: Lcg::warmed_up(current as u64),
         }
     }
 
@@ -110,7 +110,7 @@ impl ClusterClient {
             if !self.connect(current) {
                 return None;
             }
-            let map = self.request(current, &to_args(&["CLUSTER", "SLOTS"]));
+            let map = self.request(current, &["CLUSTER", "SLOTS"].map(String::from));
             self.slot_map = Some(parse_slots(&map?)?);
         }
         let slot = i64::from(slot);
@@ -165,10 +165,6 @@ impl ClusterClient {
             map.clear();
         }
     }
-}
-
-fn to_args(args: &[&str]) -> Vec<String> {
-    args.iter().map(|&arg| arg.to_owned()).collect()
 }
 
 /// Parses a CLUSTER SLOTS reply.

@@ -13,6 +13,7 @@ use crate::cluster_faults::keys::{self, KEYS};
 use crate::cluster_faults::load::Load;
 use crate::cluster_faults::permit::Permit;
 use crate::cluster_faults::verify::{read_all, verify};
+use crate::support::{ClientExt, wait_until};
 
 /// The time allowed for the cluster to recover.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,10 +57,8 @@ impl Fixture {
             start,
         };
         fixture.log("converged");
-        fixture
-            .load
-            .await_writes("writes before", &all_keys(), WRITES_PER_KEY)
-            .unwrap();
+        let load = &fixture.load;
+        load.await_writes("writes before", &all_keys(), WRITES_PER_KEY);
         fixture.log("loaded");
         fixture
     }
@@ -71,9 +70,8 @@ impl Fixture {
 
     /// Returns the keys that `node` leads, and asserts that it leads some but not all.
     pub fn keys_led_by(&self, node: usize) -> Vec<Key> {
-        let reply = self.cluster.connect(node).unwrap();
-        let reply = { reply }.call(&["CLUSTER", "SLOTS"]).unwrap();
-        let rows = parse_slots(&reply).unwrap();
+        let mut client = self.cluster.connect(node).unwrap();
+        let rows = parse_slots(&client.execute("CLUSTER SLOTS")).unwrap();
         let is_led = |&key: &Key| {
             let slot = i64::from(keys::slot(key));
             let mut rows = rows.iter();
@@ -88,41 +86,25 @@ impl Fixture {
 
     /// Waits until every key has been written and read again while the fault is active.
     pub fn await_progress(&self) {
-        let writes = self.load.await_writes("writes meanwhile", &all_keys(), 3);
-        writes.unwrap();
-        let reads = self.load.await_reads("reads meanwhile", &all_keys(), 1);
-        reads.unwrap();
+        self.load.await_writes("writes meanwhile", &all_keys(), 3);
+        self.load.await_reads("reads meanwhile", &all_keys(), 1);
         self.log("written and read meanwhile");
     }
 
     /// Reads every key through each running node, for tests that cannot wait for reads by the write-heavy background
     /// clients.
     pub fn read_every_key(&self) {
-        let running = self.cluster.running();
-        let nodes: Vec<_> = running
-            .iter()
-            .map(|&node| self.cluster.address(node))
-            .collect();
+        let running = self.cluster.running().into_iter();
+        let nodes = Vec::from_iter(running.map(|node| self.cluster.address(node)));
         read_all(&self.load.recorder, &nodes);
         self.log("read every key");
     }
 
     /// Waits until a client has been rejected with the error `code`.
     pub fn await_rejection(&self, code: &str) {
-        let rejected = poll_for(code, DETECTION_TIMEOUT, || {
-            let errors = self.load.recorder.errors();
-            errors.contains_key(code).then_some(())
-        });
-        rejected.unwrap();
+        let is_rejected = || self.load.recorder.errors().contains_key(code);
+        wait_until(code, DETECTION_TIMEOUT, is_rejected);
         self.log(&format!("rejected with {code}"));
-    }
-
-    /// Prints the logs of the running nodes. Called when a test fails.
-    fn print_logs(&self) {
-        for node in self.cluster.running() {
-            println!("node {node}, {}:", self.cluster.address(node));
-            println!("{}", self.cluster.output(node));
-        }
     }
 
     /// Waits until `node` reports that `peer` has been unreachable for longer than an election takes.
@@ -157,15 +139,13 @@ impl Fixture {
     /// Like [`Fixture::finish`], but returns the violations instead of asserting that there are none.
     pub fn into_violations(mut self) -> Vec<String> {
         self.await_health();
-        let written = self
-            .load
-            .await_writes("writes after", &all_keys(), WRITES_PER_KEY);
-        written.unwrap();
+        let keys = all_keys();
+        self.load
+            .await_writes("writes after", &keys, WRITES_PER_KEY);
         self.log("written after");
         self.load.stop();
-        let recorder = &self.load.recorder;
-        let violations = verify(recorder, &self.cluster.addresses());
-        println!("{:6.2} s verified", self.start.elapsed().as_secs_f64());
+        let violations = verify(&self.load.recorder, &self.cluster.addresses());
+        self.log("verified");
         violations
     }
 }
@@ -173,7 +153,10 @@ impl Fixture {
 impl Drop for Fixture {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.print_logs();
+            for node in self.cluster.running() {
+                println!("node {node}, {}:", self.cluster.address(node));
+                println!("{}", self.cluster.output(node));
+            }
         }
     }
 }

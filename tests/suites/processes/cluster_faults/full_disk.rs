@@ -3,16 +3,17 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use trilith_tests::cluster::poll_for;
-use trilith_tests::namespaces::{NamespaceStatus, enter, run};
+use trilith_tests::namespaces::run;
 use trilith_tests::ports::cluster_port;
-use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions, skip};
+use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
 
 use crate::cluster_faults::fixture::{Fixture, all_keys};
 use crate::cluster_faults::permit::Permit;
+use crate::support::{ClientExt, TextExt, in_namespaces, wait_until};
 
 /// The time allowed for the node and its peers to detect a full disk.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,10 +34,7 @@ fn a_node_with_a_full_disk_loses_nothing_and_recovers_automatically() {
         std::fs::remove_file(ballast).unwrap();
         fixture.log("freed space");
         await_led_ranges(&fixture, "the node leads again", |leaders| leaders > 0);
-        let writes = fixture
-            .load
-            .await_writes("writes to its former ranges", &led_keys, 1);
-        writes.unwrap();
+        fixture.load.await_writes("former ranges", &led_keys, 1);
         fixture.finish();
     });
 }
@@ -50,83 +48,63 @@ fn a_single_node_with_a_full_disk_serves_reads_and_resumes_writes() {
         let Reply::Error(text) = reply.unwrap() else {
             panic!("the write was accepted");
         };
-        assert!(text.contains("nothing was written"), "{text}");
-        assert!(text.contains("free some space"), "{text}");
-        let reads = fixture.load.await_reads("reads meanwhile", &all_keys(), 3);
-        reads.unwrap();
+        text.assert_contains(&["nothing was written", "free some space"]);
+        fixture.load.await_reads("reads meanwhile", &all_keys(), 3);
         fixture.log("read meanwhile");
         assert_disk_full_reported(&fixture, 0);
         std::fs::remove_file(ballast).unwrap();
         fixture.log("freed space");
-        let writes = fixture.load.await_writes("writes again", &all_keys(), 3);
-        writes.unwrap();
+        fixture.load.await_writes("writes again", &all_keys(), 3);
         fixture.finish();
     });
 }
 
 #[test]
 fn a_full_disk_is_reported_while_writes_are_still_accepted() {
-    match enter().unwrap() {
-        NamespaceStatus::Done => return,
-        NamespaceStatus::Unavailable(reason) => return skip(reason),
-        NamespaceStatus::Inside => {}
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let data = directory.path().join("store");
-    std::fs::create_dir(&data).unwrap();
-    mount_small_disk(&data);
-    // Disable the archive, which would run out of space first.
-    let options = ServerOptions::default().arguments(["--appendonly", "no", "--save", ""]);
-    let server = options.start(&data).unwrap();
-    let mut client = server.connect().unwrap();
-    assert_eq!(server.readiness().unwrap(), "ready");
+    in_namespaces(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("store");
+        mount_small_disk(&data);
+        // Disable the archive, which would run out of space first.
+        let options = ServerOptions::default().arguments(["--appendonly", "no", "--save", ""]);
+        let server = options.start(&data).unwrap();
+        let mut client = server.connect().unwrap();
+        assert_eq!(server.readiness().unwrap(), "ready");
 
-    let ballast = data.join("ballast");
-    write_ballast(&ballast);
-    let readiness = poll_for("a full disk", DETECTION_TIMEOUT, || {
-        Some(server.readiness().unwrap()).filter(|readiness| readiness != "ready")
+        let ballast = data.join("ballast");
+        write_ballast(&ballast);
+        let readiness = poll_for("a full disk", DETECTION_TIMEOUT, || {
+            Some(server.readiness().unwrap()).filter(|readiness| readiness != "ready")
+        });
+        let readiness = readiness.unwrap();
+        let advice = "disk full: free some space before";
+        assert!(readiness.starts_with(advice), "{readiness}");
+        client.assert_ok("SET k v");
+        let info = client.query("INFO persistence");
+        info.assert_contains(&["disk_full:1\r\nread_only:0\r\n"]);
+
+        std::fs::remove_file(&ballast).unwrap();
+        let is_ready = || server.readiness().unwrap() == "ready";
+        wait_until("free space", DETECTION_TIMEOUT, is_ready);
     });
-    let readiness = readiness.unwrap();
-    assert!(
-        readiness.starts_with("disk full: free some space before"),
-        "{readiness}"
-    );
-    assert_eq!(client.call(&["SET", "k", "v"]).unwrap(), Reply::ok());
-    let Reply::Bulk(info) = client.call(&["INFO", "persistence"]).unwrap() else {
-        panic!("INFO is not a bulk string");
-    };
-    let info = String::from_utf8_lossy(&info);
-    assert!(info.contains("disk_full:1\r\nread_only:0\r\n"), "{info}");
-
-    std::fs::remove_file(&ballast).unwrap();
-    let ready_again = || (server.readiness().unwrap() == "ready").then_some(());
-    poll_for("free space", DETECTION_TIMEOUT, ready_again).unwrap();
 }
 
 #[test]
 fn a_node_stays_ready_while_only_its_archive_lacks_space() {
-    match enter().unwrap() {
-        NamespaceStatus::Done => return,
-        NamespaceStatus::Unavailable(reason) => return skip(reason),
-        NamespaceStatus::Inside => {}
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let archive = directory.path().join("archive");
-    std::fs::create_dir(&archive).unwrap();
-    mount_small_disk(&archive);
-    let server = ServerOptions::default().start(directory.path()).unwrap();
-    let mut client = server.connect().unwrap();
-    write_ballast(&archive.join("ballast"));
-    let value = "x".repeat(BULK_BYTES);
-    let warning = poll_for("a warning", DETECTION_TIMEOUT, || {
-        assert_eq!(client.call(&["SET", "k", &value]).unwrap(), Reply::ok());
-        let Reply::Bulk(info) = client.call(&["INFO", "persistence"]).unwrap() else {
-            panic!("INFO is not a bulk string");
-        };
-        (String::from_utf8_lossy(&info).contains("disk_full:1")).then_some(())
+    in_namespaces(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let archive = directory.path().join("archive");
+        mount_small_disk(&archive);
+        let server = ServerOptions::default().start(directory.path()).unwrap();
+        let mut client = server.connect().unwrap();
+        write_ballast(&archive.join("ballast"));
+        let value = "x".repeat(BULK_BYTES);
+        wait_until("a warning", DETECTION_TIMEOUT, || {
+            assert_eq!(client.call(&["SET", "k", &value]).unwrap(), Reply::ok());
+            client.query("INFO persistence").contains("disk_full:1")
+        });
+        assert_eq!(server.readiness().unwrap(), "ready");
     });
-    warning.unwrap();
-    assert_eq!(server.readiness().unwrap(), "ready");
 }
 
 #[test]
@@ -161,8 +139,7 @@ fn a_sentinel_failover_skips_a_node_whose_disk_is_full() {
         let mut sentinel = Client::connect(([127, 0, 0, 1], port).into()).unwrap();
         // If the full node were not skipped, one of these failovers would select it.
         for _ in 0..3 {
-            let reply = sentinel.call(&["SENTINEL", "FAILOVER", "mymaster"]);
-            assert_eq!(reply.unwrap(), Reply::ok());
+            sentinel.assert_ok("SENTINEL FAILOVER mymaster");
         }
     });
 }
@@ -171,26 +148,19 @@ fn a_sentinel_failover_skips_a_node_whose_disk_is_full() {
 /// it.
 fn with_a_small_disk(node: usize, options: ClusterOptions, test: impl FnOnce(Fixture, &Path)) {
     let permit = Permit::acquire();
-    match enter().unwrap() {
-        NamespaceStatus::Done => {}
-        NamespaceStatus::Unavailable(reason) => skip(reason),
-        NamespaceStatus::Inside => {
-            let directory = tempfile::tempdir().unwrap();
-            let disk: PathBuf = directory.path().join(format!("node-{node}"));
-            std::fs::create_dir(&disk).unwrap();
-            mount_small_disk(&disk);
-            let fixture = Fixture::start_in(options, directory, permit);
-            test(fixture, &disk.join("ballast"));
-        }
-    }
+    in_namespaces(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = directory.path().join(format!("node-{node}"));
+        mount_small_disk(&disk);
+        let fixture = Fixture::start_in(options, directory, permit);
+        test(fixture, &disk.join("ballast"));
+    });
 }
 
 fn mount_small_disk(mount_point: &Path) {
-    run(&format!(
-        "mount -t tmpfs -o size=16m tmpfs {}",
-        mount_point.display()
-    ))
-    .unwrap();
+    std::fs::create_dir(mount_point).unwrap();
+    let mount_point = mount_point.display();
+    run(&format!("mount -t tmpfs -o size=16m tmpfs {mount_point}")).unwrap();
 }
 
 /// Writes to the ballast file until its disk is full.
@@ -224,16 +194,9 @@ fn fill_the_disk(fixture: &Fixture, node: usize, ballast: &Path) {
 fn assert_disk_full_reported(fixture: &Fixture, node: usize) {
     let output = fixture.cluster.trilith(node, &["status"]).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    assert!(text.contains("1 member is rejecting writes"), "{text}");
-    assert!(
-        text.contains("its disk is full") && text.contains("free some space, and writes resume"),
-        "{text}"
-    );
-    let info = fixture.cluster.connect(node).unwrap().call(&["INFO"]);
-    let Reply::Bulk(info) = info.unwrap() else {
-        panic!("INFO is not a bulk string");
-    };
-    let info = String::from_utf8_lossy(&info);
+    text.assert_contains(&["1 member is rejecting writes"]);
+    text.assert_contains(&["its disk is full", "free some space, and writes resume"]);
+    let info = fixture.cluster.connect(node).unwrap().query("INFO");
     for line in ["disk_full:1", "read_only:1"] {
         assert!(info.lines().any(|actual| actual == line), "{line}: {info}");
     }

@@ -137,13 +137,9 @@ fn a_list_is_parsed_into_elements_and_a_torn_list_is_rejected() {
     assert_eq!(read("00000007;00000012;"), list(&[7, 12]));
     assert_eq!(read("00000007;0000001"), None);
     assert_eq!(read("00000007,00000012;"), None);
-    assert_eq!(
-        command(&Op::Append(2, 7)),
-        ["APPEND", "list:2", "00000007;"]
-    );
-    assert_eq!(
-        parse_reply(&Op::Append(2, 7), &Reply::Integer(18)),
-        Some(Seen::Length(2))
-    );
-    assert_eq!(parse_reply(&Op::Append(2, 7), &Reply::Integer(17)), None);
+    let append = Op::Append(2, 7);
+    assert_eq!(command(&append), ["APPEND", "list:2", "00000007;"]);
+    let parse_length = |bytes| parse_reply(&append, &Reply::Integer(bytes));
+    assert_eq!(parse_length(18), Some(Seen::Length(2)));
+    assert_eq!(parse_length(17), None);
 }

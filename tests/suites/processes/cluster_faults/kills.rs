@@ -9,8 +9,7 @@ fn kill_one(mut fixture: Fixture) {
     let led_keys = fixture.keys_led_by(1);
     fixture.cluster.kill(1).unwrap();
     fixture.log("killed");
-    let writes = fixture.load.await_writes("a new leader", &led_keys, 1);
-    writes.unwrap();
+    fixture.load.await_writes("a new leader", &led_keys, 1);
     fixture.await_progress();
     fixture.cluster.restart(1).unwrap();
     fixture.log("restarted");

@@ -1,6 +1,5 @@
 //! Background clients that run and record operations until they are stopped.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,7 +12,7 @@ use trilith_tests::cluster::poll_for;
 use crate::cluster_faults::client::ClusterClient;
 use crate::cluster_faults::keys::{self, KEYS};
 use crate::cluster_faults::recorder::{Recorder, RequestResult};
-use crate::cluster_faults::rng::Rng;
+use crate::support::Lcg;
 
 /// The pause between a client's requests. Long histories per key are slow to check.
 const THINK_TIME: Duration = Duration::from_millis(2);
@@ -33,17 +32,15 @@ impl Load {
         let nodes: Arc<[SocketAddr]> = nodes.into();
         let recorder = Arc::new(Recorder::new());
         let stop = Arc::new(AtomicBool::new(false));
-        let plain = (0..nodes.len()).map(|index| ClusterClient::plain(Arc::clone(&nodes), index));
-        let cluster_aware =
-            (0..nodes.len()).map(|index| ClusterClient::cluster_aware(Arc::clone(&nodes), index));
-        let threads = plain
-            .chain(cluster_aware)
-            .enumerate()
-            .map(|(client_id, client)| {
+        let kinds = [ClusterClient::plain, ClusterClient::cluster_aware];
+        let mut threads = Vec::new();
+        for new_client in kinds {
+            for index in 0..nodes.len() {
+                let (id, client) = (threads.len() as u32, new_client(Arc::clone(&nodes), index));
                 let (recorder, stop) = (Arc::clone(&recorder), Arc::clone(&stop));
-                thread::spawn(move || run(client_id as u32, client, &recorder, &stop))
-            });
-        let threads = threads.collect();
+                threads.push(thread::spawn(move || run(id, client, &recorder, &stop)));
+            }
+        }
         Self {
             recorder,
             stop,
@@ -52,13 +49,13 @@ impl Load {
     }
 
     /// Waits until each of `keys` has had `more` further acknowledged writes.
-    pub fn await_writes(&self, label: &str, keys: &[Key], more: u64) -> io::Result<()> {
-        await_more(label, keys, more, || self.recorder.writes())
+    pub fn await_writes(&self, label: &str, keys: &[Key], more: u64) {
+        await_more(label, keys, more, || self.recorder.writes());
     }
 
     /// Waits until each of `keys` has had `more` further successful reads.
-    pub fn await_reads(&self, label: &str, keys: &[Key], more: u64) -> io::Result<()> {
-        await_more(label, keys, more, || self.recorder.reads())
+    pub fn await_reads(&self, label: &str, keys: &[Key], more: u64) {
+        await_more(label, keys, more, || self.recorder.reads());
     }
 
     /// Stops the clients, and waits for their requests in flight.
@@ -77,30 +74,22 @@ impl Drop for Load {
     }
 }
 
-fn await_more(
-    label: &str,
-    keys: &[Key],
-    more: u64,
-    count: impl Fn() -> Vec<u64>,
-) -> io::Result<()> {
+fn await_more(label: &str, keys: &[Key], more: u64, count: impl Fn() -> Vec<u64>) {
     let before = count();
     let enough = || {
         let now = count();
-        let has_more = |&&key: &&Key| now[key as usize] >= before[key as usize] + more;
-        (keys.iter().filter(has_more).count() == keys.len()).then_some(())
+        let has_more = |&key: &Key| now[key as usize] >= before[key as usize] + more;
+        keys.iter().all(has_more).then_some(())
     };
-    let progress = poll_for(label, PROGRESS_TIMEOUT, enough);
-    progress.map_err(|error| {
+    if let Err(error) = poll_for(label, PROGRESS_TIMEOUT, enough) {
         let now = count().into_iter().zip(&before);
         let counts: Vec<u64> = now.map(|(now, before)| now - before).collect();
-        io::Error::other(format!(
-            "{error}: {more} of each of {keys:?}, but {counts:?}"
-        ))
-    })
+        panic!("{error}: {more} of each of {keys:?}, but {counts:?}");
+    }
 }
 
 fn run(client_id: u32, mut client: ClusterClient, recorder: &Recorder, stop: &AtomicBool) {
-    let mut rng = Rng::new(u64::from(client_id) + 100);
+    let mut rng = Lcg::warmed_up(u64::from(client_id) + 100);
     while !stop.load(Relaxed) {
         let key = rng.below(u64::from(KEYS)) as Key;
         let op = keys::choose_op(key, rng.below(10), recorder.next_unique());

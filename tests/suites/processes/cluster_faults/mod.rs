@@ -15,5 +15,4 @@ mod pause;
 mod permit;
 pub mod proxies;
 mod recorder;
-mod rng;
 mod verify;

@@ -3,22 +3,30 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use trilith_tests::namespaces::{NamespaceStatus, enter};
 use trilith_tests::network::Network;
-use trilith_tests::{ClusterOptions, ServerOptions, skip};
+use trilith_tests::{ClusterOptions, ServerOptions};
 
 use crate::cluster_faults::fixture::Fixture;
 use crate::cluster_faults::permit::Permit;
 use crate::cluster_faults::proxies::Proxies;
+use crate::support::{in_namespaces, to_str};
 
 #[test]
 fn a_partitioned_leader_serves_no_stale_reads_and_rejoins() {
     let permit = Permit::acquire();
-    match enter().unwrap() {
-        NamespaceStatus::Done => {}
-        NamespaceStatus::Inside => in_namespaces(permit),
-        NamespaceStatus::Unavailable(reason) => skip(reason),
-    }
+    in_namespaces(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let secret = directory.path().join("secret");
+        fs::write(&secret, "a secret that only these three nodes know\n").unwrap();
+        fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
+        let server = ServerOptions::default().arguments(["--secret-file", to_str(&secret)]);
+        let network = Network::new(3).unwrap();
+        let options = ClusterOptions::default().machines(network.machines());
+        let fixture = Fixture::start_in(options.server(server), directory, permit);
+        let cut = || network.isolate(1).unwrap();
+        partition_and_heal(&fixture, cut, || network.reconnect(1).unwrap());
+        fixture.finish();
+    });
 }
 
 /// A partition that needs no namespaces. Data in flight is delayed instead of dropped.
@@ -38,9 +46,8 @@ fn a_leader_partitioned_by_proxies_rejoins() {
 fn with_w_and_r_of_one_the_lost_writes_of_a_partitioned_leader_are_detected() {
     let permit = Permit::acquire();
     let proxies = Proxies::new(3).unwrap();
-    let options = ClusterOptions::default()
-        .machines(proxies.machines())
-        .quorum(3, 1, 1);
+    let options = ClusterOptions::default().machines(proxies.machines());
+    let options = options.quorum(3, 1, 1);
     let fixture = Fixture::start_in(options, tempfile::tempdir().unwrap(), permit);
     partition_and_heal(&fixture, || proxies.cut(1), || proxies.heal());
     let violations = fixture.into_violations();
@@ -50,31 +57,11 @@ fn with_w_and_r_of_one_the_lost_writes_of_a_partitioned_leader_are_detected() {
     assert!(lost > 0, "{violations:?}");
 }
 
-fn in_namespaces(permit: Permit) {
-    let directory = tempfile::tempdir().unwrap();
-    let secret = directory.path().join("secret");
-    fs::write(&secret, "a secret that only these three nodes know\n").unwrap();
-    fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
-    let server = ServerOptions::default().arguments(["--secret-file", secret.to_str().unwrap()]);
-    let network = Network::new(3).unwrap();
-    let options = ClusterOptions::default()
-        .server(server)
-        .machines(network.machines());
-    let fixture = Fixture::start_in(options, directory, permit);
-    partition_and_heal(
-        &fixture,
-        || network.isolate(1).unwrap(),
-        || network.reconnect(1).unwrap(),
-    );
-    fixture.finish();
-}
-
 fn partition_and_heal(fixture: &Fixture, cut: impl Fn(), heal: impl Fn()) {
     let led_keys = fixture.keys_led_by(1);
     cut();
     fixture.log("cut off");
-    let writes = fixture.load.await_writes("a new leader", &led_keys, 1);
-    writes.unwrap();
+    fixture.load.await_writes("a new leader", &led_keys, 1);
     fixture.await_progress();
     fixture.await_unreachable(0, 1);
     fixture.await_unreachable(1, 2);

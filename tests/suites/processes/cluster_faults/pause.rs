@@ -17,8 +17,7 @@ fn a_paused_leader_is_replaced_and_rejoins() {
     fixture.cluster.pause(1).unwrap();
     let start = Instant::now();
     fixture.log("paused");
-    let writes = fixture.load.await_writes("a new leader", &led_keys, 1);
-    writes.unwrap();
+    fixture.load.await_writes("a new leader", &led_keys, 1);
     fixture.await_progress();
     sleep(PAUSE.saturating_sub(start.elapsed()));
     fixture.cluster.resume(1).unwrap();

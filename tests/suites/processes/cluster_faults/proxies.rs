@@ -3,7 +3,7 @@
 //! A node sends only on connections that it opens. Isolating it therefore blocks both the connections to its bus port and
 //! its own connections to other nodes, which are identified by the address announced in the handshake.
 
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -66,7 +66,6 @@ impl Proxies {
         Ok(Self { machines, state })
     }
 
-    /// Returns the network configuration for each node.
     pub fn machines(&self) -> Vec<Machine> {
         self.machines.clone()
     }
@@ -127,11 +126,8 @@ fn forward(
     outbound.set_nodelay(true)?;
     outbound.set_read_timeout(Some(Duration::from_millis(100)))?;
     outbound.write_all(&hello)?;
-    let (back_from, back_to, shared) = (
-        outbound.try_clone()?,
-        inbound.try_clone()?,
-        Arc::clone(state),
-    );
+    let (back_from, back_to) = (outbound.try_clone()?, inbound.try_clone()?);
+    let shared = Arc::clone(state);
     thread::spawn(move || pump(back_from, back_to, &shared, link));
     pump(inbound, outbound, state, link);
     Ok(())
@@ -192,8 +188,5 @@ impl State {
 }
 
 fn is_timeout(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut
-    )
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }

@@ -64,14 +64,12 @@ impl Recorder {
         history.invoke(client, slot, op, self.now_us())
     }
 
-    /// Records the result of an operation.
     pub fn finish(&self, id: OpId, op: &Op, result: &RequestResult) {
         let outcome = self.classify(op, result);
         if matches!(outcome, Outcome::Ok(_)) {
-            let counts = if keys::is_write(op) {
-                &self.writes
-            } else {
-                &self.reads
+            let counts = match keys::is_write(op) {
+                true => &self.writes,
+                false => &self.reads,
             };
             counts[keys::key_of(op) as usize].fetch_add(1, Relaxed);
         }
@@ -137,7 +135,6 @@ impl Recorder {
         history.operations()[id].outcome.clone()
     }
 
-    /// Returns a copy of the history so far.
     pub fn history(&self) -> History {
         self.history.lock().unwrap().clone()
     }
@@ -150,28 +147,16 @@ impl Recorder {
 #[test]
 fn only_definite_rejections_are_classified_as_failed() {
     let recorder = Recorder::new();
-    let outcome = |text: &str| {
-        let result = RequestResult::Replied(Reply::Error(text.into()));
-        recorder.classify(&Op::Incr(1), &result)
-    };
-    assert_eq!(
-        outcome("TRYAGAIN nothing was written, try again"),
-        Outcome::Failed
-    );
+    let classify = |result| recorder.classify(&Op::Incr(1), &result);
+    let outcome = |text: &str| classify(RequestResult::Replied(Reply::Error(text.into())));
+    let rejection = "TRYAGAIN nothing was written, try again";
+    assert_eq!(outcome(rejection), Outcome::Failed);
     assert_eq!(outcome("UNKNOWN may or may not"), Outcome::Unknown);
     assert!(recorder.unexpected_replies().is_empty());
     assert_eq!(outcome("ERR what is this"), Outcome::Unknown);
     assert_eq!(recorder.unexpected_replies().len(), 1);
-    assert_eq!(
-        recorder.classify(&Op::Incr(1), &RequestResult::Lost),
-        Outcome::Unknown
-    );
-    assert_eq!(
-        recorder.classify(&Op::Incr(1), &RequestResult::Unsent),
-        Outcome::Failed
-    );
-    assert_eq!(
-        recorder.classify(&Op::Incr(1), &RequestResult::Replied(Reply::Integer(3))),
-        Outcome::Ok(Seen::Count(3))
-    );
+    assert_eq!(classify(RequestResult::Lost), Outcome::Unknown);
+    assert_eq!(classify(RequestResult::Unsent), Outcome::Failed);
+    let replied = RequestResult::Replied(Reply::Integer(3));
+    assert_eq!(classify(replied), Outcome::Ok(Seen::Count(3)));
 }

@@ -104,15 +104,15 @@ mod tests {
     use super::*;
     use crate::cluster_faults::recorder::RequestResult;
 
-    /// Records operations that run sequentially, and returns their history.
-    fn history_of(operations: &[(Op, RequestResult)]) -> History {
+    /// Records sequential operations, and checks them against the final value of one key.
+    fn check(operations: &[(Op, RequestResult)], key: Key, value: Option<Value>) -> Vec<String> {
         let recorder = Recorder::new();
         for (op, result) in operations {
             let id = recorder.invoke(0, op.clone());
             recorder.finish(id, op, result);
         }
         assert!(recorder.unexpected_replies().is_empty());
-        recorder.history()
+        find_violations(&recorder.history(), &SortedMap::from([(key, value)]))
     }
 
     fn replied(reply: Reply) -> RequestResult {
@@ -130,8 +130,7 @@ mod tests {
             (Op::Set(0, 2), replied(Reply::ok())),
             (Op::Get(0), replied(Reply::bulk("1"))),
         ];
-        let final_state = SortedMap::from([(0, Some(Value::Register(1)))]);
-        let violations = find_violations(&history_of(&operations), &final_state);
+        let violations = check(&operations, 0, Some(Value::Register(1)));
         assert_eq!(violations.len(), 3, "{violations:?}");
         assert!(violations[0].starts_with("an acknowledged write was lost"));
         assert!(violations[1].starts_with("a read was stale"));
@@ -143,20 +142,12 @@ mod tests {
             (Op::Append(2, 5), replied(Reply::Integer(9))),
             (Op::Append(2, 6), replied(Reply::Integer(18))),
         ];
-        let final_state = SortedMap::from([(2, Some(Value::List(vec![5])))]);
-        assert_eq!(
-            find_violations(&history_of(&appended), &final_state).len(),
-            1
-        );
+        assert_eq!(check(&appended, 2, Some(Value::List(vec![5]))).len(), 1);
         let counted = [
             (Op::Incr(1), replied(Reply::Integer(1))),
             (Op::Incr(1), replied(Reply::Integer(1))),
         ];
-        let final_state = SortedMap::from([(1, Some(Value::Counter(1)))]);
-        assert_eq!(
-            find_violations(&history_of(&counted), &final_state).len(),
-            2
-        );
+        assert_eq!(check(&counted, 1, Some(Value::Counter(1))).len(), 2);
     }
 
     #[test]
@@ -165,26 +156,19 @@ mod tests {
             (Op::Set(0, 1), rejected("NOREPLICAS not enough replicas")),
             (Op::Get(0), replied(Reply::bulk("1"))),
         ];
-        let final_state = SortedMap::from([(0, Some(Value::Register(1)))]);
-        assert!(!find_violations(&history_of(&operations), &final_state).is_empty());
+        assert!(!check(&operations, 0, Some(Value::Register(1))).is_empty());
     }
 
     #[test]
     fn a_write_of_unknown_outcome_may_or_may_not_take_effect() {
-        for (read_reply, final_state) in [
+        for (read, value) in [
             (Reply::bulk("1"), Some(Value::Register(1))),
             (Reply::Nil, None),
         ] {
             for unknown in [RequestResult::Lost, rejected("UNKNOWN it may or may not")] {
-                let operations = [
-                    (Op::Set(0, 1), unknown),
-                    (Op::Get(0), replied(read_reply.clone())),
-                ];
-                let final_state = SortedMap::from([(0, final_state.clone())]);
-                assert_eq!(
-                    find_violations(&history_of(&operations), &final_state),
-                    Vec::<String>::new()
-                );
+                let get = (Op::Get(0), replied(read.clone()));
+                let violations = check(&[(Op::Set(0, 1), unknown), get], 0, value.clone());
+                assert!(violations.is_empty(), "{violations:?}");
             }
         }
     }

@@ -81,9 +81,8 @@ pub fn connect(bus: SocketAddr, identity: Option<[String; 2]>) -> io::Result<Tls
         Some([certificate, key]) => {
             let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-            config
-                .with_client_auth_cert(vec![certificate], key)
-                .unwrap()
+            let config = config.with_client_auth_cert(vec![certificate], key);
+            config.unwrap()
         }
     };
     let name = ServerName::try_from("node.invalid").unwrap();

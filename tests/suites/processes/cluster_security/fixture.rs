@@ -1,6 +1,5 @@
 //! The cluster fixture of the security tests.
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,9 +7,10 @@ use std::time::Duration;
 use tempfile::TempDir;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::ports::BUS_OFFSET;
-use trilith_tests::{Cluster, ClusterOptions, Server, ServerOptions};
+use trilith_tests::{Cluster, ClusterOptions, ServerOptions};
 
 use super::load::Load;
+use crate::support::start_error;
 
 /// The timeout for waits whose duration is not under test.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,12 +27,12 @@ impl Fixture {
     /// Starts the nodes with the arguments that `credentials` returns. It may write files to the fixture's directory.
     pub fn start(credentials: impl FnOnce(&Path) -> Vec<String>) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let args = credentials(directory.path());
-        let server = options().arguments(args);
-        let options = ClusterOptions::default()
+        let server = options().arguments(credentials(directory.path()));
+        let options = ClusterOptions::default().server(server);
+        let cluster = options
             .concurrent_moves(64)
-            .server(server);
-        let cluster = options.start(directory.path()).unwrap();
+            .start(directory.path())
+            .unwrap();
         let load = Load::start(cluster.address(1));
         load.await_progress();
         Self {
@@ -47,7 +47,6 @@ impl Fixture {
         self.directory.path().join(name)
     }
 
-    /// Returns a node's cluster bus address.
     pub fn bus_address(&self, node: usize) -> SocketAddr {
         let mut address = self.cluster.address(node);
         address.set_port(address.port() + BUS_OFFSET);
@@ -56,35 +55,29 @@ impl Fixture {
 
     /// Waits until one line of a node's log contains all of `parts`.
     pub fn await_log(&self, node: usize, parts: &[&str]) {
-        let found = poll_for("a line in the log", TIMEOUT, || {
-            let output = self.cluster.output(node);
-            let mut lines = output.lines();
-            lines
-                .any(|line| parts.iter().all(|part| line.contains(part)))
-                .then_some(())
-        });
+        let has_parts = |line: &str| parts.iter().all(|part| line.contains(part));
+        let is_logged = || self.cluster.output(node).lines().any(has_parts);
+        let found = poll_for("a line in the log", TIMEOUT, || is_logged().then_some(()));
         if let Err(error) = found {
             panic!("{parts:?}: {error}:\n{}", self.cluster.output(node));
         }
     }
 
+    /// Waits until a node has logged the rejection of a peer on loopback, for a reason that contains all of `parts`.
+    pub fn await_rejection(&self, node: usize, parts: &[&str]) {
+        self.await_log(node, &[&["rejected", "peer=127.0.0.1:"], parts].concat());
+    }
+
     /// Asserts that all nodes respond, the load makes progress, and the members are exactly the running nodes.
     pub fn assert_healthy(&self) {
         self.load.await_progress();
-        for node in self.cluster.running() {
+        let running = self.cluster.running();
+        let mut expected = Vec::from_iter(running.iter().map(|&node| self.cluster.id(node)));
+        expected.sort_unstable();
+        for node in running {
             let status = self.cluster.status(node).unwrap();
-            let members = status["members"].as_array().unwrap();
-            let ids: Vec<&str> = members
-                .iter()
-                .filter_map(|member| member["id"].as_str())
-                .collect();
-            let mut expected: Vec<&str> = self
-                .cluster
-                .running()
-                .iter()
-                .map(|&node| self.cluster.id(node))
-                .collect();
-            expected.sort_unstable();
+            let members = status["members"].as_array().unwrap().iter();
+            let ids = Vec::from_iter(members.filter_map(|member| member["id"].as_str()));
             assert_eq!(ids, expected, "node {node}");
         }
     }
@@ -97,8 +90,7 @@ impl Fixture {
 
     /// Asserts that a node with `args` fails to join, and returns the error message.
     pub fn join_error(&self, name: &str, args: &[String]) -> String {
-        let contact = self.cluster.address(0);
-        join_error(contact, &self.file(name), args)
+        join_error(self.cluster.address(0), &self.file(name), args)
     }
 }
 
@@ -111,15 +103,5 @@ pub fn options() -> ServerOptions {
 pub fn join_error(contact: SocketAddr, data: &Path, args: &[String]) -> String {
     let contact = contact.to_string();
     let options = options().in_cluster().arguments(["--join", &contact]);
-    let started: io::Result<Server> = options.arguments(args.to_vec()).start(data);
-    match started {
-        Ok(_) => panic!("the node joined"),
-        Err(error) => error.to_string(),
-    }
-}
-
-pub fn assert_contains_all(text: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(text.contains(part), "{part:?} is missing:\n{text}");
-    }
+    start_error(&options.arguments(args), data)
 }

@@ -36,10 +36,8 @@ fn assert_memory_bounded(fixture: &Fixture, before: &[u64]) {
 /// Counts the lines of a node's log that report a rejection.
 fn logged_rejections(fixture: &Fixture, node: usize) -> usize {
     let output = fixture.cluster.output(node);
-    output
-        .lines()
-        .filter(|line| line.contains("rejected"))
-        .count()
+    let lines = output.lines();
+    lines.filter(|line| line.contains("rejected")).count()
 }
 
 #[test]
@@ -58,14 +56,7 @@ fn a_four_gigabyte_frame_is_rejected_without_allocation() {
         stream.write_all(&HUGE_FRAME_HEADER.repeat(100)).unwrap();
         assert_eq!(read_until_closed(&mut stream), b"");
     }
-    fixture.await_log(
-        0,
-        &[
-            "rejected",
-            "peer=127.0.0.1:",
-            "frame too large: 4294967295 bytes",
-        ],
-    );
+    fixture.await_rejection(0, &["frame too large: 4294967295 bytes"]);
     let logged = logged_rejections(&fixture, 0);
     assert!(logged < 20, "{logged} lines for 100 connections");
     assert_memory_bounded(&fixture, &before);
@@ -85,10 +76,7 @@ fn idle_connections_do_not_block_legitimate_peers() {
         let _ = stream.write_all(prefix);
         connections.push(stream);
     }
-    fixture.await_log(
-        0,
-        &["rejected", "peer=127.0.0.1:", "too many unauthenticated"],
-    );
+    fixture.await_rejection(0, &["too many unauthenticated"]);
     // The open connections do not prevent a node from joining.
     fixture.add_node();
     fixture.assert_healthy();
@@ -100,10 +88,7 @@ fn idle_connections_do_not_block_legitimate_peers() {
     assert!(start.elapsed() < TIMEOUT);
     fixture.await_log(0, &["rejected", "timed out waiting for data"]);
     let logged = logged_rejections(&fixture, 0);
-    assert!(
-        logged < 20,
-        "{logged} lines for {IDLE_CONNECTIONS} connections"
-    );
+    assert!(logged < 20, "{logged} lines");
     assert_memory_bounded(&fixture, &before);
     fixture.assert_healthy();
 }

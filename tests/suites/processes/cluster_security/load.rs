@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply};
+
+use crate::support::wait_until;
 
 /// The number of keys that the client overwrites in turn.
 const KEYS: u64 = 50;
@@ -38,10 +39,9 @@ impl Load {
     /// Asserts that the client is still making progress.
     pub fn await_progress(&self) {
         let before = self.shared.completed.load(Relaxed);
-        poll_for("the load's progress", Duration::from_secs(30), || {
-            (self.shared.completed.load(Relaxed) >= before + 20).then_some(())
-        })
-        .unwrap();
+        wait_until("the load's progress", Duration::from_secs(30), || {
+            self.shared.completed.load(Relaxed) >= before + 20
+        });
     }
 }
 

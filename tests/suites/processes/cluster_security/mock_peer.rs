@@ -15,18 +15,17 @@ pub const NO_SECRET: u8 = 2;
 pub const WRONG_PROOF: u8 = 3;
 pub const NO_TLS: u8 = 12;
 
+/// Makes an unresponsive node fail the test.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const HEADER_BYTES: usize = 11;
 const HELLO_BYTES: usize = 53;
 
 /// An ID that no cluster member has.
 const NODE_ID: u64 = 0x0bad_0bad_0bad_0bad;
 
-/// Connects to a cluster bus port, with a read timeout so that an unresponsive node fails the test.
 pub fn connect(bus: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(bus).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_secs(30)))
-        .unwrap();
+    stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     stream
 }
 

@@ -8,7 +8,7 @@ use trilith_tests::ports::cluster_port;
 use trilith_tests::server::binary;
 use trilith_tests::skip;
 
-use super::fixture::assert_contains_all;
+use crate::support::TextExt;
 
 /// A second loopback address, which stands in for an external interface.
 const EXTERNAL: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
@@ -20,19 +20,17 @@ fn is_open(host: Ipv4Addr, port: u16) -> bool {
 #[test]
 fn http_binds_to_loopback_by_default() {
     let directory = tempfile::tempdir().unwrap();
-    let external_options = || {
+    let external = || {
         let port = cluster_port().unwrap();
         ServerOptions::default().host(EXTERNAL.into()).port(port)
     };
-    let server = external_options()
-        .start(&directory.path().join("one"))
-        .unwrap();
+    let server = external().start(&directory.path().join("one")).unwrap();
     let port = server.http_address().port();
     assert!(is_open(Ipv4Addr::LOCALHOST, port));
     assert!(!is_open(EXTERNAL, port));
     assert!(is_open(EXTERNAL, server.address().port()));
     assert!(!is_open(Ipv4Addr::LOCALHOST, server.address().port()));
-    let explicit = external_options().arguments(["--http-bind", &EXTERNAL.to_string()]);
+    let explicit = external().arguments(["--http-bind", &EXTERNAL.to_string()]);
     let server = explicit.start(&directory.path().join("two")).unwrap();
     let port = server.http_address().port();
     assert!(is_open(EXTERNAL, port));
@@ -46,16 +44,8 @@ fn a_joining_node_without_credentials_does_not_expose_the_cluster_bus() {
     let output = Command::new("unshare")
         .args(["--user", "--map-root-user", "--net"])
         .arg(binary().unwrap())
-        .args([
-            "serve",
-            "--join",
-            "127.0.0.1:1",
-            "--bind",
-            "0.0.0.0",
-            "--http-port",
-            "0",
-        ])
-        .arg("--data")
+        .args(["serve", "--join", "127.0.0.1:1", "--bind", "0.0.0.0"])
+        .args(["--http-port", "0", "--data"])
         .arg(directory.path().join("data"))
         .stdin(Stdio::null())
         .output();
@@ -67,13 +57,6 @@ fn a_joining_node_without_credentials_does_not_expose_the_cluster_bus() {
         return skip(stderr);
     }
     assert!(!output.status.success());
-    assert_contains_all(
-        &stderr,
-        &[
-            "cannot expose the cluster bus on 0.0.0.0",
-            "--secret-file",
-            "--bus-tls-cert",
-            "127.0.0.1",
-        ],
-    );
+    stderr.assert_contains(&["cannot expose the cluster bus on 0.0.0.0"]);
+    stderr.assert_contains(&["--secret-file", "--bus-tls-cert", "127.0.0.1"]);
 }

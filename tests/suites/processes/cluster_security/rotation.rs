@@ -6,16 +6,16 @@ use super::certificates::TestCa;
 use super::fixture::{Fixture, TIMEOUT};
 use super::mock_peer::{WRONG_PROOF, connect, handshake};
 use super::secret::{SECRET, secret_cluster};
+use crate::support::wait_until;
 
 const NEW_SECRET: &str = "f96b697d7cb7938d525a2f31aaf161d0";
 
 /// Waits until a handshake with `secret` gets `status` from the node.
 fn await_handshake_status(fixture: &Fixture, node: usize, secret: &str, status: u8) {
-    poll_for("the expected handshake status", TIMEOUT, || {
+    wait_until("the expected handshake status", TIMEOUT, || {
         let response = handshake(&mut connect(fixture.bus_address(node)), Some(secret));
-        (response.ok()? == status).then_some(())
-    })
-    .unwrap();
+        response.is_ok_and(|found| found == status)
+    });
 }
 
 #[test]

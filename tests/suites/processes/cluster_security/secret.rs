@@ -3,10 +3,9 @@
 use std::io::Write;
 use std::path::Path;
 
-use trilith_tests::Reply;
-
-use super::fixture::{Fixture, assert_contains_all};
+use super::fixture::Fixture;
 use super::mock_peer::{self, NO_SECRET, WRONG_PROOF, connect, handshake, read_until_closed};
+use crate::support::{ClientExt, TextExt, is_error, render};
 
 pub const SECRET: &str = "5eb63bbbe01eeed093cb22bb8f5acdc3";
 const WRONG_SECRET: &str = "2aae6c35c94fcfb415dbe95f408b9ce9";
@@ -27,37 +26,14 @@ fn a_peer_with_a_missing_or_wrong_secret_is_rejected() {
     let fixture = secret_cluster();
     let status = handshake(&mut connect(fixture.bus_address(0)), None).unwrap();
     assert_eq!(status, NO_SECRET);
-    fixture.await_log(
-        0,
-        &[
-            "rejected",
-            "peer=127.0.0.1:",
-            "missing cluster secret",
-            "--secret-file",
-        ],
-    );
+    fixture.await_rejection(0, &["missing cluster secret", "--secret-file"]);
     let status = handshake(&mut connect(fixture.bus_address(1)), Some(WRONG_SECRET)).unwrap();
     assert_eq!(status, WRONG_PROOF);
-    fixture.await_log(
-        1,
-        &[
-            "rejected",
-            "peer=127.0.0.1:",
-            "secrets do not match",
-            "--secret-file",
-        ],
-    );
+    fixture.await_rejection(1, &["secrets do not match", "--secret-file"]);
     let mut stream = connect(fixture.bus_address(2));
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
     assert_eq!(read_until_closed(&mut stream), b"");
-    fixture.await_log(
-        2,
-        &[
-            "rejected",
-            "peer=127.0.0.1:",
-            "invalid cluster bus handshake",
-        ],
-    );
+    fixture.await_rejection(2, &["invalid cluster bus handshake"]);
     fixture.assert_healthy();
 }
 
@@ -65,13 +41,10 @@ fn a_peer_with_a_missing_or_wrong_secret_is_rejected() {
 fn a_node_without_the_secret_fails_to_join_and_reports_why() {
     let fixture = secret_cluster();
     let output = fixture.join_error("without", &[]);
-    assert_contains_all(&output, &["missing cluster secret", "--secret-file"]);
+    output.assert_contains(&["missing cluster secret", "--secret-file"]);
     let output = fixture.join_error("other", &secret_args(&fixture.file(""), WRONG_SECRET));
-    assert_contains_all(&output, &["secrets do not match", "--secret-file"]);
-    assert!(
-        !output.contains(WRONG_SECRET) && !output.contains(SECRET),
-        "{output}"
-    );
+    output.assert_contains(&["secrets do not match", "--secret-file"]);
+    output.assert_lacks(&[WRONG_SECRET, SECRET]);
     fixture.assert_healthy();
 }
 
@@ -87,15 +60,15 @@ fn the_secret_never_appears_in_logs_or_replies() {
     let mut all_output = fixture.join_error("without", &[]);
     for node in 0..3 {
         let mut client = fixture.cluster.connect(node).unwrap();
-        for command in [
-            &["INFO", "everything"][..],
-            &["CONFIG", "GET", "*"],
-            &["RING", "STATUS"],
-            &["CLUSTER", "NODES"],
+        for line in [
+            "INFO everything",
+            "CONFIG GET *",
+            "RING STATUS",
+            "CLUSTER NODES",
         ] {
-            let reply = client.call(command).unwrap();
-            assert!(!matches!(reply, Reply::Error(_)), "{command:?}: {reply:?}");
-            all_output += &reply_text(&reply);
+            let reply = client.execute(line);
+            assert!(!is_error(&reply), "{line}: {reply:?}");
+            all_output += &render(reply);
         }
         for command in [&["status"][..], &["nodes"], &["status", "--json"]] {
             let output = fixture.cluster.trilith(node, command).unwrap();
@@ -103,21 +76,13 @@ fn the_secret_never_appears_in_logs_or_replies() {
         }
         all_output += &fixture.cluster.output(node);
     }
-    assert_contains_all(&all_output, &["bus_refused:", "maxmemory", "DEBUG"]);
+    all_output.assert_contains(&["bus_refused:", "maxmemory", "DEBUG"]);
     let bytes = |secret: &str| format!("{:?}", secret.as_bytes());
     for secret in [SECRET, WRONG_SECRET] {
         assert!(!all_output.contains(secret));
         assert!(!all_output.contains(bytes(secret).trim_matches(['[', ']'])));
     }
     fixture.assert_healthy();
-}
-
-fn reply_text(reply: &Reply) -> String {
-    match reply {
-        Reply::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-        Reply::Array(replies) => replies.iter().map(reply_text).collect(),
-        other => format!("{other:?}"),
-    }
 }
 
 #[test]

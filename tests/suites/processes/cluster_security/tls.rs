@@ -1,9 +1,10 @@
 //! A cluster bus with mutual TLS.
 
 use super::certificates::{TestCa, connect};
-use super::fixture::{Fixture, assert_contains_all};
+use super::fixture::Fixture;
 use super::mock_peer::{self, NO_TLS, VERSION, WRONG_PROOF, handshake};
 use super::secret::{SECRET, secret_args};
+use crate::support::TextExt;
 
 fn tls_cluster(authority: &TestCa) -> Fixture {
     Fixture::start(|directory| authority.node_args(directory, "node"))
@@ -22,28 +23,14 @@ fn a_peer_without_a_valid_cluster_certificate_is_rejected() {
         let response = connect(fixture.bus_address(node), identity)
             .and_then(|mut stream| handshake(&mut stream, None));
         assert!(response.is_err(), "{reason}: {response:?}");
-        let expected = [
-            "rejected",
-            "peer=127.0.0.1:",
-            "certificate",
-            reason,
-            "--bus-tls-ca",
-        ];
-        fixture.await_log(node, &expected);
+        fixture.await_rejection(node, &["certificate", reason, "--bus-tls-ca"]);
     }
     // Without TLS, with and without a secret.
     for secret in [None, Some(SECRET)] {
         let mut stream = mock_peer::connect(fixture.bus_address(0));
         assert_eq!(handshake(&mut stream, secret).unwrap(), NO_TLS);
     }
-    fixture.await_log(
-        0,
-        &[
-            "rejected",
-            "peer=127.0.0.1:",
-            "uses TLS, but the peer does not",
-        ],
-    );
+    fixture.await_rejection(0, &["uses TLS, but the peer does not"]);
     // Control case: a valid certificate is accepted.
     let mut stream = cluster_ca.connect(fixture.bus_address(0)).unwrap();
     assert_eq!(handshake(&mut stream, None).unwrap(), 0);
@@ -56,17 +43,15 @@ fn a_node_without_a_cluster_certificate_fails_to_join_and_reports_why() {
     let mut fixture = tls_cluster(&cluster_ca);
     let directory = fixture.file("");
     let output = fixture.join_error("without", &[]);
-    assert_contains_all(&output, &["only one of the two nodes uses TLS"]);
-    assert_contains_all(&output, &["--bus-tls-cert"]);
+    output.assert_contains(&["only one of the two nodes uses TLS", "--bus-tls-cert"]);
     let output = fixture.join_error("other", &other_ca.node_args(&directory, "other"));
-    assert_contains_all(&output, &["signed by an unknown CA", "--bus-tls-ca"]);
+    output.assert_contains(&["signed by an unknown CA", "--bus-tls-ca"]);
     // The node trusts the cluster's CA, but the cluster does not trust the node's.
     let untrusted_args = other_ca.node_args(&directory, "half");
     std::fs::write(fixture.file("half.ca"), cluster_ca.pem()).unwrap();
     let output = fixture.join_error("half", &untrusted_args);
-    assert_contains_all(&output, &["rejected by peer", "certificate"]);
-    assert_contains_all(&output, &["--bus-tls-ca"]);
-    assert!(!output.contains("PRIVATE KEY"), "{output}");
+    output.assert_contains(&["rejected by peer", "certificate", "--bus-tls-ca"]);
+    output.assert_lacks(&["PRIVATE KEY"]);
     fixture.assert_healthy();
     fixture.add_node();
     fixture.assert_healthy();
@@ -82,10 +67,8 @@ fn both_secret_and_certificate_are_required_if_both_are_configured() {
     });
     let mut stream = cluster_ca.connect(fixture.bus_address(0)).unwrap();
     let wrong_secret = SECRET.to_uppercase();
-    assert_eq!(
-        handshake(&mut stream, Some(&wrong_secret)).unwrap(),
-        WRONG_PROOF
-    );
+    let status = handshake(&mut stream, Some(&wrong_secret)).unwrap();
+    assert_eq!(status, WRONG_PROOF);
     fixture.await_log(0, &["rejected", "secrets do not match"]);
     let mut stream = mock_peer::connect(fixture.bus_address(0));
     assert_eq!(handshake(&mut stream, Some(SECRET)).unwrap(), NO_TLS);
@@ -93,7 +76,7 @@ fn both_secret_and_certificate_are_required_if_both_are_configured() {
     assert_eq!(handshake(&mut stream, Some(SECRET)).unwrap(), 0);
     let directory = fixture.file("");
     let output = fixture.join_error("half", &cluster_ca.node_args(&directory, "half"));
-    assert_contains_all(&output, &["missing cluster secret"]);
+    output.assert_contains(&["missing cluster secret"]);
     fixture.add_node();
     fixture.assert_healthy();
 }
@@ -107,11 +90,8 @@ fn the_protocol_version_is_checked_inside_tls() {
     let old = mock_peer::hello(VERSION - 1, false);
     stream.write_all(&old).unwrap();
     let response = mock_peer::read_until_closed(&mut stream);
-    assert_eq!(
-        response,
-        mock_peer::header(VERSION, mock_peer::VERSION_MISMATCH),
-        "{response:?}"
-    );
+    let expected = mock_peer::header(VERSION, mock_peer::VERSION_MISMATCH);
+    assert_eq!(response, expected);
     let mismatch = format!("uses version {}, this node version {VERSION}", VERSION - 1);
     fixture.await_log(0, &["rejected", &mismatch]);
     fixture.assert_healthy();

@@ -5,9 +5,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 
-use super::fixture::{assert_contains_all, join_error};
+use super::fixture::join_error;
 use super::mock_peer::{VERSION, VERSION_MISMATCH, connect, header, hello, read_until_closed};
 use super::secret::{SECRET, secret_args, secret_cluster};
+use crate::support::TextExt;
 
 #[test]
 fn an_inbound_peer_of_another_version_is_rejected() {
@@ -15,20 +16,10 @@ fn an_inbound_peer_of_another_version_is_rejected() {
     for (node, version) in [(0, VERSION - 1), (1, VERSION + 1)] {
         let mut stream = connect(fixture.bus_address(node));
         stream.write_all(&hello(version, true)).unwrap();
-        assert_eq!(
-            read_until_closed(&mut stream),
-            header(VERSION, VERSION_MISMATCH)
-        );
+        let response = read_until_closed(&mut stream);
+        assert_eq!(response, header(VERSION, VERSION_MISMATCH));
         let mismatch = format!("uses version {version}, this node version {VERSION}");
-        fixture.await_log(
-            node,
-            &[
-                "rejected",
-                "peer=127.0.0.1:",
-                &mismatch,
-                "upgrade the older node",
-            ],
-        );
+        fixture.await_rejection(node, &[&mismatch, "upgrade the older node"]);
     }
     fixture.assert_healthy();
 }
@@ -50,6 +41,6 @@ fn an_outbound_peer_of_another_version_is_rejected() {
         &secret_args(directory.path(), SECRET),
     );
     let mismatch = format!("uses version 1, this node version {VERSION}");
-    assert_contains_all(&output, &[&mismatch, "upgrade the older node"]);
+    output.assert_contains(&[&mismatch, "upgrade the older node"]);
     old_peer.join().unwrap();
 }

@@ -1,54 +1,39 @@
 //! Passwords, users and ACL permissions.
 
-use trilith_tests::{Reply, server};
+use trilith_tests::Reply;
 
-use super::fixture::{Fixture, query, query_reply, start, wait_for};
+use super::fixture::{Fixture, start, wait_for};
+use crate::support::{ClientExt, CommandExt, TextExt, tool};
 
 #[test]
 fn commands_require_authentication() {
     let fixture = Fixture::new(&["--requirepass", "first"]);
     let mut client = fixture.connect();
     for line in ["GET k", "PING", "ACL WHOAMI", "SHUTDOWN"] {
-        assert_eq!(
-            query(&mut client, line),
-            "NOAUTH Authentication required.",
-            "{line}"
-        );
+        client.assert_reply(line, "NOAUTH Authentication required.");
     }
-    assert!(query(&mut client, "HELLO 3").starts_with("NOAUTH HELLO must be called"));
+    let hello = client.query("HELLO 3");
+    assert!(hello.starts_with("NOAUTH HELLO must be called"), "{hello}");
     let wrongpass = "WRONGPASS invalid username-password pair or user is disabled.";
-    assert_eq!(query(&mut client, "AUTH second"), wrongpass);
-    assert_eq!(query(&mut client, "AUTH nobody first"), wrongpass);
-    assert_eq!(query(&mut client, "AUTH first"), "OK");
-    assert_eq!(query(&mut client, "SET k v"), "OK");
-    assert_eq!(query(&mut client, "ACL WHOAMI"), "default");
-    let log = query(&mut client, "ACL LOG");
-    assert!(
-        log.contains("reason auth") && log.contains("username nobody"),
-        "{log}"
-    );
-    let hello = query(
-        &mut fixture.connect(),
-        "HELLO 2 AUTH default first SETNAME me",
-    );
-    assert!(hello.contains("server redis"), "{hello}");
+    client.assert_reply("AUTH second", wrongpass);
+    client.assert_reply("AUTH nobody first", wrongpass);
+    client.assert_ok("AUTH first");
+    client.assert_ok("SET k v");
+    client.assert_reply("ACL WHOAMI", "default");
+    let log = client.query("ACL LOG");
+    log.assert_contains(&["reason auth", "username nobody"]);
+    let mut other = fixture.connect();
+    let hello = other.query("HELLO 2 AUTH default first SETNAME me");
+    hello.assert_contains(&["server redis"]);
 }
 
 #[test]
 fn unauthenticated_requests_are_limited_in_size() {
     let fixture = Fixture::new(&["--requirepass", "first"]);
-    for (sent, expected) in [
-        (
-            "*11\r\n",
-            "-ERR Protocol error: unauthenticated multibulk length\r\n",
-        ),
-        (
-            "*2\r\n$20000\r\n",
-            "-ERR Protocol error: unauthenticated bulk length\r\n",
-        ),
-    ] {
+    for (sent, kind) in [("*11\r\n", "multibulk"), ("*2\r\n$20000\r\n", "bulk")] {
         let mut raw = fixture.raw();
         raw.send(sent);
+        let expected = format!("-ERR Protocol error: unauthenticated {kind} length\r\n");
         assert_eq!(raw.read_to_end(), expected);
     }
     // The limit does not apply to requests after AUTH, even in the same pipeline.
@@ -64,16 +49,10 @@ fn unauthenticated_requests_are_limited_in_size() {
 fn a_password_survives_a_restart_and_is_never_disclosed() {
     let fixture = Fixture::new(&["--requirepass", "swordfish"]);
     let mut client = fixture.connect();
-    assert_eq!(query(&mut client, "AUTH swordfish"), "OK");
-    assert_eq!(
-        query(&mut client, "CONFIG SET slowlog-log-slower-than 0"),
-        "OK"
-    );
-    assert_eq!(query(&mut client, "CONFIG SET requirepass dolphin"), "OK");
-    assert_eq!(
-        query(&mut client, "ACL SETUSER alex on >porpoise ~* +@all"),
-        "OK"
-    );
+    client.assert_ok("AUTH swordfish");
+    client.assert_ok("CONFIG SET slowlog-log-slower-than 0");
+    client.assert_ok("CONFIG SET requirepass dolphin");
+    client.assert_ok("ACL SETUSER alex on >porpoise ~* +@all");
     let mut output = String::new();
     for line in [
         "CONFIG GET *",
@@ -83,7 +62,7 @@ fn a_password_survives_a_restart_and_is_never_disclosed() {
         "CLIENT LIST",
         "ACL LOG",
     ] {
-        output += &query(&mut client, line);
+        output += &client.query(line);
     }
     output += &fixture.server.output();
     for secret in ["swordfish", "dolphin", "porpoise"] {
@@ -94,16 +73,13 @@ fn a_password_survives_a_restart_and_is_never_disclosed() {
     // A single node adopts the password on its command line. Without one, it keeps the stored password.
     let server = start(directory.path(), &[]);
     let mut client = server.connect().unwrap();
-    assert_eq!(
-        query(&mut client, "PING"),
-        "NOAUTH Authentication required."
-    );
-    assert_eq!(query(&mut client, "AUTH dolphin"), "OK");
-    assert_eq!(query(&mut client, "AUTH alex porpoise"), "OK");
+    client.assert_reply("PING", "NOAUTH Authentication required.");
+    client.assert_ok("AUTH dolphin");
+    client.assert_ok("AUTH alex porpoise");
     server.kill().unwrap();
     let server = start(directory.path(), &["--requirepass", "whale"]);
     wait_for("the new password", || {
-        query(&mut server.connect().unwrap(), "AUTH whale") == "OK"
+        server.connect().unwrap().query("AUTH whale") == "OK"
     });
 }
 
@@ -111,43 +87,34 @@ fn a_password_survives_a_restart_and_is_never_disclosed() {
 fn acls_are_enforced_and_denied_commands_write_nothing() {
     let fixture = Fixture::new(&[]);
     let mut admin = fixture.connect();
-    assert_eq!(
-        query(
-            &mut admin,
-            "ACL SETUSER alex on >pw ~a:* +get +set +client|id"
-        ),
-        "OK"
-    );
+    admin.assert_ok("ACL SETUSER alex on >pw ~a:* +get +set +client|id");
     let mut alex = fixture.connect();
-    assert_eq!(query(&mut alex, "AUTH alex pw"), "OK");
-    assert_eq!(query(&mut alex, "SET a:1 v"), "OK");
-    assert_eq!(query(&mut alex, "GET a:1"), "v");
-    assert_eq!(
-        query(&mut alex, "SET b:1 v"),
-        "NOPERM this user has no permissions to access one of the keys used as arguments"
+    alex.assert_ok("AUTH alex pw");
+    alex.assert_ok("SET a:1 v");
+    alex.assert_reply("GET a:1", "v");
+    alex.assert_reply(
+        "SET b:1 v",
+        "NOPERM this user has no permissions to access one of the keys used as arguments",
     );
-    assert_eq!(
-        query(&mut alex, "DEL a:1"),
-        "NOPERM this user has no permissions to run the 'del' command"
+    alex.assert_reply(
+        "DEL a:1",
+        "NOPERM this user has no permissions to run the 'del' command",
     );
-    assert_eq!(
-        query(&mut alex, "CLIENT LIST"),
-        "NOPERM this user has no permissions to run the 'client|list' command"
+    alex.assert_reply(
+        "CLIENT LIST",
+        "NOPERM this user has no permissions to run the 'client|list' command",
     );
-    assert_eq!(query_reply(&mut admin, "DBSIZE"), Reply::Integer(1));
-    assert_eq!(
-        query(&mut admin, "ACL DRYRUN alex GET b:1"),
-        "This user has no permissions to access the 'b:1' key"
+    assert_eq!(admin.execute("DBSIZE"), Reply::Integer(1));
+    admin.assert_reply(
+        "ACL DRYRUN alex GET b:1",
+        "This user has no permissions to access the 'b:1' key",
     );
-    let log = query(&mut admin, "ACL LOG 1");
-    assert!(
-        log.contains("reason command") && log.contains("object client|list"),
-        "{log}"
-    );
+    let log = admin.query("ACL LOG 1");
+    log.assert_contains(&["reason command", "object client|list"]);
     // ACL changes apply immediately, also to existing connections.
-    assert_eq!(query(&mut admin, "ACL SETUSER alex +del"), "OK");
-    assert_eq!(query(&mut alex, "DEL a:1"), "1");
-    assert_eq!(query(&mut admin, "ACL DELUSER alex"), "1");
+    admin.assert_ok("ACL SETUSER alex +del");
+    alex.assert_reply("DEL a:1", "1");
+    admin.assert_reply("ACL DELUSER alex", "1");
     wait_for("the deleted user's disconnection", || {
         alex.call(&["PING"]).is_err()
     });
@@ -157,71 +124,53 @@ fn acls_are_enforced_and_denied_commands_write_nothing() {
 fn a_queued_command_is_not_run_after_its_permission_is_revoked() {
     let fixture = Fixture::new(&[]);
     let (mut admin, mut alex) = (fixture.connect(), fixture.connect());
-    query(&mut admin, "ACL SETUSER alex on >pw ~* +@all");
-    assert_eq!(query(&mut alex, "AUTH alex pw"), "OK");
+    admin.query("ACL SETUSER alex on >pw ~* +@all");
+    alex.assert_ok("AUTH alex pw");
     for line in ["MULTI", "SETEX a 100 1", "INCR b"] {
-        query(&mut alex, line);
+        alex.query(line);
     }
-    assert_eq!(query(&mut admin, "ACL SETUSER alex -incr"), "OK");
-    let replies = query(&mut alex, "EXEC");
+    admin.assert_ok("ACL SETUSER alex -incr");
+    let replies = alex.query("EXEC");
     assert!(replies.starts_with("[OK NOPERM "), "{replies}");
-    assert_eq!(query(&mut admin, "MGET a b"), "[1 (nil)]");
-    let log = query(&mut admin, "ACL LOG 1");
-    assert!(log.contains("context multi object incr"), "{log}");
+    admin.assert_reply("MGET a b", "[1 (nil)]");
+    let log = admin.query("ACL LOG 1");
+    log.assert_contains(&["context multi object incr"]);
 }
 
 #[test]
 fn a_subscriber_is_disconnected_when_its_channel_is_revoked() {
     let fixture = Fixture::new(&[]);
     let mut client = fixture.connect();
-    query(&mut client, "ACL SETUSER alex on >pw +@all &news &more");
+    client.query("ACL SETUSER alex on >pw +@all &news &more");
     let (mut revoked, mut unaffected) = (fixture.connect(), fixture.connect());
     for (subscriber, channel) in [(&mut revoked, "news"), (&mut unaffected, "more")] {
-        assert_eq!(query(subscriber, "AUTH alex pw"), "OK");
-        let reply = query(subscriber, &format!("SUBSCRIBE {channel}"));
+        subscriber.assert_ok("AUTH alex pw");
+        let reply = subscriber.query(&format!("SUBSCRIBE {channel}"));
         assert_eq!(reply, format!("[subscribe {channel} 1]"));
     }
-    let changed = query(&mut client, "ACL SETUSER alex resetchannels &more");
-    assert_eq!(changed, "OK");
+    client.assert_ok("ACL SETUSER alex resetchannels &more");
     assert!(revoked.receive().is_err());
-    assert_eq!(query(&mut client, "PUBLISH more hi"), "1");
+    client.assert_reply("PUBLISH more hi", "1");
     assert!(unaffected.receive().is_ok());
 }
 
 #[test]
 fn the_tools_authenticate() {
     let fixture = Fixture::new(&["--requirepass", "pw"]);
+    let address = fixture.server.address().to_string();
     let status = |variables: &[(&str, &str)]| {
-        let output = std::process::Command::new(server::binary().unwrap())
-            .args([
-                "cluster",
-                "status",
-                "--at",
-                &fixture.server.address().to_string(),
-            ])
-            .envs(variables.iter().copied())
-            .output()
-            .unwrap();
-        let printed = [output.stdout, output.stderr].concat();
-        (
-            output.status.success(),
-            String::from_utf8_lossy(&printed).into_owned(),
-        )
+        let mut command = tool(&["cluster", "status", "--at", &address]);
+        command.envs(variables.iter().copied());
+        command
     };
-    let (succeeded, output) = status(&[]);
-    assert!(
-        !succeeded && output.contains("TRILITH_PASSWORD"),
-        "{output}"
-    );
-    let (succeeded, output) = status(&[("TRILITH_PASSWORD", "no")]);
-    assert!(!succeeded && output.contains("WRONGPASS"), "{output}");
+    status(&[]).fails_with(&["TRILITH_PASSWORD"]);
+    status(&[("TRILITH_PASSWORD", "no")]).fails_with(&["WRONGPASS"]);
     for variables in [
         &[("TRILITH_PASSWORD", "pw")][..],
         &[("REDISCLI_AUTH", "pw")],
         &[("TRILITH_USER", "default"), ("TRILITH_PASSWORD", "pw")],
     ] {
-        let (succeeded, output) = status(variables);
-        assert!(succeeded && output.contains("1 member"), "{output}");
+        status(variables).succeeds().assert_contains(&["1 member"]);
     }
 }
 
@@ -229,28 +178,28 @@ fn the_tools_authenticate() {
 fn existing_connections_must_authenticate_once_a_password_is_set() {
     let fixture = Fixture::new(&[]);
     let [mut admin, mut other] = [fixture.connect(), fixture.connect()];
-    assert_eq!(query(&mut other, "SET k v"), "OK");
+    other.assert_ok("SET k v");
     let [mut subscriber, mut monitor] = [fixture.raw(), fixture.raw()];
     subscriber.send("SUBSCRIBE news\r\n");
     subscriber.expect("*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n");
     monitor.send("MONITOR\r\n");
     monitor.expect("+OK\r\n");
-    assert_eq!(query(&mut admin, "CONFIG SET requirepass pw"), "OK");
+    admin.assert_ok("CONFIG SET requirepass pw");
     let noauth = "NOAUTH Authentication required.";
-    assert_eq!(query(&mut other, "GET k"), noauth);
+    other.assert_reply("GET k", noauth);
     // As in Redis, the connection that set the password stays authenticated. Unauthenticated subscribers and monitors
     // receive nothing more.
-    assert_eq!(query(&mut admin, "SET k secret"), "OK");
-    query(&mut admin, "PUBLISH news secret");
+    admin.assert_ok("SET k secret");
+    admin.query("PUBLISH news secret");
     for listener in [subscriber, monitor] {
         let received = listener.read_to_end();
-        assert!(!received.contains("secret"), "{received}");
+        received.assert_lacks(&["secret"]);
     }
-    assert_eq!(query(&mut other, "AUTH pw"), "OK");
-    assert_eq!(query(&mut admin, "CONFIG SET requirepass another"), "OK");
-    assert_eq!(query(&mut other, "GET k"), "secret");
-    assert_eq!(
-        query(&mut fixture.connect(), "AUTH pw"),
-        "WRONGPASS invalid username-password pair or user is disabled."
+    other.assert_ok("AUTH pw");
+    admin.assert_ok("CONFIG SET requirepass another");
+    other.assert_reply("GET k", "secret");
+    fixture.connect().assert_reply(
+        "AUTH pw",
+        "WRONGPASS invalid username-password pair or user is disabled.",
     );
 }

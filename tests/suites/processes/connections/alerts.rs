@@ -6,8 +6,9 @@ use std::process::Command;
 use serde_json::{Value, json};
 use trilith_tests::{ports, skip, source};
 
-use super::fixture::{Fixture, query, scrape, wait_for};
+use super::fixture::{Fixture, wait_for};
 use super::tls::TestCa;
+use crate::support::{ClientExt, TextExt, scrape, to_str};
 
 /// A metric, its values per minute during a fault, and the only alert that may fire then.
 const FAULTS: [(&str, &str, &str); 33] = [
@@ -70,19 +71,14 @@ fn healthy_page() -> String {
         ["--tls-ca-cert-file", &path("ours.ca")],
     ];
     let fixture = Fixture::new(&options.concat());
-    assert_eq!(query(&mut fixture.connect(), "SET k v"), "OK");
+    fixture.connect().assert_ok("SET k v");
     let mut page = String::new();
     // Metrics that are read from files are omitted while the disk is slow.
     wait_for("a complete page", || {
         page = scrape(fixture.server.http_address());
-        [
-            "disk_free_bytes",
-            "certificate_expiry",
-            "without_master 0\n",
-            "trilith_ready 1\n",
-        ]
-        .iter()
-        .all(|part| page.contains(part))
+        let has = |part| page.contains(part);
+        let is_ready = has("without_master 0\n") && has("trilith_ready 1\n");
+        is_ready && has("disk_free_bytes") && has("certificate_expiry")
     });
     page + "up{job=\"trilith\"} 1\n"
 }
@@ -121,32 +117,20 @@ fn each_alert_fires_on_its_fault_and_none_on_a_healthy_node() {
     let (rules, page) = (std::fs::read_to_string(&path).unwrap(), healthy_page());
     let tokens = rules.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     for name in tokens.filter(|token| token.starts_with("trilith_")) {
-        assert!(
-            page.contains(&format!("# TYPE {name} ")),
-            "a node has no {name}"
-        );
+        page.assert_contains(&[&format!("# TYPE {name} ")]);
     }
-    let alerts = rules
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("- alert: Trilith"));
-    assert_eq!(
-        BTreeSet::from_iter(alerts),
-        FAULTS.map(|(.., alert)| alert).into()
-    );
+    let lines = rules.lines().map(str::trim);
+    let alerts =
+        BTreeSet::from_iter(lines.filter_map(|line| line.strip_prefix("- alert: Trilith")));
+    assert_eq!(alerts, FAULTS.map(|(.., alert)| alert).into());
 
     let faults = FAULTS.into_iter().map(Some).chain([None]);
     let tests = Vec::from_iter(faults.map(|fault| promtool_case(&page, fault)));
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(
-        &file,
-        json!({"rule_files": [path], "tests": tests}).to_string(),
-    )
-    .unwrap();
-    match Command::new("promtool")
-        .args(["test", "rules"])
-        .arg(file.path())
-        .output()
-    {
+    let suite = json!({"rule_files": [path], "tests": tests});
+    std::fs::write(&file, suite.to_string()).unwrap();
+    let args = ["test", "rules", to_str(file.path())];
+    match Command::new("promtool").args(args).output() {
         Ok(output) => assert!(output.status.success(), "{output:?}"),
         Err(error) => skip(format!("promtool cannot be run: {error}")),
     }

@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use trilith_tests::Client;
 
-use crate::connections::fixture::{Fixture, assert_replies, pipe, query, receive_text, wait_for};
+use crate::connections::fixture::{Fixture, wait_for};
+use crate::support::{ClientExt, TextExt};
 
 pub fn await_blocked(other: &mut Client, count: usize) {
     let line = format!("blocked_clients:{count}\r\n");
-    wait_for(&line, || query(other, "INFO clients").contains(&line));
+    wait_for(&line, || other.query("INFO clients").contains(&line));
 }
 
 /// Connects a client and waits until `line` blocks it. Returns it with its ID. No other client may be blocked.
 fn block_client(fixture: &Fixture, line: &str) -> (Client, String) {
     let mut client = fixture.connect();
-    let id = pipe(&mut client, &["CLIENT ID", line], 1).remove(0);
+    let id = client.pipe(&["CLIENT ID", line], 1).remove(0);
     await_blocked(&mut fixture.connect(), 1);
     (client, id)
 }
@@ -23,37 +24,21 @@ fn block_client(fixture: &Fixture, line: &str) -> (Client, String) {
 fn commands_before_a_blocking_command_get_replies_and_later_ones_wait() {
     let fixture = Fixture::new(&[]);
     let (mut client, mut other) = (fixture.connect(), fixture.connect());
-    assert_eq!(
-        pipe(
-            &mut client,
-            &["SELECT 2", "INCR n", "BLPOP q 0", "INCR n"],
-            2
-        ),
-        ["OK", "1"]
-    );
+    let lines = ["SELECT 2", "INCR n", "BLPOP q 0", "INCR n"];
+    assert_eq!(client.pipe(&lines, 2), ["OK", "1"]);
     await_blocked(&mut other, 1);
-    pipe(&mut client, &["INCR n"], 0);
-    let list = query(&mut other, "CLIENT LIST");
-    assert!(
-        list.contains(" flags=b db=2 ") && list.contains(" cmd=blpop "),
-        "{list}"
-    );
-    assert_replies(
-        &mut other,
-        &[
-            ("RPUSH q elsewhere", "1"),
-            ("SELECT 2", "OK"),
-            ("GET n", "1"),
-            ("RPUSH q job", "1"),
-        ],
-    );
+    client.pipe(&["INCR n"], 0);
+    let list = other.query("CLIENT LIST");
+    list.assert_contains(&[" flags=b db=2 ", " cmd=blpop "]);
+    other.assert_reply("RPUSH q elsewhere", "1");
+    other.assert_ok("SELECT 2");
+    other.assert_reply("GET n", "1");
+    other.assert_reply("RPUSH q job", "1");
     for reply in ["[q job]", "2", "3"] {
-        assert_eq!(receive_text(&mut client), reply);
+        assert_eq!(client.receive_text(), reply);
     }
-    assert_eq!(
-        pipe(&mut client, &["MULTI", "BLPOP q 0", "EXEC"], 3)[2],
-        "[(nil)]"
-    );
+    let replies = client.pipe(&["MULTI", "BLPOP q 0", "EXEC"], 3);
+    assert_eq!(replies[2], "[(nil)]");
 }
 
 #[test]
@@ -63,12 +48,12 @@ fn nothing_is_popped_for_a_disconnected_or_killed_client() {
     drop(block_client(&fixture, "BLPOP q 0"));
     await_blocked(&mut other, 0);
     let (mut killed, id) = block_client(&fixture, "BLMOVE q taken LEFT LEFT 0");
-    assert_eq!(query(&mut other, &format!("CLIENT KILL ID {id}")), "1");
+    other.assert_reply(&format!("CLIENT KILL ID {id}"), "1");
     assert!(killed.receive().is_err());
     await_blocked(&mut other, 0);
     let (mut last, _) = block_client(&fixture, "BRPOP q 0");
-    assert_eq!(query(&mut other, "RPUSH q job"), "1");
-    assert_eq!(receive_text(&mut last), "[q job]");
+    other.assert_reply("RPUSH q job", "1");
+    assert_eq!(last.receive_text(), "[q job]");
 }
 
 #[test]
@@ -81,9 +66,10 @@ fn a_client_is_unblocked_as_by_its_timeout_or_with_an_error() {
     ] {
         let (mut client, id) = block_client(&fixture, "BZPOPMIN z 0");
         let unblock = format!("CLIENT UNBLOCK {id} {mode}");
-        assert_replies(&mut other, &[(&unblock, "1"), (&unblock, "0")]);
-        assert_eq!(receive_text(&mut client), reply);
-        assert_eq!(query(&mut client, "PING"), "PONG");
+        other.assert_reply(&unblock, "1");
+        other.assert_reply(&unblock, "0");
+        assert_eq!(client.receive_text(), reply);
+        client.assert_reply("PING", "PONG");
     }
 }
 
@@ -91,10 +77,8 @@ fn a_client_is_unblocked_as_by_its_timeout_or_with_an_error() {
 fn blocked_time_counts_for_neither_the_idle_timeout_nor_the_slowlog() {
     let fixture = Fixture::new(&["--timeout", "1", "--slowlog-log-slower-than", "3000000"]);
     let mut client = fixture.connect();
-    assert_eq!(
-        pipe(&mut client, &["BLPOP q 3.2", "SLOWLOG LEN"], 2),
-        ["(nil)", "0"]
-    );
+    let replies = client.pipe(&["BLPOP q 3.2", "SLOWLOG LEN"], 2);
+    assert_eq!(replies, ["(nil)", "0"]);
 }
 
 #[test]
@@ -104,7 +88,7 @@ fn a_blocked_client_receives_pubsub_messages() {
     client.send("SUBSCRIBE c\r\nBLPOP q 0\r\n");
     client.expect(">3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
     await_blocked(&mut other, 1);
-    assert_eq!(query(&mut other, "PUBLISH c m"), "1");
+    other.assert_reply("PUBLISH c m", "1");
     client.expect(">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n");
 }
 
@@ -122,13 +106,8 @@ fn a_blocked_client_does_not_delay_shutdown() {
     let mut fixture = Fixture::new(&[]);
     let (mut client, _) = block_client(&fixture, "XREAD BLOCK 0 STREAMS s $");
     fixture.server.signal("TERM").unwrap();
-    assert!(
-        fixture
-            .server
-            .await_exit(Duration::from_secs(60))
-            .unwrap()
-            .success()
-    );
+    let status = fixture.server.await_exit(Duration::from_secs(60));
+    assert!(status.unwrap().success());
     assert!(!fixture.server.output().contains("timed out draining"));
     assert!(client.receive().is_err());
 }

@@ -2,42 +2,31 @@
 
 use std::time::{Duration, Instant};
 
-use super::fixture::{Fixture, query, wait_for};
+use super::fixture::{Fixture, wait_for};
+use crate::support::{ClientExt, TextExt};
 
 #[test]
 fn connections_are_listed_and_killed() {
     let fixture = Fixture::new(&[]);
     let (mut first, mut second) = (fixture.connect(), fixture.connect());
-    assert_eq!(query(&mut first, "CLIENT SETNAME one"), "OK");
-    assert_eq!(query(&mut second, "CLIENT SETNAME two"), "OK");
-    assert_eq!(query(&mut second, "GET k"), "(nil)");
-    let list = query(&mut first, "CLIENT LIST");
-    assert!(
-        list.contains("name=one") && list.contains("name=two"),
-        "{list}"
-    );
-    assert!(list.contains("cmd=get user=default"), "{list}");
+    first.assert_ok("CLIENT SETNAME one");
+    second.assert_ok("CLIENT SETNAME two");
+    second.assert_reply("GET k", "(nil)");
+    let list = first.query("CLIENT LIST");
+    list.assert_contains(&["name=one", "name=two", "cmd=get user=default"]);
     // The calling client's entry shows its current command, with the 26-byte request still in the query buffer.
-    assert!(list.contains("cmd=client|list user=default"), "{list}");
-    assert!(list.contains(" multi=-1 qbuf=26 qbuf-free="), "{list}");
-    assert!(!list.contains(" fd=-1 "), "{list}");
-    let id = query(&mut second, "CLIENT ID");
-    assert_eq!(query(&mut first, &format!("CLIENT KILL ID {id}")), "1");
-    wait_for("the second client's disconnection", || {
-        second.call(&["PING"]).is_err()
-    });
-    assert_eq!(query(&mut first, &format!("CLIENT KILL ID {id}")), "0");
-    assert_eq!(
-        query(&mut first, "CLIENT KILL 1.1.1.1:1"),
-        "ERR No such client"
-    );
-    assert_eq!(
-        query(&mut first, "CLIENT KILL TYPE foo"),
-        "ERR Unknown client type 'foo'"
-    );
+    list.assert_contains(&["cmd=client|list user=default"]);
+    list.assert_contains(&[" multi=-1 qbuf=26 qbuf-free="]);
+    list.assert_lacks(&[" fd=-1 "]);
+    let id = second.query("CLIENT ID");
+    first.assert_reply(&format!("CLIENT KILL ID {id}"), "1");
+    wait_for("the disconnection", || second.call(&["PING"]).is_err());
+    first.assert_reply(&format!("CLIENT KILL ID {id}"), "0");
+    first.assert_reply("CLIENT KILL 1.1.1.1:1", "ERR No such client");
+    first.assert_reply("CLIENT KILL TYPE foo", "ERR Unknown client type 'foo'");
     // The calling client is skipped unless it passes SKIPME no, and then gets the reply before it is disconnected.
-    assert_eq!(query(&mut first, "CLIENT KILL TYPE normal"), "0");
-    assert_eq!(query(&mut first, "CLIENT KILL TYPE normal SKIPME no"), "1");
+    first.assert_reply("CLIENT KILL TYPE normal", "0");
+    first.assert_reply("CLIENT KILL TYPE normal SKIPME no", "1");
     assert!(first.call(&["PING"]).is_err());
 }
 
@@ -55,8 +44,8 @@ fn client_list_reports_buffer_sizes() {
     const VALUE_BYTES: usize = 8 << 20;
     let fixture = Fixture::new(&[]);
     let mut client = fixture.connect();
-    assert_eq!(query(&mut client, "CLIENT SETNAME me"), "OK");
-    let list = query(&mut client, "CLIENT LIST");
+    client.assert_ok("CLIENT SETNAME me");
+    let list = client.query("CLIENT LIST");
     assert_eq!(client_field(&list, "me", "argv-mem"), "CLIENTLIST".len());
     assert!(client_field(&list, "me", "qbuf-free") > 1000, "{list}");
     assert!(client_field(&list, "me", "rbs") > 0, "{list}");
@@ -70,14 +59,13 @@ fn client_list_reports_buffer_sizes() {
     half.send("GET ");
     let value = vec![b'x'; VALUE_BYTES];
     // A field is sent in one piece, whereas a long string is streamed.
-    client
-        .call(&[&b"HSET"[..], b"hash", b"long", &value])
-        .unwrap();
+    let set = [&b"HSET"[..], b"hash", b"long", &value];
+    client.call(&set).unwrap();
     stuck.send("CLIENT SETNAME stuck\r\n");
     stuck.expect("+OK\r\n");
     stuck.send("HGET hash long\r\n".repeat(4));
     wait_for("the expected buffer sizes", || {
-        let list = query(&mut client, "CLIENT LIST");
+        let list = client.query("CLIENT LIST");
         let field_of = |name, field| client_field(&list, name, field);
         let pending = field_of("stuck", "obl");
         field_of("half", "qbuf") == 4
@@ -109,17 +97,17 @@ fn client_reply_suppresses_replies() {
 fn writes_wait_while_clients_are_paused() {
     let fixture = Fixture::new(&[]);
     let (mut admin, mut client) = (fixture.connect(), fixture.connect());
-    assert_eq!(query(&mut admin, "CLIENT PAUSE 300 WRITE"), "OK");
+    admin.assert_ok("CLIENT PAUSE 300 WRITE");
     let start = Instant::now();
-    assert_eq!(query(&mut client, "GET k"), "(nil)");
+    client.assert_reply("GET k", "(nil)");
     assert!(start.elapsed() < Duration::from_millis(200));
-    assert_eq!(query(&mut client, "SET k v"), "OK");
+    client.assert_ok("SET k v");
     assert!(start.elapsed() >= Duration::from_millis(250));
-    assert_eq!(query(&mut admin, "CLIENT PAUSE 60000"), "OK");
-    let waiting = std::thread::spawn(move || query(&mut client, "GET k"));
+    admin.assert_ok("CLIENT PAUSE 60000");
+    let waiting = std::thread::spawn(move || client.query("GET k"));
     std::thread::sleep(Duration::from_millis(100));
     assert!(!waiting.is_finished());
-    assert_eq!(query(&mut admin, "CLIENT UNPAUSE"), "OK");
+    admin.assert_ok("CLIENT UNPAUSE");
     assert_eq!(waiting.join().unwrap(), "v");
 }
 
@@ -135,6 +123,6 @@ fn idle_connections_are_closed_and_subscribers_are_not() {
     assert_eq!(idle.read_to_end(), "");
     assert!(start.elapsed() < Duration::from_secs(6));
     let mut publisher = fixture.connect();
-    assert_eq!(query(&mut publisher, "PUBLISH c hi"), "1");
+    publisher.assert_reply("PUBLISH c hi", "1");
     subscriber.expect("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$2\r\nhi\r\n");
 }

@@ -5,8 +5,9 @@ use std::os::unix::net::UnixStream;
 
 use trilith_tests::{Reply, ports};
 
-use super::fixture::{Fixture, query, query_reply, wait_for};
+use super::fixture::{Fixture, wait_for};
 use super::tls::{TestCa, tls_stream};
+use crate::support::{ClientExt, TextExt, to_str};
 
 /// Builds an HTTP request with commands in its body, as a web page can make a browser send.
 fn http_request(method: &str, target: &str) -> String {
@@ -20,8 +21,8 @@ fn http_request(method: &str, target: &str) -> String {
 #[track_caller]
 fn assert_data_unchanged(fixture: &Fixture) {
     let mut client = fixture.connect();
-    assert_eq!(query(&mut client, "GET keep"), "1");
-    assert_eq!(query_reply(&mut client, "DBSIZE"), Reply::Integer(1));
+    client.assert_reply("GET keep", "1");
+    assert_eq!(client.execute("DBSIZE"), Reply::Integer(1));
 }
 
 #[test]
@@ -31,19 +32,15 @@ fn an_http_request_closes_the_connection_before_any_command_runs() {
     TestCa::new(directory.path(), "ours").sign(directory.path(), "node");
     let path = |name: &str| directory.path().join(name).display().to_string();
     let tls_port = ports::cluster_port().unwrap();
-    let fixture = Fixture::new(&[
-        "--unixsocket",
-        &socket.display().to_string(),
-        "--tls-port",
-        &tls_port.to_string(),
-        "--tls-cert-file",
-        &path("node.crt"),
-        "--tls-key-file",
-        &path("node.key"),
-        "--tls-auth-clients",
-        "no",
-    ]);
-    assert_eq!(query(&mut fixture.connect(), "SET keep 1"), "OK");
+    let options = [
+        ["--unixsocket", to_str(&socket)],
+        ["--tls-port", &tls_port.to_string()],
+        ["--tls-cert-file", &path("node.crt")],
+        ["--tls-key-file", &path("node.key")],
+        ["--tls-auth-clients", "no"],
+    ];
+    let fixture = Fixture::new(&options.concat());
+    fixture.connect().assert_ok("SET keep 1");
     for (method, target) in [
         ("POST", "/"),
         ("PUT", "/key"),
@@ -54,22 +51,16 @@ fn an_http_request_closes_the_connection_before_any_command_runs() {
         let mut raw = fixture.raw();
         raw.send(&request);
         let reply = raw.read_to_end();
-        assert!(
-            reply.is_empty() || reply.contains("HTTP request"),
-            "{reply}"
-        );
+        if !reply.is_empty() {
+            reply.assert_contains(&["HTTP request"]);
+        }
         assert_data_unchanged(&fixture);
 
         // Fragmented, so that the server reads each fragment separately.
         let mut raw = fixture.raw();
         for fragment in request.as_bytes().chunks(7) {
             // Writes fail once the server has closed the connection.
-            if raw
-                .0
-                .write_all(fragment)
-                .and_then(|()| raw.0.flush())
-                .is_err()
-            {
+            if raw.0.write_all(fragment).is_err() {
                 break;
             }
             std::thread::sleep(std::time::Duration::from_millis(1));
@@ -97,12 +88,8 @@ fn http_requests_are_logged_with_a_rate_limit() {
         raw.send(http_request("POST", "/"));
         raw.read_to_end();
     }
-    wait_for("a line in the log", || {
-        fixture
-            .server
-            .output()
-            .contains("possible cross-protocol attack")
-    });
+    let warning = "possible cross-protocol attack";
+    wait_for(warning, || fixture.server.output().contains(warning));
     let lines = fixture.server.output().matches("an HTTP request").count();
     assert!((1..20).contains(&lines), "{lines}");
 }

@@ -22,14 +22,11 @@ fn every_read_command_has_a_case() {
     let cases = cases();
     let has_case = |name: &str| {
         let start = format!("{} ", name.to_uppercase());
-        cases
-            .iter()
-            .any(|case| format!("{case} ").starts_with(&start))
+        let mut cases = cases.iter();
+        cases.any(|case| format!("{case} ").starts_with(&start))
     };
-    let names = TABLE
-        .iter()
-        .filter(|spec| reads_keys(spec))
-        .map(|spec| spec.name);
+    let reads = TABLE.iter().filter(|spec| reads_keys(spec));
+    let names = reads.map(|spec| spec.name);
     let missing: Vec<_> = names.filter(|name| !has_case(name)).collect();
     assert!(
         missing.is_empty(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use super::fixture::query;
+use crate::support::{ClientExt, CommandExt, TextExt};
 
 /// Long enough to be stored in a value file. Each flush creates one such file.
 const VALUE_BYTES: usize = 20_000;
@@ -23,13 +23,8 @@ fn options(limits: &str) -> ServerOptions {
 
 /// Writes the keys of one batch, and returns the first error.
 fn write(client: &mut Client, batch: usize) -> Option<String> {
-    let set = |key| {
-        vec![
-            "SET".into(),
-            format!("{batch}:{key}"),
-            "x".repeat(VALUE_BYTES),
-        ]
-    };
+    let value = "x".repeat(VALUE_BYTES);
+    let set = |key| vec!["SET".into(), format!("{batch}:{key}"), value.clone()];
     let commands: Vec<Vec<String>> = (0..KEYS_PER_BATCH).map(set).collect();
     let replies = client.pipeline(&commands).unwrap();
     replies.into_iter().find_map(|reply| match reply {
@@ -50,17 +45,9 @@ fn assert_stored(client: &mut Client, batches: usize) {
 }
 
 fn set_soft_limit(server: &Server, limit: u64) {
-    let args = [
-        format!("--pid={}", server.pid()),
-        format!("--nofile={limit}:"),
-    ];
-    assert!(
-        Command::new("prlimit")
-            .args(args)
-            .status()
-            .unwrap()
-            .success()
-    );
+    let pid = format!("--pid={}", server.pid());
+    let args = [pid, format!("--nofile={limit}:")];
+    Command::new("prlimit").args(args).succeeds();
 }
 
 #[test]
@@ -70,7 +57,7 @@ fn a_store_with_more_tables_than_descriptors_serves_many_clients_and_restarts() 
     let server = options.start(&data).unwrap();
     let mut client = server.connect().unwrap();
     // Ensure that this connection is accepted before the others.
-    assert_eq!(query(&mut client, "PING"), "PONG");
+    client.assert_reply("PING", "PONG");
     let connect = |address| (0..40).map(move |_| TcpStream::connect(address).unwrap());
     let mut connections: Vec<_> = connect(server.address()).collect();
     connections.extend(connect(server.http_address()));
@@ -87,20 +74,17 @@ fn a_store_with_more_tables_than_descriptors_serves_many_clients_and_restarts() 
 #[test]
 fn without_descriptors_writes_are_rejected_with_the_cause_and_resume() {
     let directory = tempfile::tempdir().unwrap();
-    let server = options("200:200")
-        .start(&directory.path().join("store"))
-        .unwrap();
+    let data = directory.path().join("store");
+    let server = options("200:200").start(&data).unwrap();
     let mut client = server.connect().unwrap();
     // The reply shows that the connection has been accepted.
-    assert_eq!(query(&mut client, "PING"), "PONG");
+    client.assert_reply("PING", "PONG");
     set_soft_limit(&server, 3);
     let failed = (0..1_000).find(|&batch| write(&mut client, batch).is_some());
     let batches = failed.expect("writes fail once the memtables are full and cannot be flushed");
     let error = write(&mut client, batches).unwrap();
-    assert!(
-        error.starts_with("READONLY") && error.contains("Too many open files"),
-        "{error}"
-    );
+    assert!(error.starts_with("READONLY"), "{error}");
+    error.assert_contains(&["Too many open files"]);
     set_soft_limit(&server, 200);
     let is_written = || write(&mut client, batches).is_none().then_some(());
     poll_for("writes", Duration::from_secs(60), is_written).unwrap();
@@ -113,8 +97,7 @@ fn the_soft_limit_is_raised_for_tables_too() {
     let options = options("32:3000").arguments(["--maxclients", "10"]);
     let server = options.start(&directory.path().join("store")).unwrap();
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", server.pid())).unwrap();
-    let files = limits
-        .lines()
-        .find(|line| line.starts_with("Max open files"));
+    let mut lines = limits.lines();
+    let files = lines.find(|line| line.starts_with("Max open files"));
     assert_eq!(files.unwrap().split_whitespace().nth(3), Some("3000"));
 }

@@ -1,17 +1,15 @@
 //! `max-data` as clients see it.
 
+use std::collections::BTreeSet;
+
 use trilith_tests::Client;
 
-use crate::connections::fixture::{
-    Fixture, assert_replies, info_number, query, receive_text, render, start, wait_for,
-};
+use crate::connections::fixture::{Fixture, start, wait_for};
+use crate::support::{ClientExt, split_args};
 
 fn fill(client: &mut Client) {
     for key in 0..200 {
-        assert_eq!(
-            query(client, &format!("SET {key} {}", "v".repeat(1000))),
-            "OK"
-        );
+        client.assert_ok(&format!("SET {key} {}", "v".repeat(1000)));
     }
 }
 
@@ -21,30 +19,26 @@ fn a_full_node_rejects_only_commands_that_add_data() {
     let client = &mut fixture.connect();
     fill(client);
     let early = &mut fixture.connect();
-    assert_replies(early, &[("MULTI", "OK"), ("SET early v", "QUEUED")]);
-    query(client, "CONFIG SET max-data 100kb");
+    early.assert_ok("MULTI");
+    early.assert_reply("SET early v", "QUEUED");
+    client.query("CONFIG SET max-data 100kb");
     wait_for("the data is measured", || {
-        info_number(client, "data_bytes") > 200_000
+        client.info_number("data_bytes") > 200_000
     });
-    assert!(query(early, "EXEC").starts_with("EXECABORT "));
+    assert!(early.query("EXEC").starts_with("EXECABORT "));
     for line in [
         "SET k v",
         "HSETEX h FIELDS 1 f v",
         "XGROUP CREATE x g 0 MKSTREAM",
     ] {
-        assert!(query(client, line).starts_with("OOM "), "{line}");
+        assert!(client.query(line).starts_with("OOM "), "{line}");
     }
-    assert_replies(
-        client,
-        &[
-            ("STRLEN 1", "1000"),
-            ("DEL 1", "1"),
-            ("MULTI", "OK"),
-            ("DEL 2", "QUEUED"),
-        ],
-    );
-    assert!(query(client, "INCR n").starts_with("OOM "));
-    assert!(query(client, "EXEC").starts_with("EXECABORT "));
+    client.assert_reply("STRLEN 1", "1000");
+    client.assert_reply("DEL 1", "1");
+    client.assert_ok("MULTI");
+    client.assert_reply("DEL 2", "QUEUED");
+    assert!(client.query("INCR n").starts_with("OOM "));
+    assert!(client.query("EXEC").starts_with("EXECABORT "));
     for (script, expected) in [
         ("return redis.call('SET', 'k', 'v')", "OOM "),
         (
@@ -58,38 +52,29 @@ fn a_full_node_rejects_only_commands_that_add_data() {
             "OK",
         ),
     ] {
-        let reply = render(client.call(&["EVAL", script, "0"]).unwrap());
+        let reply = client.query_args(&["EVAL", script, "0"]);
         assert!(reply.starts_with(expected), "{script}: {reply}");
     }
-    assert_replies(
-        client,
-        &[("DBSIZE", "199"), ("FLUSHDB", "OK"), ("SET k v", "OK")],
-    );
+    client.assert_reply("DBSIZE", "199");
+    client.assert_ok("FLUSHDB");
+    client.assert_ok("SET k v");
 }
 
 #[test]
 fn a_policy_evicts_only_with_a_limit_and_reports_each_key() {
-    let fixture = Fixture::new(&[
-        "--maxmemory-policy",
-        "ALLKEYS-LRU",
-        "--notify-keyspace-events",
-        "Ee",
-    ]);
+    let args = split_args("--maxmemory-policy ALLKEYS-LRU --notify-keyspace-events Ee");
+    let fixture = Fixture::new(&args);
     let (client, subscriber) = (&mut fixture.connect(), &mut fixture.connect());
-    query(subscriber, "SUBSCRIBE __keyevent@0__:evicted");
+    subscriber.query("SUBSCRIBE __keyevent@0__:evicted");
     fill(client);
-    assert_replies(
-        client,
-        &[("DBSIZE", "200"), ("CONFIG SET max-data 1", "OK")],
-    );
-    let evicted: std::collections::BTreeSet<String> =
-        (0..200).map(|_| receive_text(subscriber)).collect();
-    assert_eq!(
-        (evicted.len(), info_number(client, "evicted_keys")),
-        (200, 200)
-    );
-    assert_replies(client, &[("DBSIZE", "0"), ("CONFIG RESETSTAT", "OK")]);
-    assert_eq!(info_number(client, "evicted_keys"), 0);
+    client.assert_reply("DBSIZE", "200");
+    client.assert_ok("CONFIG SET max-data 1");
+    let evicted = BTreeSet::from_iter((0..200).map(|_| subscriber.receive_text()));
+    assert_eq!(evicted.len(), 200);
+    assert_eq!(client.info_number("evicted_keys"), 200);
+    client.assert_reply("DBSIZE", "0");
+    client.assert_ok("CONFIG RESETSTAT");
+    assert_eq!(client.info_number("evicted_keys"), 0);
 }
 
 #[test]
@@ -103,10 +88,7 @@ fn a_cache_warns_that_its_archive_is_not_limited() {
         let directory = tempfile::tempdir().unwrap();
         let args = Vec::from_iter(CACHE.split(' ').chain(extra_args.split_whitespace()));
         let log = start(directory.path(), &args).output();
-        assert_eq!(
-            log.contains("max-data does not limit the archive"),
-            warns,
-            "{log}"
-        );
+        let has_warning = log.contains("max-data does not limit the archive");
+        assert_eq!(has_warning, warns, "{log}");
     }
 }

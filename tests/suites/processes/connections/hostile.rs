@@ -6,11 +6,18 @@ use std::time::{Duration, Instant};
 
 use trilith_tests::{Reply, process};
 
-use super::fixture::{Fixture, query, wait_for};
+use super::fixture::{Fixture, wait_for};
+use crate::support::ClientExt;
 
 /// Resident memory of the server, in MiB.
 pub fn resident_mib(fixture: &Fixture) -> u64 {
     process::resident_bytes(fixture.server.pid()).unwrap() >> 20
+}
+
+#[track_caller]
+fn assert_resident_below(fixture: &Fixture, limit_mib: u64) {
+    let resident = resident_mib(fixture);
+    assert!(resident < limit_mib, "{resident} MiB");
 }
 
 /// Asserts that a new client is served promptly.
@@ -18,13 +25,10 @@ pub fn resident_mib(fixture: &Fixture) -> u64 {
 fn assert_responsive(fixture: &Fixture) {
     let started = Instant::now();
     let mut client = fixture.connect();
-    assert_eq!(query(&mut client, "SET well yes"), "OK");
-    assert_eq!(query(&mut client, "GET well"), "yes");
-    assert!(
-        started.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        started.elapsed()
-    );
+    client.assert_ok("SET well yes");
+    client.assert_reply("GET well", "yes");
+    let elapsed = started.elapsed();
+    assert!(elapsed < Duration::from_secs(2), "{elapsed:?}");
 }
 
 #[test]
@@ -45,17 +49,11 @@ fn declared_lengths_allocate_no_memory() {
         }
     }
     assert_responsive(&fixture);
-    assert!(
-        resident_mib(&fixture) < before + 64,
-        "{} MiB",
-        resident_mib(&fixture)
-    );
+    assert_resident_below(&fixture, before + 64);
     let mut raw = fixture.raw();
     raw.send("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1073741824\r\n");
-    assert_eq!(
-        raw.read_to_end(),
-        "-ERR Protocol error: invalid bulk length\r\n"
-    );
+    let reply = raw.read_to_end();
+    assert_eq!(reply, "-ERR Protocol error: invalid bulk length\r\n");
 }
 
 #[test]
@@ -90,38 +88,26 @@ fn partial_requests_do_not_block_other_clients() {
         let _closed = stream.shutdown(std::net::Shutdown::Write);
     }
     wait_for("the end of half-open connections", || {
-        let info = query(&mut fixture.connect(), "INFO clients");
+        let info = fixture.connect().query("INFO clients");
         info.contains("connected_clients:1\r\n")
     });
-    assert!(
-        resident_mib(&fixture) < before + 64,
-        "{} MiB",
-        resident_mib(&fixture)
-    );
+    assert_resident_below(&fixture, before + 64);
 }
 
 #[test]
 fn a_client_that_never_reads_is_disconnected() {
     let fixture = Fixture::new(&["--write-timeout", "1"]);
     let mut client = fixture.connect();
-    let value = vec![b'v'; 1 << 20];
-    assert_eq!(
-        client.call(&[b"SET".as_slice(), b"k", &value]).unwrap(),
-        Reply::ok()
-    );
+    client.assert_ok(&format!("SET k {}", "v".repeat(1 << 20)));
     let before = resident_mib(&fixture);
     let mut clients: Vec<_> = (0..5).map(|_| fixture.raw()).collect();
     for raw in &mut clients {
         raw.send("GET k\r\n".repeat(2000));
     }
     assert_responsive(&fixture);
-    assert!(
-        resident_mib(&fixture) < before + 64,
-        "{} MiB",
-        resident_mib(&fixture)
-    );
+    assert_resident_below(&fixture, before + 64);
     wait_for("the stalled clients to be disconnected", || {
-        let info = query(&mut client, "INFO clients");
+        let info = client.query("INFO clients");
         info.contains("connected_clients:1\r\n")
     });
 }
@@ -140,11 +126,7 @@ fn incomplete_requests_share_one_memory_limit() {
             // Some clients have already been evicted.
             let _sent = raw.0.write_all(&fragment);
         }
-        assert!(
-            resident_mib(&fixture) < before + 160,
-            "{} MiB",
-            resident_mib(&fixture)
-        );
+        assert_resident_below(&fixture, before + 160);
     }
     assert_responsive(&fixture);
 }
@@ -160,13 +142,9 @@ fn a_subscriber_that_does_not_read_is_disconnected() {
     let message = "m".repeat(100_000);
     let line = format!("PUBLISH c {message}");
     wait_for("the subscriber's disconnection", || {
-        query(&mut publisher, &line) == "0"
+        publisher.query(&line) == "0"
     });
-    assert!(
-        resident_mib(&fixture) < before + 64,
-        "{} MiB",
-        resident_mib(&fixture)
-    );
+    assert_resident_below(&fixture, before + 64);
 }
 
 #[test]

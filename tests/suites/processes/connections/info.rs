@@ -1,12 +1,13 @@
 //! Output for monitoring tools: INFO, CLIENT INFO and the log.
 
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use trilith_tests::redis::Oracle;
 use trilith_tests::{Client, ports, skip};
 
-use super::fixture::{Fixture, assert_replies, info_number, query, scrape, wait_for};
+use super::fixture::{Fixture, wait_for};
+use crate::support::{ClientExt, KillOnDrop, TextExt, scrape};
 
 #[test]
 fn resetstat_resets_the_counters_of_every_section() {
@@ -31,18 +32,18 @@ fn resetstat_resets_the_counters_of_every_section() {
         "AUTH a b",
         "SAVE",
     ] {
-        query(client, line);
+        client.query(line);
     }
     for name in counters {
-        wait_for(name, || info_number(client, name) > 0);
+        wait_for(name, || client.info_number(name) > 0);
     }
-    assert_eq!(query(client, "CONFIG RESETSTAT"), "OK");
+    client.assert_ok("CONFIG RESETSTAT");
     for name in counters {
-        assert_eq!(info_number(client, name), 0, "{name}");
+        assert_eq!(client.info_number(name), 0, "{name}");
     }
-    query(client, "GET k");
-    assert_eq!(info_number(client, "keyspace_hits"), 1);
-    assert_eq!(info_number(client, "members"), 1);
+    client.query("GET k");
+    assert_eq!(client.info_number("keyspace_hits"), 1);
+    assert_eq!(client.info_number("members"), 1);
     assert!(scrape(fixture.server.http_address()).contains("\ntrilith_hits_total 2\n"));
 }
 
@@ -51,18 +52,13 @@ fn used_memory_peak_is_kept_after_memory_is_released() {
     let fixture = Fixture::new(&[]);
     let client = &mut fixture.connect();
     let set = |key: u32| vec!["SET".to_owned(), key.to_string(), "v".repeat(3_000)];
-    client
-        .pipeline(&Vec::from_iter((0..6_000).map(set)))
-        .unwrap();
-    let used = info_number(client, "used_memory");
-    assert_replies(
-        client,
-        &[("COMPACT", "OK"), ("CONFIG SET maxmemory 8mb", "OK")],
-    );
-    wait_for("lower memory usage", || {
-        info_number(client, "used_memory") < used
-    });
-    assert!(info_number(client, "used_memory_peak") >= used);
+    let sets = Vec::from_iter((0..6_000).map(set));
+    client.pipeline(&sets).unwrap();
+    let used = client.info_number("used_memory");
+    client.assert_ok("COMPACT");
+    client.assert_ok("CONFIG SET maxmemory 8mb");
+    wait_for("less memory", || client.info_number("used_memory") < used);
+    assert!(client.info_number("used_memory_peak") >= used);
 }
 
 #[test]
@@ -71,12 +67,10 @@ fn client_and_system_info_match_redis() {
         return;
     }
     let fixture = Fixture::new(&[]);
-    let redis = Oracle::Redis
-        .start(fixture.directory.path(), &["--appendonly", "no"])
-        .unwrap();
+    let redis = fixture.start_oracle();
     let describe = |address| {
         let [client, subscriber] = &mut [(); 2].map(|()| Client::connect(address).unwrap());
-        query(subscriber, "SUBSCRIBE c");
+        subscriber.query("SUBSCRIBE c");
         let lines = [
             "CLIENT SETINFO lib-name x",
             "RESET",
@@ -91,34 +85,28 @@ fn client_and_system_info_match_redis() {
             "CONFIG SET loglevel VERBOSE",
             "CONFIG GET loglevel",
         ];
-        let mut replies = Vec::from(lines.map(|line| query(client, line)));
+        let mut replies = Vec::from(lines.map(|line| client.query(line)));
         let names = ["flags=", "watch=", "lib-name=", "tot-net-out=", "tot-cmds="];
-        let info = query(client, "CLIENT INFO");
-        let field = |name| {
-            info.split_whitespace()
-                .find(|field| field.starts_with(name))
-        };
+        let info = client.query("CLIENT INFO");
+        let fields = info.split_whitespace();
+        let field = |name| fields.clone().find(|field| field.starts_with(name));
         replies.extend(names.map(|name| field(name).expect(name).to_owned()));
         let mut names = vec!["pubsub_clients", "watching_clients"];
         names.extend(cfg!(target_os = "linux").then_some("total_system_memory"));
-        replies.extend(
-            names
-                .iter()
-                .map(|name| info_number(client, name).to_string()),
-        );
+        for name in names {
+            replies.push(client.info_number(name).to_string());
+        }
         replies
     };
-    assert_eq!(
-        describe(fixture.server.address()),
-        describe(redis.address())
-    );
+    let actual = describe(fixture.server.address());
+    assert_eq!(actual, describe(redis.address()));
 }
 
 #[test]
 fn blocking_and_watched_keys_are_counted_once_each() {
     let fixture = Fixture::new(&[]);
     let admin = &mut fixture.connect();
-    query(admin, "XGROUP CREATE s g 0 MKSTREAM");
+    admin.query("XGROUP CREATE s g 0 MKSTREAM");
     let requests = [
         "WATCH w\r\nBLPOP a b 0",
         "WATCH w\r\nSELECT 1\r\nWATCH w\r\nSELECT 0\r\nBLPOP a 1000",
@@ -136,11 +124,11 @@ fn blocking_and_watched_keys_are_counted_once_each() {
         "clients_in_timeout_table",
     ];
     wait_for("the clients to block", || {
-        names.map(|name| info_number(admin, name)) == [2, 3, 1, 1]
+        names.map(|name| admin.info_number(name)) == [2, 3, 1, 1]
     });
     drop(clients);
     wait_for("the counters to return to 0", || {
-        names.map(|name| info_number(admin, name)) == [0; 4]
+        names.map(|name| admin.info_number(name)) == [0; 4]
     });
 }
 
@@ -154,7 +142,7 @@ fn clients_that_exceed_the_query_buffer_limit_are_counted() {
         // The server may close the connection first.
         let _sent = client.send(request.as_bytes());
         wait_for(prefix, || {
-            info_number(admin, "client_query_buffer_limit_disconnections") == count
+            admin.info_number("client_query_buffer_limit_disconnections") == count
         });
     }
 }
@@ -172,28 +160,14 @@ fn the_log_level_changes_at_once_and_is_rewritten() {
             ("medlar", true, "notice"),
             ("damson", false, "nothing"),
         ] {
-            query(
-                client,
-                &format!("EVAL redis.log(redis.LOG_DEBUG,'{word}') 0"),
-            );
+            client.query(&format!("EVAL redis.log(redis.LOG_DEBUG,'{word}') 0"));
             assert_eq!(fixture.server.output().contains(word), is_logged, "{word}");
-            assert_eq!(query(client, &format!("CONFIG SET loglevel {next}")), "OK");
+            client.assert_ok(&format!("CONFIG SET loglevel {next}"));
         }
-        assert_eq!(query(client, "CONFIG REWRITE"), "OK");
+        client.assert_ok("CONFIG REWRITE");
         let rewritten = std::fs::read_to_string(&path).unwrap();
-        assert!(
-            rewritten.contains("nothing") && !rewritten.contains("warning"),
-            "{rewritten}"
-        );
-    }
-}
-
-struct Exporter(Child);
-
-impl Drop for Exporter {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        rewritten.assert_contains(&["nothing"]);
+        rewritten.assert_lacks(&["warning"]);
     }
 }
 
@@ -201,7 +175,8 @@ impl Drop for Exporter {
 fn redis_exporter_scrapes_a_node() {
     let fixture = Fixture::new(&[]);
     let client = &mut fixture.connect();
-    assert_replies(client, &[("SET k v", "OK"), ("GET k", "v")]);
+    client.assert_ok("SET k v");
+    client.assert_reply("GET k", "v");
     let address = SocketAddr::from(([127, 0, 0, 1], ports::cluster_port().unwrap()));
     let exporter = Command::new("prometheus-redis-exporter")
         .arg(format!("-redis.addr=redis://{}", fixture.server.address()))
@@ -209,7 +184,7 @@ fn redis_exporter_scrapes_a_node() {
         .arg("-include-system-metrics")
         .stderr(Stdio::null())
         .spawn();
-    let Ok(_exporter) = exporter.map(Exporter) else {
+    let Ok(_exporter) = exporter.map(KillOnDrop) else {
         return skip("prometheus-redis-exporter is not installed");
     };
     wait_for("the exporter", || TcpStream::connect(address).is_ok());

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use trilith_tests::{Client, Reply};
+use trilith_tests::Client;
 
 use super::fixture::Fixture;
+use crate::support::ClientExt;
 
 const WINDOWS: usize = 7;
 const REQUESTS_PER_WINDOW: usize = 400;
@@ -28,14 +29,10 @@ impl LatencyProbe {
     /// Asserts that the p99 latency is at most twice the baseline, or twice `NOISE_FLOOR` if that is higher.
     #[track_caller]
     pub fn assert_unaffected(&mut self) {
-        let current = median_p99(&mut self.client);
-        println!("p99 before {:?}, now {current:?}", self.baseline);
-        let limit = 2 * self.baseline.max(NOISE_FLOOR);
-        assert!(
-            current <= limit,
-            "p99 was {:?} and is {current:?}",
-            self.baseline
-        );
+        let (before, now) = (self.baseline, median_p99(&mut self.client));
+        println!("p99 before {before:?}, now {now:?}");
+        let limit = 2 * before.max(NOISE_FLOOR);
+        assert!(now <= limit, "p99 was {before:?} and is {now:?}");
     }
 }
 
@@ -43,9 +40,7 @@ impl LatencyProbe {
 fn median_p99(client: &mut Client) -> Duration {
     let mut windows = [Duration::ZERO; WINDOWS];
     for p99 in &mut windows {
-        let mut latencies: Vec<Duration> = (0..REQUESTS_PER_WINDOW)
-            .map(|_| time_request(client))
-            .collect();
+        let mut latencies = [(); REQUESTS_PER_WINDOW].map(|()| time_request(client));
         latencies.sort_unstable();
         *p99 = latencies[REQUESTS_PER_WINDOW * 99 / 100];
     }
@@ -56,7 +51,7 @@ fn median_p99(client: &mut Client) -> Duration {
 /// Times a write and a read. The write is repeated because other clients may have deleted the key.
 fn time_request(client: &mut Client) -> Duration {
     let sent = Instant::now();
-    assert_eq!(client.call(&["SET", "mine", "v"]).unwrap(), Reply::ok());
+    client.assert_ok("SET mine v");
     client.call(&["GET", "mine"]).unwrap();
     sent.elapsed()
 }

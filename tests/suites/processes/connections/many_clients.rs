@@ -8,9 +8,10 @@ use trilith_tests::ServerOptions;
 use trilith_tests::client::connect_idle;
 use trilith_tests::process::raise_descriptor_limit;
 
-use super::fixture::{Fixture, query};
+use super::fixture::Fixture;
 use super::hostile::resident_mib;
 use super::latency_probe::LatencyProbe;
+use crate::support::{ClientExt, TextExt};
 
 const CONNECTIONS: u64 = 10_000;
 
@@ -34,10 +35,8 @@ fn ten_thousand_idle_connections_use_little_memory_and_add_no_latency() {
     let fixture = Fixture::new(&["--maxclients", "20000"]);
     let mut probe = LatencyProbe::new(&fixture);
     let before = resident_mib(&fixture);
-    let connections: io::Result<Vec<TcpStream>> = (0..count)
-        .map(|_| connect_idle(fixture.server.address()))
-        .collect();
-    let connections = connections.unwrap();
+    let connect = |_| connect_idle(fixture.server.address()).unwrap();
+    let connections = Vec::from_iter((0..count).map(connect));
     let growth = resident_mib(&fixture) - before;
     println!("{count} connections: {growth} MiB");
     assert!(growth <= MAX_GROWTH_MIB, "{growth} MiB");
@@ -52,16 +51,11 @@ fn excess_connections_leave_descriptors_for_the_store() {
     let options = ServerOptions::default().launcher(["prlimit", "--nofile=200:200"]);
     let server = options.start(&directory.path().join("store")).unwrap();
     let mut client = server.connect().unwrap();
-    assert_eq!(
-        query(&mut client, "CONFIG GET maxclients"),
-        "[maxclients 100]"
-    );
-    let connections: Vec<_> = (0..300)
-        .map(|_| TcpStream::connect(server.address()))
-        .collect();
-    assert_eq!(query(&mut client, "SET k v"), "OK");
-    assert_eq!(query(&mut client, "SAVE"), "OK");
+    client.assert_reply("CONFIG GET maxclients", "[maxclients 100]");
+    let connections = Vec::from_iter((0..300).map(|_| TcpStream::connect(server.address())));
+    client.assert_ok("SET k v");
+    client.assert_ok("SAVE");
     let output = server.output();
-    assert!(!output.contains("cannot accept"), "{output}");
+    output.assert_lacks(&["cannot accept"]);
     drop(connections);
 }

@@ -12,7 +12,7 @@ mod databases;
 mod dead_data;
 mod descriptors;
 mod eviction;
-pub mod fixture;
+mod fixture;
 mod hostile;
 mod info;
 mod latency_probe;

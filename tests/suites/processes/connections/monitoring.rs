@@ -2,7 +2,8 @@
 
 use trilith_tests::{Client, RedisServer, redis};
 
-use super::fixture::{Fixture, query, render};
+use super::fixture::Fixture;
+use crate::support::{ClientExt, TextExt, render};
 
 #[test]
 fn a_monitor_sees_every_command_and_no_password() {
@@ -10,78 +11,63 @@ fn a_monitor_sees_every_command_and_no_password() {
     let (mut monitor, mut client) = (fixture.raw(), fixture.connect());
     monitor.send("MONITOR\r\n");
     monitor.expect("+OK\r\n");
-    query(&mut client, "SET k v");
-    query(&mut client, "AUTH secret");
-    query(&mut client, "NOPE x");
-    query(&mut client, "GET k");
-    let mut output = String::new();
-    while !output.contains("\"GET\" \"k\"\r\n") {
-        let mut byte = [0];
-        std::io::Read::read_exact(&mut monitor.0, &mut byte).unwrap();
-        output.push(char::from(byte[0]));
-    }
-    assert!(output.contains("\"SET\" \"k\" \"v\"\r\n"), "{output}");
-    assert!(!output.contains("NOPE"), "{output}");
-    assert!(
-        output.contains("\"AUTH\" \"(redacted)\"\r\n") && !output.contains("secret"),
-        "{output}"
-    );
-    assert!(
-        output.starts_with('+') && output.contains(" [0 127.0.0.1:"),
-        "{output}"
-    );
+    client.query("SET k v");
+    client.query("AUTH secret");
+    client.query("NOPE x");
+    client.query("GET k");
+    let output = monitor.read_until("\"GET\" \"k\"\r\n");
+    output.assert_contains(&["\"SET\" \"k\" \"v\"\r\n"]);
+    output.assert_lacks(&["NOPE"]);
+    output.assert_contains(&["\"AUTH\" \"(redacted)\"\r\n"]);
+    output.assert_lacks(&["secret"]);
+    assert!(output.starts_with('+'), "{output}");
+    output.assert_contains(&[" [0 127.0.0.1:"]);
 }
 
 #[test]
 fn slow_commands_are_logged() {
     let fixture = Fixture::new(&["--slowlog-log-slower-than", "0"]);
     let mut client = fixture.connect();
-    query(&mut client, "CLIENT SETNAME me");
-    query(&mut client, "SET k v");
-    let log = query(&mut client, "SLOWLOG GET 1");
-    assert!(log.contains("[SET k v]") && log.contains(" me]"), "{log}");
+    client.query("CLIENT SETNAME me");
+    client.query("SET k v");
+    let log = client.query("SLOWLOG GET 1");
+    log.assert_contains(&["[SET k v]", " me]"]);
     let lines: Vec<Vec<String>> = (0..5)
         .map(|key| vec!["SET".into(), format!("p{key}"), "v".into()])
         .collect();
     client.pipeline(&lines).unwrap();
-    let log = query(&mut client, "SLOWLOG GET 1");
+    let log = client.query("SLOWLOG GET 1");
     assert!(
         log.contains("[SET p") || log.contains("more commands of the same pipeline"),
         "{log}"
     );
     // With a threshold of 0, each command gets an entry, including reads and connection commands, unless it is rejected.
-    query(&mut client, "SLOWLOG RESET");
+    client.query("SLOWLOG RESET");
     for line in ["GET k", "PING", "NOPE", "GET", "MULTI", "GET k", "EXEC"] {
-        query(&mut client, line);
+        client.query(line);
     }
-    let log = query(&mut client, "SLOWLOG GET -1");
+    let log = client.query("SLOWLOG GET -1");
     let expected: Vec<&str> = ["[EXEC]", "[MULTI]", "[PING]", "[GET k]", "[SLOWLOG RESET]"].into();
     let positions: Vec<_> = expected.iter().map(|entry| log.find(entry)).collect();
     assert!(positions.is_sorted() && positions[0].is_some(), "{log}");
     assert_eq!(log.matches("127.0.0.1").count(), expected.len(), "{log}");
-    assert_eq!(
-        query(
-            &mut client,
-            "CONFIG SET slowlog-log-slower-than -1 latency-monitor-threshold 1"
-        ),
-        "OK"
-    );
-    assert_eq!(query(&mut client, "SLOWLOG RESET"), "OK");
-    query(&mut client, "SET k v");
-    assert_eq!(query(&mut client, "SLOWLOG LEN"), "0");
-    assert_eq!(query(&mut client, "LATENCY HISTORY nothing"), "[]");
+    client.assert_ok("CONFIG SET slowlog-log-slower-than -1 latency-monitor-threshold 1");
+    client.assert_ok("SLOWLOG RESET");
+    client.query("SET k v");
+    client.assert_reply("SLOWLOG LEN", "0");
+    client.assert_reply("LATENCY HISTORY nothing", "[]");
 }
 
 #[test]
 fn the_metrics_that_dashboards_use_are_present() {
     let fixture = Fixture::new(&[]);
     let mut client = fixture.connect();
-    query(&mut client, "SET k 12345");
-    assert_eq!(query(&mut client, "MEMORY USAGE nope"), "(nil)");
-    let bytes: u64 = query(&mut client, "MEMORY USAGE k").parse().unwrap();
+    client.query("SET k 12345");
+    client.assert_reply("MEMORY USAGE nope", "(nil)");
+    let bytes: u64 = client.query("MEMORY USAGE k").parse().unwrap();
     assert!((6..200).contains(&bytes));
-    assert!(query(&mut client, "MEMORY STATS").contains("keys.count 1"));
-    let info = query(&mut client, "INFO");
+    assert!(client.query("MEMORY STATS").contains("keys.count 1"));
+    let info = client.query("INFO");
     for field in [
         "redis_version",
         "uptime_in_seconds",
@@ -108,16 +94,12 @@ fn the_metrics_that_dashboards_use_are_present() {
         "aof_enabled",
         "db0",
     ] {
-        assert!(
-            info.lines()
-                .any(|line| line.starts_with(&format!("{field}:"))),
-            "{field}: {info}"
-        );
+        info.assert_contains(&[&format!("\n{field}:")]);
     }
-    let time = query(&mut client, "TIME");
+    let time = client.query("TIME");
     assert!(time.split(' ').count() == 2, "{time}");
-    assert_eq!(query(&mut client, "FUNCTION FLUSH"), "OK");
-    assert!(query(&mut client, "LOLWUT").contains("Redis ver. 8."));
+    client.assert_ok("FUNCTION FLUSH");
+    assert!(client.query("LOLWUT").contains("Redis ver. 8."));
 }
 
 /// Commands that succeed, fail, are rejected, or are queued in a transaction.
@@ -144,11 +126,11 @@ const COUNTED_COMMANDS: [&str; 18] = [
 
 /// Runs `COUNTED_COMMANDS`, and returns INFO's command and error statistics without the timings.
 fn counts(client: &mut Client) -> Vec<String> {
-    query(client, "CONFIG RESETSTAT");
+    client.query("CONFIG RESETSTAT");
     for line in COUNTED_COMMANDS {
-        query(client, line);
+        client.query(line);
     }
-    let info = query(client, "INFO commandstats") + &query(client, "INFO errorstats");
+    let info = client.query("INFO commandstats") + &client.query("INFO errorstats");
     let lines = info.lines().filter(|line| line.contains("stat_"));
     let without_times = |line: &str| {
         let fields = line.split(',').filter(|field| !field.starts_with("usec"));
@@ -176,11 +158,10 @@ fn commands_and_errors_are_counted_as_redis_does() {
 fn info_counts_and_times_earlier_commands_of_its_pipeline() {
     let fixture = Fixture::new(&[]);
     let mut client = fixture.connect();
-    let lines = ["SET k v", "SET k w", "INFO commandstats latencystats"];
-    let lines = lines.map(|line| line.split(' ').collect::<Vec<_>>());
-    let info = client.pipeline(&lines).unwrap().pop().map(render).unwrap();
-    assert!(info.contains("cmdstat_set:calls=2,usec="), "{info}");
-    assert!(info.contains("latency_percentiles_usec_set:p50="), "{info}");
-    assert!(!query(&mut client, "INFO").contains("cmdstat_"));
-    assert!(query(&mut client, "INFO all").contains("cmdstat_info:calls=2,"));
+    let replies = client.pipeline_lines("SET k v; SET k w; INFO commandstats latencystats");
+    let info = render(replies.unwrap().pop().unwrap());
+    info.assert_contains(&["cmdstat_set:calls=2,usec="]);
+    info.assert_contains(&["latency_percentiles_usec_set:p50="]);
+    assert!(!client.query("INFO").contains("cmdstat_"));
+    assert!(client.query("INFO all").contains("cmdstat_info:calls=2,"));
 }

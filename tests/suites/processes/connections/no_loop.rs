@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use trilith_tests::{Client, ClusterOptions, ServerOptions};
 
-use super::fixture::{Fixture, RawClient, query};
+use super::fixture::Fixture;
+use crate::support::{ClientExt, RawClient, TempCluster};
 
 /// Writes to the key `k`, covering each path into the log.
 const WRITES: [&str; 9] = [
@@ -30,8 +31,7 @@ struct TrackingClient {
 
 impl TrackingClient {
     fn new(address: SocketAddr, options: &str) -> Self {
-        let mut raw = RawClient::connect(address);
-        raw.switch_to_resp3();
+        let mut raw = RawClient::resp3(address);
         raw.send(format!("CLIENT TRACKING ON {options}\r\n"));
         raw.expect("+OK\r\n");
         let mut this = Self {
@@ -71,7 +71,7 @@ impl TrackingClient {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let marker = format!("{{k}}{}", NEXT.fetch_add(1, Relaxed));
         self.run(&format!("GET {marker}"));
-        assert_eq!(query(writer, &format!("SET {marker} 1")), "OK");
+        writer.assert_ok(&format!("SET {marker} 1"));
         self.read_until(&marker);
         std::mem::take(&mut self.count)
     }
@@ -124,17 +124,13 @@ fn noloop_works_on_a_single_node() {
 
 #[test]
 fn noloop_works_through_the_leader_and_followers() {
-    let directory = tempfile::tempdir().unwrap();
     let server = ServerOptions::default().appendfsync("no").arguments([
         "--memory",
         "64mb",
         "--mode",
         "standalone",
     ]);
-    let cluster = ClusterOptions::default()
-        .server(server)
-        .start(directory.path())
-        .unwrap();
+    let cluster = TempCluster::start(ClusterOptions::default().server(server));
     cluster.await_converged(Duration::from_secs(60)).unwrap();
     let [a, b, c] = [0, 1, 2].map(|node| cluster.address(node));
     for pair in [[a, b], [b, c], [c, a]] {

@@ -3,17 +3,14 @@
 use trilith_tests::Client;
 use trilith_tests::redis::Oracle;
 
-use super::fixture::{Fixture, info_number, query, render, wait_for};
+use super::fixture::{Fixture, wait_for};
+use crate::support::ClientExt;
 
 const GET_LIMITS: &str = "CONFIG GET client-output-buffer-limit";
 const DISCONNECTIONS: &str = "client_output_buffer_limit_disconnections";
 
 fn set_limits(client: &mut Client, limits: &str) -> String {
-    render(
-        client
-            .call(&["CONFIG", "SET", "client-output-buffer-limit", limits])
-            .unwrap(),
-    )
+    client.query_args(&["CONFIG", "SET", "client-output-buffer-limit", limits])
 }
 
 #[test]
@@ -22,9 +19,7 @@ fn limits_are_parsed_and_rejected_as_in_redis() {
         return;
     }
     let fixture = Fixture::new(&[]);
-    let redis = Oracle::Redis
-        .start(fixture.directory.path(), &["--appendonly", "no"])
-        .unwrap();
+    let redis = fixture.start_oracle();
     let (mut client, mut oracle) = (fixture.connect(), redis.connect().unwrap());
     for limits in [
         "pubsub 0 0 0",
@@ -35,16 +30,9 @@ fn limits_are_parsed_and_rejected_as_in_redis() {
         "normal x 0 0",
         "normal 0 0 -1",
     ] {
-        assert_eq!(
-            set_limits(&mut client, limits),
-            set_limits(&mut oracle, limits),
-            "{limits}"
-        );
-        assert_eq!(
-            query(&mut client, GET_LIMITS),
-            query(&mut oracle, GET_LIMITS),
-            "{limits}"
-        );
+        let [actual, expected] = [&mut client, &mut oracle]
+            .map(|client| [set_limits(client, limits), client.query(GET_LIMITS)]);
+        assert_eq!(actual, expected, "{limits}");
     }
 }
 
@@ -59,18 +47,18 @@ fn a_client_is_disconnected_by_the_limits_of_its_class() {
         ("normal 0 1mb 1000 pubsub 0 1mb 0", "pubsub"),
     ] {
         assert_eq!(set_limits(&mut admin, limits), "OK");
-        query(&mut admin, "CONFIG RESETSTAT");
+        admin.query("CONFIG RESETSTAT");
         let (mut normal, mut subscriber) = (fixture.raw(), fixture.connect());
-        query(&mut subscriber, "SUBSCRIBE c");
+        subscriber.query("SUBSCRIBE c");
         // A stored value would be streamed instead of waiting in memory.
         normal.send("EVAL \"return string.rep(string.rep('x', 4096), 4096)\" 0\r\n");
         normal.expect("$");
         for _ in 0..8 {
             admin.call(&["PUBLISH", "c", &value]).unwrap();
         }
-        wait_for(limits, || info_number(&mut admin, DISCONNECTIONS) == 1);
+        wait_for(limits, || admin.info_number(DISCONNECTIONS) == 1);
         for class in ["normal", "pubsub"] {
-            let killed = query(&mut admin, &format!("CLIENT KILL TYPE {class}"));
+            let killed = admin.query(&format!("CLIENT KILL TYPE {class}"));
             assert_eq!(killed == "0", class == victim, "{limits}: {class}");
         }
     }
@@ -85,17 +73,14 @@ fn lines_in_a_redis_conf_are_merged_and_rewritten() {
     std::fs::write(&path, text).unwrap();
     let fixture = Fixture::new(&["--config", &path]);
     let mut client = fixture.connect();
-    assert_eq!(
-        query(&mut client, "CONFIG GET pubsub-buffer-limit"),
-        "[pubsub-buffer-limit 4]"
-    );
+    client.assert_reply("CONFIG GET pubsub-buffer-limit", "[pubsub-buffer-limit 4]");
     set_limits(&mut client, "normal 7m 0 0 pubsub 0 5 6");
-    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+    client.assert_ok("CONFIG REWRITE");
     for (flags, hard) in [(&[][..], 0), (&["--pubsub-buffer-limit", "9"], 9)] {
         let fixture = Fixture::new(&[&["--config", &path], flags].concat());
         let expected = format!(
             "[client-output-buffer-limit normal 7000000 0 0 slave 1 2 3 pubsub {hard} 5 6]"
         );
-        assert_eq!(query(&mut fixture.connect(), GET_LIMITS), expected);
+        assert_eq!(fixture.connect().query(GET_LIMITS), expected);
     }
 }

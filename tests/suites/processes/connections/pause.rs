@@ -1,6 +1,7 @@
 //! CLIENT PAUSE.
 
-use super::fixture::{Fixture, info_number, pipe, query, receive_text, render, wait_for};
+use super::fixture::{Fixture, wait_for};
+use crate::support::{ClientExt, TextExt};
 
 const READ_ONLY_SCRIPT: &str = "#!lua flags=no-writes\nreturn 1";
 const LIBRARY: &str = "#!lua name=l
@@ -12,28 +13,14 @@ fn a_write_pause_blocks_only_possible_writes_and_reports_them_as_blocked() {
     let fixture = Fixture::new(&[]);
     let (admin, client) = (&mut fixture.connect(), &mut fixture.connect());
     admin.call(&["FUNCTION", "LOAD", LIBRARY]).unwrap();
-    query(admin, "CLIENT PAUSE 600000 WRITE");
+    admin.query("CLIENT PAUSE 600000 WRITE");
+    assert_eq!(client.query_args(&["EVAL", READ_ONLY_SCRIPT, "0"]), "1");
+    let digest = admin.query_args(&["SCRIPT", "LOAD", READ_ONLY_SCRIPT]);
+    let by_digest = format!("EVALSHA {digest} 0");
+    let transaction = ["MULTI", &by_digest, "FCALL reads 0", "EXEC"];
+    let lines = [&transaction[..], &["SET k", "FUNCTION LOAD"]].concat();
     assert_eq!(
-        render(client.call(&["EVAL", READ_ONLY_SCRIPT, "0"]).unwrap()),
-        "1"
-    );
-    let by_digest = format!(
-        "EVALSHA {} 0",
-        render(admin.call(&["SCRIPT", "LOAD", READ_ONLY_SCRIPT]).unwrap())
-    );
-    assert_eq!(
-        pipe(
-            client,
-            &[
-                "MULTI",
-                &by_digest,
-                "FCALL reads 0",
-                "EXEC",
-                "SET k",
-                "FUNCTION LOAD"
-            ],
-            6
-        )[3..],
+        client.pipe(&lines, 6)[3..],
         [
             "[1 1]",
             "ERR wrong number of arguments for 'set' command",
@@ -41,16 +28,13 @@ fn a_write_pause_blocks_only_possible_writes_and_reports_them_as_blocked() {
         ]
     );
 
-    let id = query(client, "CLIENT ID");
-    pipe(client, &["FCALL writes 0"], 0);
-    wait_for("the pause", || info_number(admin, "blocked_clients") == 1);
-    let line = query(admin, &format!("CLIENT LIST ID {id}"));
-    assert!(
-        line.contains(" flags=b ") && line.contains(" cmd=fcall "),
-        "{line}"
-    );
-    assert_eq!(query(admin, &format!("CLIENT UNBLOCK {id}")), "0");
-    query(admin, "CLIENT UNPAUSE");
-    assert_eq!(receive_text(client), "2");
-    assert_eq!(info_number(admin, "blocked_clients"), 0);
+    let id = client.query("CLIENT ID");
+    client.pipe(&["FCALL writes 0"], 0);
+    wait_for("the pause", || admin.info_number("blocked_clients") == 1);
+    let line = admin.query(&format!("CLIENT LIST ID {id}"));
+    line.assert_contains(&[" flags=b ", " cmd=fcall "]);
+    admin.assert_reply(&format!("CLIENT UNBLOCK {id}"), "0");
+    admin.query("CLIENT UNPAUSE");
+    assert_eq!(client.receive_text(), "2");
+    assert_eq!(admin.info_number("blocked_clients"), 0);
 }

@@ -1,8 +1,9 @@
 //! Pub/Sub messages and keyspace events.
 
-use trilith_tests::{Cluster, ClusterOptions, Reply, ServerOptions};
+use trilith_tests::{Cluster, ClusterOptions};
 
-use super::fixture::{Fixture, assert_replies, pipe, query, receive_text, wait_for};
+use super::fixture::{Fixture, start_cluster, wait_for};
+use crate::support::{ClientExt, is_error};
 
 #[test]
 fn subscribers_receive_messages_in_resp2_and_resp3() {
@@ -16,21 +17,16 @@ fn subscribers_receive_messages_in_resp2_and_resp3() {
     resp2.expect("-ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context\r\n");
     resp3.send("HELLO 3\r\n");
     resp3.expect("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.4.0\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n");
-    let mut rest = String::new();
-    while !rest.ends_with("modules\r\n*0\r\n") {
-        let mut byte = [0];
-        std::io::Read::read_exact(&mut resp3.0, &mut byte).unwrap();
-        rest.push(char::from(byte[0]));
-    }
+    resp3.read_until("modules\r\n*0\r\n");
     resp3.send("SUBSCRIBE a\r\nGET k\r\n");
     resp3.expect(">3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n_\r\n");
     let mut client = fixture.connect();
-    assert_eq!(query(&mut client, "PUBSUB NUMSUB a b c"), "[a 2 b 1 c 0]");
-    assert_eq!(query(&mut client, "PUBSUB CHANNELS"), "[a b]");
-    assert_eq!(query(&mut client, "PUBSUB NUMPAT"), "1");
-    assert_eq!(query(&mut client, "PUBLISH a hi"), "2");
-    assert_eq!(query(&mut client, "PUBLISH x1 ho"), "1");
-    assert_eq!(query(&mut client, "PUBLISH y1 ho"), "0");
+    client.assert_reply("PUBSUB NUMSUB a b c", "[a 2 b 1 c 0]");
+    client.assert_reply("PUBSUB CHANNELS", "[a b]");
+    client.assert_reply("PUBSUB NUMPAT", "1");
+    client.assert_reply("PUBLISH a hi", "2");
+    client.assert_reply("PUBLISH x1 ho", "1");
+    client.assert_reply("PUBLISH y1 ho", "0");
     resp2.expect("*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$2\r\nhi\r\n*4\r\n$8\r\npmessage\r\n$2\r\nx*\r\n$2\r\nx1\r\n$2\r\nho\r\n");
     resp3.expect(">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$2\r\nhi\r\n");
     resp2.send("UNSUBSCRIBE\r\nPUNSUBSCRIBE x*\r\nUNSUBSCRIBE\r\nGET k\r\n");
@@ -39,7 +35,7 @@ fn subscribers_receive_messages_in_resp2_and_resp3() {
     // A subscription ends with its connection.
     drop(resp3);
     wait_for("the end of a subscription", || {
-        query(&mut client, "PUBSUB CHANNELS") == "[]"
+        client.query("PUBSUB CHANNELS") == "[]"
     });
 }
 
@@ -47,7 +43,7 @@ fn subscribers_receive_messages_in_resp2_and_resp3() {
 fn cross_slot_moves_emit_the_events_of_a_single_command() {
     let fixture = Fixture::new(&["--notify-keyspace-events", "KEA"]);
     let mut subscriber = fixture.connect();
-    query(&mut subscriber, "PSUBSCRIBE __keyspace@0__:*");
+    subscriber.query("PSUBSCRIBE __keyspace@0__:*");
     let mut client = fixture.connect();
     for (line, events) in [
         ("SET a 1 EX 100", &["a set", "a expire"][..]),
@@ -57,9 +53,9 @@ fn cross_slot_moves_emit_the_events_of_a_single_command() {
         ("GETEX c PERSIST", &["c persist"]),
         ("SET a 2 KEEPTTL", &["a set"]),
     ] {
-        query(&mut client, line);
+        client.query(line);
         for expected in events {
-            let message = super::fixture::render(subscriber.receive().unwrap());
+            let message = subscriber.receive_text();
             let (key, event) = expected.split_once(' ').unwrap();
             let expected = format!("[pmessage __keyspace@0__:* __keyspace@0__:{key} {event}]");
             assert_eq!(message, expected, "{line}");
@@ -69,23 +65,15 @@ fn cross_slot_moves_emit_the_events_of_a_single_command() {
 
 #[test]
 fn messages_reach_the_subscribers_of_every_node() {
-    let directory = tempfile::tempdir().unwrap();
-    let server = ServerOptions::default().arguments(["--memory", "64mb"]);
-    let options = ClusterOptions::default()
-        .server(server)
-        .concurrent_moves(32);
-    let cluster = options.start(directory.path()).unwrap();
+    let cluster = start_cluster(ClusterOptions::default().concurrent_moves(32), &[]);
     let mut subscriber = cluster.connect(1).unwrap();
-    assert_eq!(
-        query(&mut subscriber, "SUBSCRIBE news"),
-        "[subscribe news 1]"
-    );
+    subscriber.assert_reply("SUBSCRIBE news", "[subscribe news 1]");
     for node in 0..3 {
         let mut publisher = cluster.connect(node).unwrap();
-        let receivers = query(&mut publisher, &format!("PUBLISH news {node}"));
+        let receivers = publisher.query(&format!("PUBLISH news {node}"));
         // PUBLISH counts the subscribers of its own node.
         assert_eq!(receivers, if node == 1 { "1" } else { "0" });
-        let message = super::fixture::render(subscriber.receive().unwrap());
+        let message = subscriber.receive_text();
         assert_eq!(message, format!("[message news {node}]"));
     }
     // These checks share the cluster, which is slow to start.
@@ -96,11 +84,11 @@ fn messages_reach_the_subscribers_of_every_node() {
 
 fn a_rejected_transaction_publishes_nothing(cluster: &Cluster) {
     let (mut client, mut subscriber) = (cluster.connect(0).unwrap(), cluster.connect(1).unwrap());
-    query(&mut subscriber, "SUBSCRIBE c");
+    subscriber.query("SUBSCRIBE c");
     let lines = ["MULTI", "SET a 1", "SET b 1", "PUBLISH c refused", "EXEC"];
-    assert!(pipe(&mut client, &lines, 5)[4].starts_with("CROSSSLOT"));
-    query(&mut client, "PUBLISH c end");
-    assert_eq!(receive_text(&mut subscriber), "[message c end]");
+    assert!(client.pipe(&lines, 5)[4].starts_with("CROSSSLOT"));
+    client.query("PUBLISH c end");
+    assert_eq!(subscriber.receive_text(), "[message c end]");
 }
 
 /// The number of messages in a burst. In total they exceed a node's queue to a peer, but not `pubsub-buffer-limit`.
@@ -118,27 +106,24 @@ fn burst() -> Vec<Vec<String>> {
 
 fn a_burst_is_delivered_completely(cluster: &Cluster) {
     let (mut client, mut subscriber) = (cluster.connect(0).unwrap(), cluster.connect(1).unwrap());
-    query(&mut subscriber, "SUBSCRIBE feed");
+    subscriber.query("SUBSCRIBE feed");
     let script = "for n = 0, ARGV[1] - 1 do redis.call('publish', 'feed', n .. ('x'):rep(1e5)) end";
     let script = ["EVAL", script, "0", &BURST_MESSAGES.to_string()].map(String::from);
     for commands in [burst(), vec![script.into()]] {
         let reply = client.pipeline(&commands).unwrap().pop().unwrap();
-        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+        assert!(!is_error(&reply), "{reply:?}");
         for number in 0..BURST_MESSAGES {
             let start = format!("[message feed {number}x");
-            assert!(
-                receive_text(&mut subscriber).starts_with(&start),
-                "{number}"
-            );
+            assert!(subscriber.receive_text().starts_with(&start), "{number}");
         }
     }
-    assert!(query(&mut client, "INFO").contains("bus_dropped_messages:0\r\n"));
+    assert!(client.query("INFO").contains("bus_dropped_messages:0\r\n"));
 }
 
 fn subscribers_of_a_stalled_node_are_disconnected(cluster: &Cluster) {
     let subscribe = |line| {
         let mut subscriber = cluster.connect(2).unwrap();
-        query(&mut subscriber, line);
+        subscriber.query(line);
         subscriber
     };
     let affected = ["SUBSCRIBE feed", "PSUBSCRIBE f*"].map(subscribe);
@@ -146,33 +131,29 @@ fn subscribers_of_a_stalled_node_are_disconnected(cluster: &Cluster) {
     let mut client = cluster.connect(0).unwrap();
     cluster.pause(2).unwrap();
     client.pipeline(&burst()).unwrap();
-    assert!(!query(&mut client, "INFO").contains("bus_dropped_messages:0\r\n"));
+    assert!(!client.query("INFO").contains("bus_dropped_messages:0\r\n"));
     cluster.resume(2).unwrap();
     let mut observer = cluster.connect(2).unwrap();
     wait_for("two disconnections", || {
-        query(&mut observer, "INFO stats").contains("pubsub_gap_disconnections:2\r\n")
+        let stats = observer.query("INFO stats");
+        stats.contains("pubsub_gap_disconnections:2\r\n")
     });
     for mut subscriber in affected {
         while subscriber.receive().is_ok() {}
     }
-    pipe(&mut client, &["PUBLISH other m", "SPUBLISH feed m"], 2);
-    assert_eq!(receive_text(&mut unaffected[0]), "[message other m]");
-    assert_eq!(receive_text(&mut unaffected[1]), "[smessage feed m]");
+    client.pipe(&["PUBLISH other m", "SPUBLISH feed m"], 2);
+    assert_eq!(unaffected[0].receive_text(), "[message other m]");
+    assert_eq!(unaffected[1].receive_text(), "[smessage feed m]");
 }
 
 #[test]
 fn keyspace_events_have_the_same_names_as_in_redis() {
     let fixture = Fixture::new(&["--notify-keyspace-events", "KEA"]);
     let (mut subscriber, mut client) = (fixture.connect(), fixture.connect());
-    assert_eq!(
-        query(&mut subscriber, "PSUBSCRIBE __key*__:*"),
-        "[psubscribe __key*__:* 1]"
-    );
+    subscriber.assert_reply("PSUBSCRIBE __key*__:*", "[psubscribe __key*__:* 1]");
     let mut next_event = || {
-        let message = super::fixture::render(subscriber.receive().unwrap());
-        message
-            .replace("pmessage __key*__:* ", "")
-            .replace("@0__", "")
+        let message = subscriber.receive_text().replace("@0__", "");
+        message.replace("pmessage __key*__:* ", "")
     };
     for (line, events) in [
         ("SET k v", &["set"][..]),
@@ -182,29 +163,20 @@ fn keyspace_events_have_the_same_names_as_in_redis() {
         ("APPEND n 1", &["append"]),
         ("PEXPIRE n 20", &["expire"]),
     ] {
-        query(&mut client, line);
+        client.query(line);
         let key = line.split(' ').nth(1).unwrap();
         for event in events {
-            assert_eq!(
-                next_event(),
-                format!("[__keyspace:{key} {event}]"),
-                "{line}"
-            );
-            assert_eq!(
-                next_event(),
-                format!("[__keyevent:{event} {key}]"),
-                "{line}"
-            );
+            let on_key = format!("[__keyspace:{key} {event}]");
+            assert_eq!(next_event(), on_key, "{line}");
+            let on_event = format!("[__keyevent:{event} {key}]");
+            assert_eq!(next_event(), on_event, "{line}");
         }
     }
     assert_eq!(next_event(), "[__keyspace:n expired]");
     assert_eq!(next_event(), "[__keyevent:expired n]");
-    assert_eq!(
-        query(&mut client, "CONFIG SET notify-keyspace-events "),
-        "OK"
-    );
-    query(&mut client, "SET k v");
-    assert_eq!(query(&mut client, "PUBLISH __keyx__:end x"), "1");
+    client.assert_ok("CONFIG SET notify-keyspace-events ");
+    client.query("SET k v");
+    client.assert_reply("PUBLISH __keyx__:end x", "1");
     assert_eq!(next_event(), "[__keyx__:end x]");
 }
 
@@ -212,26 +184,16 @@ fn keyspace_events_have_the_same_names_as_in_redis() {
 fn shard_channels_are_separate_from_global_channels() {
     let fixture = Fixture::new(&[]);
     let (mut client, mut other) = (fixture.connect(), fixture.connect());
-    assert_replies(
-        &mut client,
-        &[
-            ("PSUBSCRIBE *", "[psubscribe * 1]"),
-            ("SSUBSCRIBE c", "[ssubscribe c 1]"),
-        ],
-    );
-    assert!(query(&mut other, "CLIENT LIST").contains(" sub=0 psub=1 ssub=1 "));
-    assert_replies(
-        &mut other,
-        &[
-            ("PUBSUB CHANNELS", "[]"),
-            ("PUBSUB SHARDCHANNELS", "[c]"),
-            ("PUBSUB SHARDNUMSUB c d", "[c 1 d 0]"),
-            ("SPUBLISH c first", "1"),
-            ("PUBLISH c second", "1"),
-        ],
-    );
-    assert_eq!(receive_text(&mut client), "[smessage c first]");
-    assert_eq!(receive_text(&mut client), "[pmessage * c second]");
-    assert_eq!(query(&mut client, "SUNSUBSCRIBE"), "[sunsubscribe c 0]");
-    assert_eq!(query(&mut other, "SPUBLISH c third"), "0");
+    client.assert_reply("PSUBSCRIBE *", "[psubscribe * 1]");
+    client.assert_reply("SSUBSCRIBE c", "[ssubscribe c 1]");
+    assert!(other.query("CLIENT LIST").contains(" sub=0 psub=1 ssub=1 "));
+    other.assert_reply("PUBSUB CHANNELS", "[]");
+    other.assert_reply("PUBSUB SHARDCHANNELS", "[c]");
+    other.assert_reply("PUBSUB SHARDNUMSUB c d", "[c 1 d 0]");
+    other.assert_reply("SPUBLISH c first", "1");
+    other.assert_reply("PUBLISH c second", "1");
+    assert_eq!(client.receive_text(), "[smessage c first]");
+    assert_eq!(client.receive_text(), "[pmessage * c second]");
+    client.assert_reply("SUNSUBSCRIBE", "[sunsubscribe c 0]");
+    other.assert_reply("SPUBLISH c third", "0");
 }

@@ -3,7 +3,8 @@
 use trilith_tests::Reply;
 use trilith_tests::redis::Oracle;
 
-use super::fixture::{Fixture, assert_replies, info_number, query, query_reply, render};
+use super::fixture::Fixture;
+use crate::support::{ClientExt, TextExt, render};
 
 #[test]
 fn defaults_and_bounds_match_redis() {
@@ -11,24 +12,21 @@ fn defaults_and_bounds_match_redis() {
         return;
     }
     let fixture = Fixture::new(&[]);
-    let redis = Oracle::Redis
-        .start(fixture.directory.path(), &["--appendonly", "no"])
-        .unwrap();
+    let redis = fixture.start_oracle();
     let (mut client, mut oracle) = (fixture.connect(), redis.connect().unwrap());
     let patterns = "active* lazyfree-* lfu-* latency-tracking* tracking-* slowlog-entry-* set-max-* sanitize-* slave-*";
-    let Reply::Array(pairs) = query_reply(&mut client, &format!("CONFIG GET {patterns}")) else {
+    let Reply::Array(pairs) = client.execute(&format!("CONFIG GET {patterns}")) else {
         panic!("no list");
     };
     assert!(pairs.len() > 50);
     for name in pairs.into_iter().step_by(2).map(render) {
         let get = format!("CONFIG GET {name}");
-        assert_eq!(query(&mut client, &get), query(&mut oracle, &get));
+        assert_eq!(client.query(&get), oracle.query(&get));
         for value in ["no", "7", "101"] {
             let set = format!("CONFIG SET {name} {value}");
-            let is_ok =
-                [&mut client, &mut oracle].map(|connection| query(connection, &set) == "OK");
+            let is_ok = [&mut client, &mut oracle].map(|client| client.query(&set) == "OK");
             assert_eq!(is_ok[0], is_ok[1], "{set}");
-            assert_eq!(query(&mut client, &get), query(&mut oracle, &get), "{set}");
+            assert_eq!(client.query(&get), oracle.query(&get), "{set}");
         }
     }
 }
@@ -43,19 +41,14 @@ fn settings_survive_a_rewrite_in_both_file_formats() {
     ] {
         std::fs::write(&path, text).unwrap();
         let fixture = Fixture::new(&["--config", &path]);
-        let set = "CONFIG SET hz 50 slave-read-only no sanitize-dump-payload clients";
-        assert_replies(
-            &mut fixture.connect(),
-            &[(set, "OK"), ("CONFIG REWRITE", "OK")],
-        );
+        let mut client = fixture.connect();
+        client.assert_ok("CONFIG SET hz 50 slave-read-only no sanitize-dump-payload clients");
+        client.assert_ok("CONFIG REWRITE");
         let fixture = Fixture::new(&["--config", &path]);
-        assert_eq!(
-            query(
-                &mut fixture.connect(),
-                "CONFIG GET hz *user-del *percentiles replica-read-only sanitize*"
-            ),
+        fixture.connect().assert_reply(
+            "CONFIG GET hz *user-del *percentiles replica-read-only sanitize*",
             "[hz 50 latency-tracking-info-percentiles 1 2.5 lazyfree-lazy-user-del yes replica-read-only no \
-             sanitize-dump-payload clients]"
+             sanitize-dump-payload clients]",
         );
     }
 }
@@ -68,7 +61,7 @@ fn unsupported_safety_settings_are_rejected() {
         "acl-pubsub-default allchannels",
         "hide-user-data-from-log yes",
     ] {
-        let reply = query(&mut fixture.connect(), &format!("CONFIG SET {setting}"));
+        let reply = fixture.connect().query(&format!("CONFIG SET {setting}"));
         assert!(reply.starts_with("ERR Unknown option"), "{reply}");
     }
 }
@@ -77,35 +70,22 @@ fn unsupported_safety_settings_are_rejected() {
 fn latency_slowlog_and_tracking_settings_take_effect() {
     let fixture = Fixture::new(&["--latency-tracking", "no", "--tracking-table-max-keys", "2"]);
     let client = &mut fixture.connect();
-    assert_replies(
-        client,
-        &[("CLIENT TRACKING ON", "OK"), ("EXISTS a b c d", "0")],
-    );
-    assert_eq!(info_number(client, "tracking_total_keys"), 2);
-    query(client, "CONFIG SET tracking-table-max-keys 1");
-    assert_eq!(info_number(client, "tracking_total_keys"), 1);
+    client.assert_ok("CLIENT TRACKING ON");
+    client.assert_reply("EXISTS a b c d", "0");
+    assert_eq!(client.info_number("tracking_total_keys"), 2);
+    client.query("CONFIG SET tracking-table-max-keys 1");
+    assert_eq!(client.info_number("tracking_total_keys"), 1);
 
-    query(
-        client,
-        "CONFIG SET latency-tracking yes latency-tracking-info-percentiles 12.5",
-    );
-    query(client, "PING");
-    let stats = query(client, "INFO latencystats");
-    assert!(
-        stats.contains("usec_ping:p12.5=") && !stats.contains("exists"),
-        "{stats}"
-    );
+    client.query("CONFIG SET latency-tracking yes latency-tracking-info-percentiles 12.5");
+    client.query("PING");
+    let stats = client.query("INFO latencystats");
+    stats.assert_contains(&["usec_ping:p12.5="]);
+    stats.assert_lacks(&["exists"]);
 
-    query(client, "CONFIG RESETSTAT");
-    query(
-        client,
-        "CONFIG SET slowlog-log-slower-than 0 slowlog-entry-max-argc 2 slowlog-entry-max-string-len 2",
-    );
-    query(client, "DEL a b");
-    let entry = query(client, "SLOWLOG GET 1");
-    assert!(
-        entry.contains("[DE... (1 more bytes) ... (2 more arguments)]"),
-        "{entry}"
-    );
-    assert!(info_number(client, "slowlog_commands_count") >= 2);
+    client.query("CONFIG RESETSTAT");
+    client.query("CONFIG SET slowlog-log-slower-than 0 slowlog-entry-max-argc 2 slowlog-entry-max-string-len 2");
+    client.query("DEL a b");
+    let entry = client.query("SLOWLOG GET 1");
+    entry.assert_contains(&["[DE... (1 more bytes) ... (2 more arguments)]"]);
+    assert!(client.info_number("slowlog_commands_count") >= 2);
 }

@@ -3,15 +3,13 @@
 use trilith_tests::Client;
 
 use crate::connections::blocking::await_blocked;
-use crate::connections::fixture::{Fixture, pipe, query, receive_text};
+use crate::connections::fixture::Fixture;
+use crate::support::ClientExt;
 
 /// Authenticates `client` as the user `worker`, with all permissions, and blocks it in the command `line`.
 pub fn blocked_worker(mut client: Client, admin: &mut Client, line: &str) -> Client {
-    assert_eq!(
-        query(admin, "ACL SETUSER worker reset on >pw ~* +@all"),
-        "OK"
-    );
-    assert_eq!(pipe(&mut client, &["AUTH worker pw", line], 1), ["OK"]);
+    admin.assert_ok("ACL SETUSER worker reset on >pw ~* +@all");
+    assert_eq!(client.pipe(&["AUTH worker pw", line], 1), ["OK"]);
     await_blocked(admin, 1);
     client
 }
@@ -22,7 +20,7 @@ fn no_blocking_command_is_served_after_its_permission_is_revoked() {
     let mut admin = fixture.connect();
     let (list, set) = (["RPUSH k job", "LLEN k"], ["ZADD k 1 job", "ZCARD k"]);
     let group = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
-    assert_eq!(query(&mut admin, "XGROUP CREATE s g $ MKSTREAM"), "OK");
+    admin.assert_ok("XGROUP CREATE s g $ MKSTREAM");
     for (line, rules, [add, count]) in [
         ("BLPOP k 0", "-blpop", list),
         ("BRPOP k 0", "resetkeys", list),
@@ -40,17 +38,13 @@ fn no_blocking_command_is_served_after_its_permission_is_revoked() {
         (group, "-xreadgroup", ["XADD s * a b", "XLEN s"]),
     ] {
         let mut worker = blocked_worker(fixture.connect(), &mut admin, line);
-        pipe(
-            &mut admin,
-            &[&format!("ACL SETUSER worker {rules}"), add],
-            2,
-        );
-        let reply = receive_text(&mut worker);
+        admin.pipe(&[&format!("ACL SETUSER worker {rules}"), add], 2);
+        let reply = worker.receive_text();
         assert!(reply.starts_with("NOPERM"), "{line}: {reply}");
-        assert_eq!(pipe(&mut admin, &[count, "DEL k"], 2)[0], "1", "{line}");
+        assert_eq!(admin.pipe(&[count, "DEL k"], 2)[0], "1", "{line}");
     }
-    assert!(query(&mut admin, "XPENDING s g").starts_with("[0 "));
-    assert!(query(&mut admin, "ACL LOG 1").contains("object xreadgroup"));
+    assert!(admin.query("XPENDING s g").starts_with("[0 "));
+    assert!(admin.query("ACL LOG 1").contains("object xreadgroup"));
 }
 
 #[test]
@@ -58,9 +52,9 @@ fn a_deleted_users_blocked_client_takes_no_element() {
     let fixture = Fixture::new(&[]);
     let mut admin = fixture.connect();
     let mut worker = blocked_worker(fixture.connect(), &mut admin, "BLPOP k 0");
-    pipe(&mut admin, &["ACL DELUSER worker", "RPUSH k job"], 2);
+    admin.pipe(&["ACL DELUSER worker", "RPUSH k job"], 2);
     assert!(worker.receive().is_err());
-    assert_eq!(query(&mut admin, "LLEN k"), "1");
+    admin.assert_reply("LLEN k", "1");
 }
 
 #[test]
@@ -68,8 +62,8 @@ fn an_acl_change_that_still_permits_the_command_does_not_unblock_it() {
     let fixture = Fixture::new(&[]);
     let mut admin = fixture.connect();
     let mut worker = blocked_worker(fixture.connect(), &mut admin, "BLPOP k 0");
-    pipe(&mut admin, &["ACL SETUSER worker -get", "RPUSH k job"], 2);
-    assert_eq!(receive_text(&mut worker), "[k job]");
+    admin.pipe(&["ACL SETUSER worker -get", "RPUSH k job"], 2);
+    assert_eq!(worker.receive_text(), "[k job]");
 }
 
 #[test]
@@ -80,14 +74,10 @@ fn a_paused_command_is_checked_again_when_the_pause_ends() {
         "ACL SETUSER worker on >pw ~* +@all",
         "CLIENT PAUSE 600000 WRITE",
     ];
-    assert_eq!(pipe(&mut admin, &setup, 2), ["OK", "OK"]);
+    assert_eq!(admin.pipe(&setup, 2), ["OK", "OK"]);
     // The first reply is sent when the second command begins to wait.
-    assert_eq!(pipe(&mut worker, &["AUTH worker pw", "SET k v"], 1), ["OK"]);
-    pipe(
-        &mut admin,
-        &["ACL SETUSER worker -set", "CLIENT UNPAUSE"],
-        2,
-    );
-    assert!(receive_text(&mut worker).starts_with("NOPERM"));
-    assert_eq!(query(&mut admin, "EXISTS k"), "0");
+    assert_eq!(worker.pipe(&["AUTH worker pw", "SET k v"], 1), ["OK"]);
+    admin.pipe(&["ACL SETUSER worker -set", "CLIENT UNPAUSE"], 2);
+    assert!(worker.receive_text().starts_with("NOPERM"));
+    admin.assert_reply("EXISTS k", "0");
 }

@@ -5,38 +5,31 @@ use std::thread;
 use trilith_tests::client::encode;
 use trilith_tests::{Client, Reply};
 
-use crate::connections::fixture::{
-    Fixture, assert_replies, pipe, query, query_reply, receive_text, render, start, wait_for,
-};
+use crate::connections::fixture::{Fixture, start, wait_for};
+use crate::support::{ClientExt, TextExt, is_error, split_args};
 
 /// A loop that runs too long for a serving thread, so that the script is run a second time.
 const SLOW_LOOP: &str = "for i = 1, 5e6 do end";
 
 fn eval(client: &mut Client, body: &str) -> String {
-    render(client.call(&["EVAL", body, "1", "k"]).unwrap())
+    client.query_args(&["EVAL", body, "1", "k"])
 }
 
 #[test]
 fn a_script_that_is_run_again_writes_and_publishes_once() {
     let fixture = Fixture::new(&["--script-time-limit", "0"]);
     let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
-    query(&mut subscriber, "SUBSCRIBE c");
+    subscriber.query("SUBSCRIBE c");
     let publish = "local heard = redis.call('publish', 'c', redis.call('incr', 'k'))";
-    assert_eq!(
-        eval(&mut client, &format!("{publish} {SLOW_LOOP} return heard")),
-        "1"
-    );
+    let reply = eval(&mut client, &format!("{publish} {SLOW_LOOP} return heard"));
+    assert_eq!(reply, "1");
     assert!(eval(&mut client, &format!("{publish} error('own')")).contains("own"));
-    assert!(
-        eval(&mut client, &format!("{publish} return ('x'):rep(2^30)"))
-            .contains("script-memory-limit")
-    );
-    assert_replies(&mut client, &[("GET k", "2"), ("PUBLISH c end", "1")]);
+    let reply = eval(&mut client, &format!("{publish} return ('x'):rep(2^30)"));
+    reply.assert_contains(&["script-memory-limit"]);
+    client.assert_reply("GET k", "2");
+    client.assert_reply("PUBLISH c end", "1");
     for message in ["1", "2", "end"] {
-        assert_eq!(
-            receive_text(&mut subscriber),
-            format!("[message c {message}]")
-        );
+        assert_eq!(subscriber.receive_text(), format!("[message c {message}]"));
     }
 }
 
@@ -60,14 +53,13 @@ fn scripts_of_many_clients_lose_no_update() {
             let mut client = fixture.connect();
             scope.spawn(move || {
                 for _ in 0..100 {
-                    client
-                        .pipeline(&[vec!["EVAL", add, "0"], vec!["INCR", "undeclared"]])
-                        .unwrap();
+                    let commands = [vec!["EVAL", add, "0"], vec!["INCR", "undeclared"]];
+                    client.pipeline(&commands).unwrap();
                 }
             });
         }
     });
-    assert_eq!(query(&mut fixture.connect(), "GET undeclared"), "800");
+    fixture.connect().assert_reply("GET undeclared", "800");
 }
 
 #[test]
@@ -78,10 +70,7 @@ fn a_script_in_a_transaction_runs_in_order_in_the_selected_database() {
     let lines = [
         "MULTI", "SELECT 1", "SET k 1", script, "GET k", "EXEC", "SELECT 0", "GET k",
     ];
-    assert_eq!(
-        pipe(&mut client, &lines, 8)[5..],
-        ["[OK OK OK 2]", "OK", "20"]
-    );
+    assert_eq!(client.pipe(&lines, 8)[5..], ["[OK OK OK 2]", "OK", "20"]);
     assert!(eval(&mut client, "return redis.call('info')").contains("number_of_cached_scripts:2"));
 }
 
@@ -89,13 +78,8 @@ fn a_script_in_a_transaction_runs_in_order_in_the_selected_database() {
 fn a_script_may_do_no_more_than_its_user_and_its_flags_allow() {
     let fixture = Fixture::new(&[]);
     let mut client = fixture.connect();
-    assert_replies(
-        &mut client,
-        &[
-            ("ACL SETUSER u on nopass ~k +@all -del", "OK"),
-            ("AUTH u any", "OK"),
-        ],
-    );
+    client.assert_ok("ACL SETUSER u on nopass ~k +@all -del");
+    client.assert_ok("AUTH u any");
     for (call, error) in [
         ("'del', 'k'", "can't run this command"),
         ("'get', 'other'", "can't access"),
@@ -105,30 +89,19 @@ fn a_script_may_do_no_more_than_its_user_and_its_flags_allow() {
         ("'eval', 'return 1', 0", "not allowed from script"),
         ("'set', 'k', 'v'", "read-only scripts"),
     ] {
-        let reply = eval(
-            &mut client,
-            &format!("#!lua flags=no-writes\nreturn redis.call({call})"),
-        );
+        let script = format!("#!lua flags=no-writes\nreturn redis.call({call})");
+        let reply = eval(&mut client, &script);
         assert!(reply.contains(error), "{call}: {reply}");
     }
-    assert!(query(&mut client, "ACL LOG").contains("context lua object other"));
-    assert_eq!(
-        eval(
-            &mut client,
-            "return {redis.acl_check_cmd('del'), redis.acl_check_cmd('publish')}"
-        ),
-        "[(nil) 1]"
-    );
+    assert!(client.query("ACL LOG").contains("context lua object other"));
+    let script = "return {redis.acl_check_cmd('del'), redis.acl_check_cmd('publish')}";
+    assert_eq!(eval(&mut client, script), "[(nil) 1]");
 }
 
 #[test]
 fn hostile_scripts_get_an_error_while_another_client_is_served() {
-    let fixture = Fixture::new(&[
-        "--script-time-limit",
-        "300",
-        "--script-memory-limit",
-        "32mb",
-    ]);
+    let limits = split_args("--script-time-limit 300 --script-memory-limit 32mb");
+    let fixture = Fixture::new(&limits);
     let (mut client, mut other) = (fixture.connect(), fixture.connect());
     let nested = format!("return {}1{}", "(".repeat(50_000), ")".repeat(50_000));
     let hostile = thread::spawn(move || {
@@ -147,11 +120,11 @@ fn hostile_scripts_get_an_error_while_another_client_is_served() {
             &nested,
         ] {
             let reply = client.call(&["EVAL", body, "0"]).unwrap();
-            assert!(matches!(reply, Reply::Error(_)), "{body}: {reply:?}");
+            assert!(is_error(&reply), "{body}: {reply:?}");
         }
     });
     for count in (1..).take_while(|_| !hostile.is_finished()) {
-        assert_eq!(query_reply(&mut other, "INCR n"), Reply::Integer(count));
+        assert_eq!(other.execute("INCR n"), Reply::Integer(count));
         assert_eq!(eval(&mut other, "return 1"), "1");
     }
     hostile.join().unwrap();
@@ -159,33 +132,22 @@ fn hostile_scripts_get_an_error_while_another_client_is_served() {
 
 #[test]
 fn an_endless_script_blocks_no_writes_and_can_be_killed_after_writing() {
-    let fixture = Fixture::new(&[
-        "--script-time-limit",
-        "0",
-        "--busy-reply-threshold",
-        "600000",
-    ]);
+    let limits = split_args("--script-time-limit 0 --busy-reply-threshold 600000");
+    let fixture = Fixture::new(&limits);
     let (mut client, mut other) = (fixture.connect(), fixture.connect());
-    client
-        .send(&encode(&[
-            "EVAL",
-            "redis.call('set', 'k', 'script') while true do end",
-            "0",
-        ]))
-        .unwrap();
+    let script = "redis.call('set', 'k', 'script') while true do end";
+    client.send(&encode(&["EVAL", script, "0"])).unwrap();
     wait_for("the script runs", || {
-        query(&mut other, "FUNCTION KILL").starts_with("BUSY")
+        other.query("FUNCTION KILL").starts_with("BUSY")
     });
-    assert_replies(
-        &mut other,
-        &[("INCR k", "1"), ("CONFIG SET lua-time-limit 1", "OK")],
-    );
+    other.assert_reply("INCR k", "1");
+    other.assert_ok("CONFIG SET lua-time-limit 1");
     wait_for("the node is busy", || {
-        query(&mut other, "PING").starts_with("BUSY")
+        other.query("PING").starts_with("BUSY")
     });
-    assert_eq!(query(&mut other, "SCRIPT KILL"), "OK");
-    assert!(receive_text(&mut client).contains("killed by user"));
-    assert_eq!(query(&mut other, "GET k"), "1");
+    other.assert_ok("SCRIPT KILL");
+    assert!(client.receive_text().contains("killed by user"));
+    other.assert_reply("GET k", "1");
 }
 
 #[test]
@@ -193,27 +155,17 @@ fn functions_survive_a_crash_and_a_dump_and_restore() {
     let fixture = Fixture::new(&[]);
     let code = "#!lua name=counters\nredis.register_function('add', function(keys) return redis.call('incr', keys[1]) end)";
     let mut client = fixture.connect();
-    assert_eq!(
-        render(client.call(&["FUNCTION", "LOAD", code]).unwrap()),
-        "counters"
-    );
-    assert_eq!(query(&mut client, "FCALL add 1 k"), "1");
+    assert_eq!(client.query_args(&["FUNCTION", "LOAD", code]), "counters");
+    client.assert_reply("FCALL add 1 k", "1");
     fixture.server.kill().unwrap();
     let server = start(fixture.directory.path(), &[]);
     let mut client = server.connect().unwrap();
-    let Reply::Bulk(dump) = query_reply(&mut client, "FUNCTION DUMP") else {
+    let Reply::Bulk(dump) = client.execute("FUNCTION DUMP") else {
         panic!("no dump");
     };
-    assert_replies(
-        &mut client,
-        &[
-            ("FUNCTION DELETE counters", "OK"),
-            ("FCALL add 1 k", "ERR Function not found"),
-        ],
-    );
-    assert_eq!(
-        client.call(&[&b"FUNCTION"[..], b"RESTORE", &dump]).unwrap(),
-        Reply::ok()
-    );
-    assert_eq!(query(&mut client, "FCALL ADD 1 k"), "2");
+    client.assert_ok("FUNCTION DELETE counters");
+    client.assert_reply("FCALL add 1 k", "ERR Function not found");
+    let restore = [&b"FUNCTION"[..], b"RESTORE", &dump];
+    assert_eq!(client.call(&restore).unwrap(), Reply::ok());
+    client.assert_reply("FCALL ADD 1 k", "2");
 }

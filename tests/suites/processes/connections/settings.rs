@@ -6,7 +6,8 @@ use std::path::Path;
 
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use super::fixture::{self, Fixture, query, start, wait_for};
+use super::fixture::{Fixture, start, wait_for};
+use crate::support::{ClientExt, TextExt, split_args};
 
 #[test]
 fn config_set_is_atomic() {
@@ -59,12 +60,10 @@ fn config_set_is_atomic() {
         ("CONFIG GET save", "[save 900 1]"),
         ("CONFIG SET maxclients 1", "OK"),
     ] {
-        assert_eq!(query(&mut client, line), expected, "{line}");
+        assert_eq!(client.query(line), expected, "{line}");
     }
-    assert_eq!(
-        fixture.raw().read_to_end(),
-        "-ERR max number of clients reached\r\n"
-    );
+    let reply = fixture.raw().read_to_end();
+    assert_eq!(reply, "-ERR max number of clients reached\r\n");
 }
 
 #[test]
@@ -74,22 +73,14 @@ fn a_config_file_is_read_and_rewritten() {
     let text = "# Mine.\ntimeout = 500\nslowlog-max-len = 7\nrequirepass = \"pw\"\n";
     std::fs::write(&path, text).unwrap();
     let file = path.display().to_string();
-    let server = start(
-        directory.path(),
-        &["--config", &file, "--slowlog-max-len", "9"],
-    );
+    let args = ["--config", &file, "--slowlog-max-len", "9"];
+    let server = start(directory.path(), &args);
     let mut client = server.connect().unwrap();
-    assert_eq!(query(&mut client, "AUTH pw"), "OK");
-    assert_eq!(query(&mut client, "CONFIG GET timeout"), "[timeout 500]");
-    assert_eq!(
-        query(&mut client, "CONFIG GET slowlog-max-len"),
-        "[slowlog-max-len 9]"
-    );
-    assert_eq!(
-        query(&mut client, "CONFIG SET timeout 400 tcp-keepalive 60"),
-        "OK"
-    );
-    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+    client.assert_ok("AUTH pw");
+    client.assert_reply("CONFIG GET timeout", "[timeout 500]");
+    client.assert_reply("CONFIG GET slowlog-max-len", "[slowlog-max-len 9]");
+    client.assert_ok("CONFIG SET timeout 400 tcp-keepalive 60");
+    client.assert_ok("CONFIG REWRITE");
     server.kill().unwrap();
     let written = std::fs::read_to_string(&path).unwrap();
     assert_eq!(
@@ -98,8 +89,8 @@ fn a_config_file_is_read_and_rewritten() {
     );
     let server = start(directory.path(), &["--config", &file]);
     let mut client = server.connect().unwrap();
-    assert_eq!(query(&mut client, "AUTH pw"), "OK");
-    assert_eq!(query(&mut client, "CONFIG GET timeout"), "[timeout 400]");
+    client.assert_ok("AUTH pw");
+    client.assert_reply("CONFIG GET timeout", "[timeout 400]");
 }
 
 #[test]
@@ -114,18 +105,16 @@ fn replace_and_stall_timeout_come_from_the_file_and_are_immutable() {
         let server = start(directory.path(), &["--config", path.to_str().unwrap()]);
         let mut client = server.connect().unwrap();
         for (name, value, other) in [("replace", "yes", "no"), ("stall-timeout", "60", "9")] {
-            let error = query(&mut client, &format!("CONFIG SET {name} {other}"));
+            let error = client.query(&format!("CONFIG SET {name} {other}"));
             assert!(error.ends_with("can't set immutable config"), "{error}");
-            let reply = query(&mut client, &format!("CONFIG GET {name}"));
+            let reply = client.query(&format!("CONFIG GET {name}"));
             assert_eq!(reply, format!("[{name} {value}]"));
         }
-        assert_eq!(query(&mut client, "CONFIG SET timeout 400"), "OK");
-        assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+        client.assert_ok("CONFIG SET timeout 400");
+        client.assert_ok("CONFIG REWRITE");
         let written = fs::read_to_string(&path).unwrap();
-        assert!(
-            written.starts_with(text) && written.contains("400"),
-            "{written}"
-        );
+        assert!(written.starts_with(text), "{written}");
+        written.assert_contains(&["400"]);
     }
 }
 
@@ -138,12 +127,8 @@ fn start_as_nobody(directory: &Path, settings: &Path) -> Server {
     // Root ignores file permissions, so drop privileges.
     if fs::metadata("/proc/self").unwrap().uid() == 0 {
         chown(directory, Some(NOBODY), Some(NOBODY)).unwrap();
-        options = options.launcher([
-            "setpriv",
-            "--reuid=65534",
-            "--regid=65534",
-            "--clear-groups",
-        ]);
+        let setpriv = "setpriv --reuid=65534 --regid=65534 --clear-groups";
+        options = options.launcher(split_args(setpriv));
     }
     options.start(&directory.join("store")).unwrap()
 }
@@ -161,17 +146,16 @@ fn changes_persist_when_the_config_file_is_read_only() {
         let server = start_as_nobody(directory.path(), &settings);
         let mut client = server.connect().unwrap();
         let expected = |value| format!("[timeout {value}]");
-        assert_eq!(query(&mut client, "CONFIG GET timeout"), expected(current));
+        assert_eq!(client.query("CONFIG GET timeout"), expected(current));
         let set = format!("CONFIG SET timeout {updated}");
-        assert_eq!(query(&mut client, &set), "OK");
-        assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+        client.assert_ok(&set);
+        client.assert_ok("CONFIG REWRITE");
         server.kill().unwrap();
 
         let server = start_as_nobody(directory.path(), &settings);
         let mut client = server.connect().unwrap();
-        assert_eq!(query(&mut client, "CONFIG GET timeout"), expected(updated));
-        let unchanged = query(&mut client, "CONFIG GET slowlog-max-len");
-        assert_eq!(unchanged, "[slowlog-max-len 7]");
+        assert_eq!(client.query("CONFIG GET timeout"), expected(updated));
+        client.assert_reply("CONFIG GET slowlog-max-len", "[slowlog-max-len 7]");
         server.kill().unwrap();
     }
     assert_eq!(fs::read_to_string(&settings).unwrap(), text);
@@ -187,18 +171,13 @@ fn a_redis_conf_is_rewritten_in_its_own_format() {
     let file = path.display().to_string();
     let server = start(directory.path(), &["--config", &file]);
     let mut client = server.connect().unwrap();
-    assert_eq!(query(&mut client, "CONFIG GET timeout"), "[timeout 300]");
-    assert_eq!(query(&mut client, "CONFIG SET timeout 400"), "OK");
-    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+    client.assert_reply("CONFIG GET timeout", "[timeout 300]");
+    client.assert_ok("CONFIG SET timeout 400");
+    client.assert_ok("CONFIG REWRITE");
     let written = std::fs::read_to_string(&path).unwrap();
     assert_eq!(written, "# Mine.\r\ntimeout 400\r\nio-threads 1\r\n");
-    let log = server.output();
-    assert!(
-        log.contains(&format!(
-            "unsupported directives in {file}: io-threads (line 3)"
-        )),
-        "{log}"
-    );
+    let warning = format!("unsupported directives in {file}: io-threads (line 3)");
+    server.output().assert_contains(&[&warning]);
 }
 
 #[test]
@@ -208,15 +187,12 @@ fn a_revoked_password_is_not_written_to_the_file() {
     fs::write(&path, "requirepass old\n").unwrap();
     let server = start(directory.path(), &["--config", &path.display().to_string()]);
     let mut client = server.connect().unwrap();
-    assert_eq!(query(&mut client, "AUTH old"), "OK");
-    assert_eq!(query(&mut client, "CONFIG SET requirepass mid"), "OK");
-    assert_eq!(
-        query(&mut client, "ACL SETUSER default resetpass >new"),
-        "OK"
-    );
-    assert!(query(&mut client, "CONFIG REWRITE").contains("was revoked"));
-    assert_eq!(query(&mut client, "CONFIG SET requirepass new"), "OK");
-    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+    client.assert_ok("AUTH old");
+    client.assert_ok("CONFIG SET requirepass mid");
+    client.assert_ok("ACL SETUSER default resetpass >new");
+    assert!(client.query("CONFIG REWRITE").contains("was revoked"));
+    client.assert_ok("CONFIG SET requirepass new");
+    client.assert_ok("CONFIG REWRITE");
     assert_eq!(fs::read_to_string(&path).unwrap(), "requirepass \"new\"\n");
 }
 
@@ -237,19 +213,11 @@ fn the_memory_budget_changes_while_the_node_runs() {
         let batch: Vec<_> = (from..from + 100).map(set).collect();
         client.pipeline(&batch).unwrap();
     }
-    let metric = |client: &mut Client, name: &str| -> u64 {
-        let info = query(client, "INFO memory");
-        let mut lines = info.lines().filter_map(|line| line.split_once(':'));
-        let (_, value) = lines.find(|(field, _)| *field == name).unwrap();
-        value.parse().unwrap()
-    };
+    let metric = |client: &mut Client, name| client.field::<u64>("INFO memory", name).unwrap();
     const MIB: u64 = 1 << 20;
     assert!(metric(&mut client, "used_memory") > 28 * MIB);
-    assert_eq!(query(&mut client, "CONFIG SET maxmemory 32mb"), "OK");
-    assert_eq!(
-        query(&mut client, "CONFIG GET maxmemory"),
-        "[maxmemory 33554432]"
-    );
+    client.assert_ok("CONFIG SET maxmemory 32mb");
+    client.assert_reply("CONFIG GET maxmemory", "[maxmemory 33554432]");
     assert_eq!(metric(&mut client, "maxmemory"), 32 * MIB);
     wait_for("less memory", || {
         metric(&mut client, "used_memory") <= 27 * MIB
@@ -260,22 +228,19 @@ fn the_memory_budget_changes_while_the_node_runs() {
     }
     assert!(metric(&mut client, "used_memory") <= 27 * MIB);
 
-    assert_eq!(query(&mut client, "CONFIG SET maxmemory 0"), "OK");
+    client.assert_ok("CONFIG SET maxmemory 0");
     assert_eq!(metric(&mut client, "maxmemory"), 64 * MIB);
-    assert_eq!(query(&mut client, "CONFIG SET maxmemory 128mb"), "OK");
-    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+    client.assert_ok("CONFIG SET maxmemory 128mb");
+    client.assert_ok("CONFIG REWRITE");
     let written = || fs::read_to_string(&path).unwrap();
     assert_eq!(written(), "memory = \"134217728\"\n");
-    assert_eq!(query(&mut client, "CONFIG SET maxmemory 64mb"), "OK");
-    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+    client.assert_ok("CONFIG SET maxmemory 64mb");
+    client.assert_ok("CONFIG REWRITE");
     assert_eq!(written(), "memory = \"67108864\"\n");
-    assert_eq!(query(&mut client, "CONFIG SET maxmemory 128mb"), "OK");
-    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+    client.assert_ok("CONFIG SET maxmemory 128mb");
+    client.assert_ok("CONFIG REWRITE");
     drop(server);
-    assert_eq!(
-        fs::read_to_string(&path).unwrap(),
-        "memory = \"134217728\"\n"
-    );
+    assert_eq!(written(), "memory = \"134217728\"\n");
     let server = options.start(&directory.path().join("store")).unwrap();
     let mut client = server.connect().unwrap();
     assert_eq!(metric(&mut client, "maxmemory"), 128 * MIB);
@@ -289,27 +254,22 @@ fn multiple_save_points_trigger_snapshots() {
     let file = path.display().to_string();
     let server = start(directory.path(), &["--config", &file]);
     let mut client = server.connect().unwrap();
-    let reply = query(&mut client, "CONFIG GET save");
-    assert_eq!(reply, "[save 3600 1 300 100 60 10000]");
-    let mut set =
-        |points: &str| fixture::render(client.call(&["CONFIG", "SET", "save", points]).unwrap());
+    client.assert_reply("CONFIG GET save", "[save 3600 1 300 100 60 10000]");
+    let mut set = |points: &str| client.query_args(&["CONFIG", "SET", "save", points]);
     let error = set("60 1 300");
-    assert!(
-        error.contains("'save') - Invalid save parameters"),
-        "{error}"
-    );
+    error.assert_contains(&["'save') - Invalid save parameters"]);
     assert_eq!(set(""), "OK");
-    assert_eq!(query(&mut client, "CONFIG GET save"), "[save ]");
+    client.assert_reply("CONFIG GET save", "[save ]");
 
     // Set a save point that is reached almost immediately.
-    assert_eq!(query(&mut client, "SET k v"), "OK");
+    client.assert_ok("SET k v");
     let points = ["CONFIG", "SET", "save", "3600 1 1 2"];
-    assert_eq!(fixture::render(client.call(&points).unwrap()), "OK");
-    let has_saved = |client: &mut Client| query(client, "INFO persistence").contains("rdb_saves:1");
+    assert_eq!(client.query_args(&points), "OK");
+    let has_saved = |client: &mut Client| client.query("INFO persistence").contains("rdb_saves:1");
     assert!(!has_saved(&mut client));
-    assert_eq!(query(&mut client, "SET k w"), "OK");
+    client.assert_ok("SET k w");
     wait_for("a snapshot", || has_saved(&mut client));
-    assert_eq!(query(&mut client, "CONFIG REWRITE"), "OK");
+    client.assert_ok("CONFIG REWRITE");
     let written = fs::read_to_string(&path).unwrap();
     assert_eq!(written, "# Mine.\nsave 3600 1 1 2\n");
 }
@@ -319,12 +279,8 @@ fn the_json_log_has_one_object_per_line() {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path(), &["--log-format", "json"]);
     let log = server.output();
-    let lines = log
-        .lines()
-        .map(|line| serde_json::from_str::<serde_json::Value>(line).expect(line));
-    let messages: Vec<_> = lines.map(|line| line["message"].to_string()).collect();
-    assert!(
-        messages.contains(&"\"ready for Redis clients\"".to_owned()),
-        "{log}"
-    );
+    let parse = |line| serde_json::from_str::<serde_json::Value>(line).expect(line);
+    let messages = Vec::from_iter(log.lines().map(|line| parse(line)["message"].take()));
+    let ready = "ready for Redis clients".into();
+    assert!(messages.contains(&ready), "{log}");
 }

@@ -2,9 +2,11 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::pem::PemObject;
@@ -13,10 +15,12 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
 };
+use trilith_tests::cluster::poll_for;
 use trilith_tests::ports::cluster_port;
-use trilith_tests::{ServerOptions, server, skip};
+use trilith_tests::{ServerOptions, skip};
 
-use super::fixture::{Fixture, query};
+use super::fixture::Fixture;
+use crate::support::{ClientExt, CommandExt, KillOnDrop, TextExt, output_text, start_error, tool};
 
 /// A test CA that signs certificates for localhost and writes them to files.
 pub struct TestCa(CertifiedIssuer<'static, KeyPair>);
@@ -77,18 +81,15 @@ fn redis_cli(arguments: &[&str]) -> Option<String> {
             return None;
         }
     };
-    let combined = [output.stdout, output.stderr].concat();
-    Some(String::from_utf8_lossy(&combined).trim().to_owned())
+    Some(output_text(&output).trim().to_owned())
 }
 
 #[test]
 fn tls_clients_and_nodes_authenticate_each_other() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let (trusted_ca, untrusted_ca) = (
-        TestCa::new(directory.path(), "ours"),
-        TestCa::new(directory.path(), "others"),
-    );
+    let trusted_ca = TestCa::new(directory.path(), "ours");
+    let untrusted_ca = TestCa::new(directory.path(), "others");
     trusted_ca.sign(directory.path(), "node");
     trusted_ca.sign(directory.path(), "client");
     untrusted_ca.sign(directory.path(), "stranger");
@@ -100,25 +101,11 @@ fn tls_clients_and_nodes_authenticate_each_other() {
         ["--tls-ca-cert-file", &path("ours.ca")],
     ];
     let fixture = Fixture::new(&options.concat());
-    assert_eq!(query(&mut fixture.connect(), "SET k v"), "OK");
+    fixture.connect().assert_ok("SET k v");
+    let tls = ["-p", &port, "--tls", "--cacert", &path("ours.ca")];
     let call_as = |name: &str, args: &[&str]| {
-        let (certificate, key, ca_file) = (
-            path(&format!("{name}.crt")),
-            path(&format!("{name}.key")),
-            path("ours.ca"),
-        );
-        let tls = [
-            "-p",
-            &port,
-            "--tls",
-            "--cert",
-            &certificate,
-            "--key",
-            &key,
-            "--cacert",
-            &ca_file,
-        ];
-        redis_cli(&[&tls[..], args].concat())
+        let [certificate, key] = ["crt", "key"].map(|kind| path(&format!("{name}.{kind}")));
+        redis_cli(&[&tls[..], &["--cert", &certificate, "--key", &key], args].concat())
     };
     let Some(reply) = call_as("client", &["GET", "k"]) else {
         return;
@@ -129,16 +116,7 @@ fn tls_clients_and_nodes_authenticate_each_other() {
     assert_eq!(call_as("client", &["GET", "large"]).unwrap(), large);
     let untrusted_reply = call_as("stranger", &["GET", "k"]).unwrap();
     assert_ne!(untrusted_reply, "v");
-    let anonymous_reply = redis_cli(&[
-        "-p",
-        &port,
-        "--tls",
-        "--cacert",
-        &path("ours.ca"),
-        "GET",
-        "k",
-    ])
-    .unwrap();
+    let anonymous_reply = redis_cli(&[&tls[..], &["GET", "k"]].concat()).unwrap();
     assert_ne!(anonymous_reply, "v");
 }
 
@@ -168,16 +146,10 @@ fn clients_and_tools_may_use_tls_12_but_nodes_may_not() {
             flags,
         ];
         let fixture = Fixture::new(&options.concat());
-        assert_eq!(
-            [&TLS12, &TLS13].map(|version| ping(port, version).is_ok()),
-            accepted
-        );
-        let status = Command::new(server::binary().unwrap())
-            .args(["cluster", "status", "--at", &format!("127.0.0.1:{port}")])
-            .env("TRILITH_TLS_CA", &ca_file)
-            .output()
-            .unwrap();
-        assert!(status.status.success(), "{flags:?}: {status:?}");
+        let works = [&TLS12, &TLS13].map(|version| ping(port, version).is_ok());
+        assert_eq!(works, accepted, "{flags:?}");
+        let mut status = tool(&["cluster", "status", "--at", &format!("127.0.0.1:{port}")]);
+        status.env("TRILITH_TLS_CA", &ca_file).succeeds();
         let error = ping(fixture.server.address().port() + 10_000, &TLS12).unwrap_err();
         assert!(error.to_string().contains("ProtocolVersion"), "{error}");
     }
@@ -189,49 +161,25 @@ fn the_tools_connect_to_a_tls_only_port() {
     let path = |name: &str| directory.path().join(name).display().to_string();
     TestCa::new(directory.path(), "ours").sign(directory.path(), "node");
     let port = cluster_port().unwrap();
-    let log = std::fs::File::create(path("log")).unwrap();
-    let mut child = Command::new(server::binary().unwrap())
-        .args([
-            "serve",
-            "--data",
-            &path("store"),
-            "--http-port",
-            "0",
-            "--memory",
-            "64mb",
-        ])
+    let mut serve = tool(&["serve", "--data", &path("store"), "--http-port", "0"]);
+    serve
+        .args(["--memory", "64mb", "--tls-auth-clients", "no"])
         .args(["--port", &port.to_string(), "--tls-port", &port.to_string()])
-        .args([
-            "--tls-cert-file",
-            &path("node.crt"),
-            "--tls-key-file",
-            &path("node.key"),
-        ])
-        .args(["--tls-auth-clients", "no"])
-        .stdout(log.try_clone().unwrap())
-        .stderr(log)
-        .spawn()
-        .unwrap();
-    let status = |ca_file: Option<String>| {
-        let mut command = Command::new(server::binary().unwrap());
-        command.args(["cluster", "status", "--at", &format!("127.0.0.1:{port}")]);
-        command.envs(ca_file.map(|ca_file| ("TRILITH_TLS_CA", ca_file)));
-        command.output().unwrap().status.success()
+        .args(["--tls-cert-file", &path("node.crt")])
+        .args(["--tls-key-file", &path("node.key")]);
+    let log = std::fs::File::create(path("log")).unwrap();
+    serve.stdout(log.try_clone().unwrap()).stderr(log);
+    let _node = KillOnDrop(serve.spawn().unwrap());
+    let is_served = |ca_file: Option<String>| {
+        let mut status = tool(&["cluster", "status", "--at", &format!("127.0.0.1:{port}")]);
+        status.envs(ca_file.map(|ca_file| ("TRILITH_TLS_CA", ca_file)));
+        status.run().status.success()
     };
-    let started = std::time::Instant::now();
-    let mut is_served = false;
-    while !is_served && started.elapsed().as_secs() < 20 {
-        is_served = status(Some(path("ours.ca")));
+    let over_tls = || is_served(Some(path("ours.ca"))).then_some(());
+    if let Err(error) = poll_for("a reply", Duration::from_secs(20), over_tls) {
+        panic!("{error}: {}", std::fs::read_to_string(path("log")).unwrap());
     }
-    let accepts_plaintext = status(None);
-    child.kill().unwrap();
-    child.wait().unwrap();
-    assert!(
-        is_served,
-        "{}",
-        std::fs::read_to_string(path("log")).unwrap()
-    );
-    assert!(!accepts_plaintext, "the port accepts plaintext");
+    assert!(!is_served(None), "the port accepts plaintext");
 }
 
 #[test]
@@ -243,19 +191,15 @@ fn local_clients_connect_through_a_unix_socket() {
         return;
     };
     assert_eq!(reply, "OK");
-    assert_eq!(query(&mut fixture.connect(), "GET k"), "v");
-    let mode =
-        std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(&socket).unwrap().permissions());
+    fixture.connect().assert_reply("GET k", "v");
+    let mode = std::fs::metadata(&socket).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let list = redis_cli(&["-s", &socket, "CLIENT", "LIST"]).unwrap();
-    assert!(list.contains(&format!("addr={socket}:0")), "{list}");
+    list.assert_contains(&[&format!("addr={socket}:0")]);
     // A stale socket file is reused; a socket in use is not.
     let other = ServerOptions::default().arguments(["--unixsocket", &socket]);
-    let error = other.start(&directory.path().join("other")).err().unwrap();
-    assert!(
-        error.to_string().contains("another process listens"),
-        "{error}"
-    );
+    let error = start_error(&other, &directory.path().join("other"));
+    error.assert_contains(&["another process listens"]);
     fixture.server.kill().unwrap();
     other.start(&directory.path().join("other")).unwrap();
 }

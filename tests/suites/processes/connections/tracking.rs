@@ -1,20 +1,17 @@
 //! CLIENT TRACKING: a caching client is notified when a key that it has read changes.
 
-use std::net::TcpStream;
 use std::time::Duration;
 
-use trilith_tests::{Client, ClusterOptions, RedisServer, ServerOptions, redis};
+use trilith_tests::{Client, ClusterOptions, RedisServer, redis};
 
-use super::fixture::{Fixture, RawClient, info_number, pipe, query, wait_for};
+use super::fixture::{Fixture, start_cluster, wait_for};
+use crate::support::{ClientExt, RawClient, TextExt};
 
 /// The RESP3 invalidation message for these keys.
 fn invalidation(keys: &[&str]) -> String {
-    let keys = keys
-        .iter()
-        .map(|key| format!("${}\r\n{key}\r\n", key.len()));
-    let keys: Vec<String> = keys.collect();
-    let count = keys.len();
-    format!(">2\r\n$10\r\ninvalidate\r\n*{count}\r\n{}", keys.concat())
+    let bulk = |key: &&str| format!("${}\r\n{key}\r\n", key.len());
+    let bulks = String::from_iter(keys.iter().map(bulk));
+    format!(">2\r\n$10\r\ninvalidate\r\n*{}\r\n{bulks}", keys.len())
 }
 
 const INVALIDATE_ALL: &str = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
@@ -32,19 +29,19 @@ fn a_tracked_key_is_invalidated_once() {
     let (mut reader, mut writer) = (fixture.raw_resp3(), fixture.connect());
     reader.send("CLIENT TRACKING ON\r\nGET a\r\nMGET b c\r\nSET d v\r\n");
     reader.expect("+OK\r\n_\r\n*2\r\n_\r\n_\r\n+OK\r\n");
-    query(&mut writer, "SET d w");
+    writer.query("SET d w");
     for (line, key) in [
         ("SET a 1", "a"),
         ("EXPIRE b 0", ""),
         ("INCR b", "b"),
         ("APPEND c x", "c"),
     ] {
-        query(&mut writer, line);
+        writer.query(line);
         if !key.is_empty() {
             reader.expect(&invalidation(&[key]));
         }
         // No second invalidation, because the key has not been read since.
-        query(&mut writer, line);
+        writer.query(line);
     }
     expect_no_message(&mut reader);
     // Reads in a transaction are tracked too, and the client's own writes invalidate keys.
@@ -56,9 +53,10 @@ fn a_tracked_key_is_invalidated_once() {
     reader.expect(&invalidation(&["a"]));
     reader.send("GET b\r\nCLIENT TRACKING OFF\r\n");
     reader.expect("$1\r\n2\r\n+OK\r\n");
-    query(&mut writer, "SET b 1");
+    writer.query("SET b 1");
     expect_no_message(&mut reader);
-    assert!(query(&mut writer, "INFO stats").contains("tracking_total_keys:0\r\n"));
+    let stats = writer.query("INFO stats");
+    stats.assert_contains(&["tracking_total_keys:0\r\n"]);
 }
 
 #[test]
@@ -67,7 +65,7 @@ fn every_flush_sends_every_tracking_client_one_null() {
         let fixture = Fixture::new(&["--mode", mode]);
         let (mut reader, mut broadcast, mut writer) =
             (fixture.raw_resp3(), fixture.raw_resp3(), fixture.connect());
-        query(&mut writer, "MSET a 1 b 2");
+        writer.query("MSET a 1 b 2");
         broadcast.send("CLIENT TRACKING ON BCAST\r\n");
         broadcast.expect("+OK\r\n");
         reader.send("CLIENT TRACKING ON\r\nGET a\r\n");
@@ -78,37 +76,30 @@ fn every_flush_sends_every_tracking_client_one_null() {
             &["MULTI", "FLUSHALL", "EXEC"],
             &["EVAL redis.call([[flushdb]]) 0"],
         ] {
-            pipe(&mut writer, flush, flush.len());
+            writer.pipe(flush, flush.len());
             for client in [&mut reader, &mut broadcast] {
                 client.expect(INVALIDATE_ALL);
                 expect_no_message(client);
             }
         }
-        assert_eq!(info_number(&mut writer, "tracking_total_keys"), 0);
+        assert_eq!(writer.info_number("tracking_total_keys"), 0);
     }
 }
 
 /// Scripts read keys that they have not declared. `writer` may be connected to another node.
 fn check_script_reads(mut reader: RawClient, writer: &mut Client) {
     let get = |key: &str| format!("EVAL \"redis.call('get','{key}') return 1\" 1 declared\r\n");
-    reader.send(format!(
-        "CLIENT TRACKING ON\r\n{}MULTI\r\n{}EXEC\r\n",
-        get("a"),
-        get("b")
-    ));
+    let [a, b] = ["a", "b"].map(get);
+    reader.send(format!("CLIENT TRACKING ON\r\n{a}MULTI\r\n{b}EXEC\r\n"));
     reader.expect("+OK\r\n:1\r\n+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
-    query(writer, "MSET declared 1 a 1 b 1");
+    writer.query("MSET declared 1 a 1 b 1");
     reader.expect(&(invalidation(&["a"]) + &invalidation(&["b"])));
 
     reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON OPTIN\r\n");
-    reader.send(format!(
-        "{}CLIENT CACHING YES\r\n{}{}",
-        get("c"),
-        get("d"),
-        get("e")
-    ));
+    let [c, d, e] = ["c", "d", "e"].map(get);
+    reader.send(format!("{c}CLIENT CACHING YES\r\n{d}{e}"));
     reader.expect("+OK\r\n+OK\r\n:1\r\n+OK\r\n:1\r\n:1\r\n");
-    query(writer, "MSET c 1 e 1 d 1");
+    writer.query("MSET c 1 e 1 d 1");
     reader.expect(&invalidation(&["d"]));
 
     // The write precedes the registration of the key.
@@ -131,19 +122,13 @@ fn the_keys_that_a_script_reads_are_tracked() {
 
 #[test]
 fn the_keys_that_a_script_reads_are_tracked_on_every_node() {
-    let directory = tempfile::tempdir().unwrap();
-    let server = ServerOptions::default().arguments(["--memory", "64mb", "--mode", "standalone"]);
-    let cluster = ClusterOptions::default()
-        .server(server)
-        .start(directory.path())
-        .unwrap();
+    let cluster = start_cluster(ClusterOptions::default(), &["--mode", "standalone"]);
     cluster.await_converged(Duration::from_secs(60)).unwrap();
     for node in 0..3 {
-        let mut reader = RawClient::connect(cluster.address(node));
-        reader.switch_to_resp3();
+        let reader = RawClient::resp3(cluster.address(node));
         check_script_reads(reader, &mut cluster.connect((node + 1) % 3).unwrap());
         // The next reader's node must not apply these writes late, which would invalidate more keys.
-        query(&mut cluster.connect((node + 1) % 3).unwrap(), "DBSIZE");
+        cluster.connect((node + 1) % 3).unwrap().query("DBSIZE");
     }
 }
 
@@ -160,7 +145,7 @@ fn bcast_optin_and_optout_select_the_tracked_keys() {
         "DEL group:2",
         "SET group:2 1",
     ] {
-        query(&mut writer, line);
+        writer.query(line);
     }
     for key in ["user:1", "user:1", "group:2"] {
         reader.expect(&invalidation(&[key]));
@@ -169,13 +154,13 @@ fn bcast_optin_and_optout_select_the_tracked_keys() {
     reader.expect("+OK\r\n+OK\r\n_\r\n");
     reader.send("CLIENT CACHING YES\r\nGET b\r\nGET c\r\n");
     reader.expect("+OK\r\n_\r\n_\r\n");
-    query(&mut writer, "MSET a 1 b 1 c 1");
+    writer.query("MSET a 1 b 1 c 1");
     reader.expect(&invalidation(&["b"]));
     reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON OPTOUT\r\nCLIENT CACHING NO\r\n");
     reader.expect("+OK\r\n+OK\r\n+OK\r\n");
     reader.send("MULTI\r\nGET a\r\nGET b\r\nEXEC\r\nGET c\r\n");
     reader.expect("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n1\r\n");
-    query(&mut writer, "MSET a 2 b 2 c 2");
+    writer.query("MSET a 2 b 2 c 2");
     reader.expect(&invalidation(&["c"]));
     expect_no_message(&mut reader);
 }
@@ -185,28 +170,25 @@ fn invalidations_can_be_redirected_in_resp2() {
     let fixture = Fixture::new(&[]);
     let (mut listener, mut reader) = (fixture.connect(), fixture.raw());
     let mut writer = fixture.connect();
-    let id = query(&mut listener, "CLIENT ID");
-    query(&mut listener, "SUBSCRIBE __redis__:invalidate");
+    let id = listener.query("CLIENT ID");
+    listener.query("SUBSCRIBE __redis__:invalidate");
     reader.send(format!(
         "CLIENT TRACKING ON REDIRECT {id}\r\nGET a\r\nGET b\r\n"
     ));
     reader.expect("+OK\r\n$-1\r\n$-1\r\n");
-    let client_list = query(&mut writer, "CLIENT LIST");
-    assert!(
-        client_list.contains(&format!(" redir={id} ")) && client_list.contains(" flags=t "),
-        "{client_list}"
-    );
-    query(&mut writer, "SET a 1");
-    let message = super::fixture::render(listener.receive().unwrap());
+    let client_list = writer.query("CLIENT LIST");
+    client_list.assert_contains(&[&format!(" redir={id} "), " flags=t "]);
+    writer.query("SET a 1");
+    let message = listener.receive_text();
     assert_eq!(message, "[message __redis__:invalidate [a]]");
     expect_no_message(&mut reader);
     // Once the redirect target has disconnected, the tracking client is notified, provided that it uses RESP3.
     drop(listener);
     wait_for("the end of a connection", || {
-        !query(&mut writer, "CLIENT LIST").contains("sub=1")
+        !writer.query("CLIENT LIST").contains("sub=1")
     });
     reader.switch_to_resp3();
-    query(&mut writer, "SET b 1");
+    writer.query("SET b 1");
     reader.expect(&format!(">2\r\n$21\r\ntracking-redir-broken\r\n:{id}\r\n"));
 }
 
@@ -249,7 +231,7 @@ fn replies_to_tracking_commands_match_redis() {
         "CLIENT TRACKING ON BCAST",
         "CLIENT TRACKINGINFO",
     ] {
-        assert_eq!(query(&mut client, line), query(&mut oracle, line), "{line}");
+        assert_eq!(client.query(line), oracle.query(line), "{line}");
     }
 }
 
@@ -258,21 +240,11 @@ fn replies_to_tracking_commands_match_redis() {
 #[test]
 fn writes_on_other_nodes_send_invalidations() {
     for replicas in [3, 1] {
-        let directory = tempfile::tempdir().unwrap();
-        let server = ServerOptions::default().arguments(["--memory", "64mb"]);
-        let options = ClusterOptions::default()
-            .server(server)
-            .concurrent_moves(32);
         let majority = replicas / 2 + 1;
-        let options = options.quorum(replicas, majority, majority);
-        let cluster = options.start(directory.path()).unwrap();
+        let options = ClusterOptions::default().quorum(replicas, majority, majority);
+        let cluster = start_cluster(options.concurrent_moves(32), &[]);
         cluster.await_converged(Duration::from_secs(60)).unwrap();
-        let stream = TcpStream::connect(cluster.address(0)).unwrap();
-        stream
-            .set_read_timeout(Some(Duration::from_secs(10)))
-            .unwrap();
-        let mut reader = RawClient(stream);
-        reader.switch_to_resp3();
+        let mut reader = RawClient::resp3(cluster.address(0));
         reader.send("CLIENT TRACKING ON\r\n");
         reader.expect("+OK\r\n");
         let mut writer = cluster.connect(1).unwrap();
@@ -280,7 +252,7 @@ fn writes_on_other_nodes_send_invalidations() {
             let key = format!("k{number}");
             reader.send(format!("GET {key}\r\n"));
             reader.expect("_\r\n");
-            query(&mut writer, &format!("SET {key} v"));
+            writer.query(&format!("SET {key} v"));
             reader.expect(&invalidation(&[&key]));
         }
         expect_no_message(&mut reader);
@@ -289,18 +261,11 @@ fn writes_on_other_nodes_send_invalidations() {
 
 #[test]
 fn a_follower_without_a_leader_invalidates_what_it_tracks() {
-    let directory = tempfile::tempdir().unwrap();
-    let server = ServerOptions::default().arguments(["--memory", "64mb"]);
-    let options = ClusterOptions::default()
-        .server(server)
-        .concurrent_moves(64);
-    let mut cluster = options.start(directory.path()).unwrap();
-    cluster.await_converged(Duration::from_secs(60)).unwrap();
-    let stream = TcpStream::connect(cluster.address(0)).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_secs(60)))
-        .unwrap();
-    let mut reader = RawClient(stream);
+    let mut cluster = start_cluster(ClusterOptions::default().concurrent_moves(64), &[]);
+    let timeout = Duration::from_secs(60);
+    cluster.await_converged(timeout).unwrap();
+    let mut reader = RawClient::connect(cluster.address(0));
+    reader.0.set_read_timeout(Some(timeout)).unwrap();
     reader.switch_to_resp3();
     reader.send("CLIENT TRACKING ON\r\nGET k\r\n");
     reader.expect("+OK\r\n_\r\n");

@@ -2,14 +2,13 @@
 
 use trilith_tests::{Client, Reply};
 
-use crate::connections::fixture::{
-    Fixture, assert_replies, pipe, query, receive_text, render, wait_for,
-};
+use crate::connections::fixture::{Fixture, wait_for};
+use crate::support::{ClientExt, is_error, render};
 
 /// The reply to EXEC after these inline commands.
 fn exec(client: &mut Client, commands: &[&str]) -> String {
     let lines = [&["MULTI"], commands, &["EXEC"]].concat();
-    pipe(client, &lines, lines.len()).pop().unwrap()
+    client.pipe(&lines, lines.len()).pop().unwrap()
 }
 
 fn load_command(option: &str, version: u8) -> String {
@@ -21,8 +20,8 @@ fn load_command(option: &str, version: u8) -> String {
 fn a_message_follows_the_commit_of_its_transaction() {
     let fixture = Fixture::new(&["--notify-keyspace-events", "K$"]);
     let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
-    query(&mut subscriber, "SUBSCRIBE __keyspace@0__:k");
-    query(&mut subscriber, "SSUBSCRIBE shard");
+    subscriber.query("SUBSCRIBE __keyspace@0__:k");
+    subscriber.query("SSUBSCRIBE shard");
     let commands = [
         "SET k v",
         "PUBLISH __keyspace@0__:k first",
@@ -33,16 +32,16 @@ fn a_message_follows_the_commit_of_its_transaction() {
     // The event is sent once the write is visible.
     for message in ["set", "first", "second"] {
         let expected = format!("[message __keyspace@0__:k {message}]");
-        assert_eq!(receive_text(&mut subscriber), expected);
+        assert_eq!(subscriber.receive_text(), expected);
     }
-    assert_eq!(receive_text(&mut subscriber), "[smessage shard third]");
+    assert_eq!(subscriber.receive_text(), "[smessage shard third]");
 }
 
 #[test]
 fn a_transaction_that_does_not_commit_has_no_effect() {
     let fixture = Fixture::new(&["--script-time-limit", "20"]);
     let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
-    query(&mut subscriber, "SUBSCRIBE c");
+    subscriber.query("SUBSCRIBE c");
     let (load, kill) = (load_command("", 1), "CLIENT KILL TYPE pubsub");
     let effects = [
         "SET k v",
@@ -57,40 +56,35 @@ fn a_transaction_that_does_not_commit_has_no_effect() {
         kill,
     ];
     // With active expiry off, only the store detects that a watched key has expired.
-    query(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0");
+    client.query("DEBUG SET-ACTIVE-EXPIRE 0");
     wait_for("a watch on a live key", || {
         let lines = ["UNWATCH", "SET w v PX 200", "WATCH w", "EXISTS w"];
-        pipe(&mut client, &lines, 4)[3] == "1"
+        client.pipe(&lines, 4)[3] == "1"
     });
-    wait_for("the expiry", || query(&mut client, "EXISTS w") == "0");
+    wait_for("the expiry", || client.query("EXISTS w") == "0");
     assert_eq!(exec(&mut client, &effects), "(nil)");
     let with_endless_script = [&effects[..], &[r#"EVAL "while true do end" 0"#]].concat();
     assert!(exec(&mut client, &with_endless_script).contains("script-time-limit"));
 
-    assert!(query(&mut client, "CLIENT INFO").contains(" db=0 "));
-    assert_replies(
-        &mut client,
-        &[
-            ("EXISTS k", "0"),
-            ("CONFIG GET timeout", "[timeout 0]"),
-            ("ACL USERS", "[default]"),
-            ("CLIENT GETNAME", "(nil)"),
-            ("CLIENT GETREDIR", "-1"),
-            ("FUNCTION LIST", "[]"),
-            ("PUBLISH c end", "1"),
-        ],
-    );
-    assert_eq!(receive_text(&mut subscriber), "[message c end]");
+    assert!(client.query("CLIENT INFO").contains(" db=0 "));
+    client.assert_reply("EXISTS k", "0");
+    client.assert_reply("CONFIG GET timeout", "[timeout 0]");
+    client.assert_reply("ACL USERS", "[default]");
+    client.assert_reply("CLIENT GETNAME", "(nil)");
+    client.assert_reply("CLIENT GETREDIR", "-1");
+    client.assert_reply("FUNCTION LIST", "[]");
+    client.assert_reply("PUBLISH c end", "1");
+    assert_eq!(subscriber.receive_text(), "[message c end]");
 }
 
 #[test]
 fn watch_detects_concurrent_writes_that_restore_the_original_state() {
     let fixture = Fixture::new(&["--threads", "3"]);
-    query(&mut fixture.connect(), "SET {k}count 0");
+    fixture.connect().query("SET {k}count 0");
     let increment = |mut client: Client| {
         let mut commits = 0;
         while commits < 100 {
-            let read = pipe(&mut client, &["WATCH k", "GET {k}count"], 2);
+            let read = client.pipe(&["WATCH k", "GET {k}count"], 2);
             let set = format!("SET {{k}}count {}", read[1].parse::<u32>().unwrap() + 1);
             commits += u32::from(exec(&mut client, &["SET k 1", "DEL k", &set]) != "(nil)");
         }
@@ -100,7 +94,7 @@ fn watch_detects_concurrent_writes_that_restore_the_original_state() {
             scope.spawn(move || increment(client));
         }
     });
-    assert_eq!(query(&mut fixture.connect(), "GET {k}count"), "600");
+    fixture.connect().assert_reply("GET {k}count", "600");
 }
 
 #[test]
@@ -110,19 +104,15 @@ fn commands_use_what_their_own_transaction_defines() {
     let by_digest = "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0";
     let reply = exec(&mut client, &[r#"SCRIPT LOAD "return 1""#, by_digest]);
     assert!(reply.ends_with(" 1]"), "{reply}");
-    let commands = [
-        &load_command("", 1),
-        "FCALL f 0",
-        &load_command("REPLACE", 2),
-        "FCALL f 0",
-    ];
+    let (first, second) = (load_command("", 1), load_command("REPLACE", 2));
+    let commands = [&first, "FCALL f 0", &second, "FCALL f 0"];
     assert_eq!(exec(&mut client, &commands), "[lib 1 lib 2]");
-    assert_eq!(query(&mut client, "FCALL f 0"), "2");
+    client.assert_reply("FCALL f 0", "2");
 
     let mut reader = fixture.raw_resp3();
     reader.send("MULTI\r\nCLIENT TRACKING ON\r\nGET k\r\nEXEC\r\n");
     reader.expect("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n_\r\n");
-    query(&mut client, "SET k v");
+    client.query("SET k v");
     reader.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n");
 }
 
@@ -130,7 +120,7 @@ fn commands_use_what_their_own_transaction_defines() {
 fn a_client_that_does_not_read_delays_no_committed_message() {
     let fixture = Fixture::new(&[]);
     let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
-    query(&mut subscriber, "SUBSCRIBE c");
+    subscriber.query("SUBSCRIBE c");
     // This reply is read in pages, so it does not end the batch: the script commits before any of it is sent.
     let element = "x".repeat(16 << 10);
     let push = [vec!["RPUSH", "list"], vec![&element; 2_048]].concat();
@@ -139,8 +129,8 @@ fn a_client_that_does_not_read_delays_no_committed_message() {
         "LRANGE list 0 -1",
         r#"EVAL "return redis.call('publish', 'c', 'm')" 0"#,
     ];
-    pipe(&mut client, &lines, 0);
-    assert_eq!(receive_text(&mut subscriber), "[message c m]");
+    client.pipe(&lines, 0);
+    assert_eq!(subscriber.receive_text(), "[message c m]");
 }
 
 #[test]
@@ -148,6 +138,6 @@ fn publishing_an_oversized_message_from_a_script_fails() {
     let fixture = Fixture::new(&[]);
     let script = "return redis.call('publish', 'c', ('x'):rep(2^24))";
     let reply = fixture.connect().call(&["EVAL", script, "0"]).unwrap();
-    assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
+    assert!(is_error(&reply), "{reply:?}");
     assert!(render(reply).contains("too long"));
 }

@@ -11,9 +11,10 @@ use trilith_redis::command::Command;
 use trilith_tests::Reply;
 use trilith_tests::client::encode;
 
-use super::fixture::{Fixture, query};
+use super::fixture::Fixture;
 use super::hostile::resident_mib;
 use super::latency_probe::LatencyProbe;
+use crate::support::ClientExt;
 
 /// The time within which the server must close a connection after the client's half-close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,10 +40,7 @@ impl Drop for StopGuard<'_> {
 fn start_with_limits() -> Fixture {
     let fixture = Fixture::new(&["--maxmemory-clients", "32mb", "--write-timeout", "2"]);
     // The corpora contain SHUTDOWN.
-    assert_eq!(
-        query(&mut fixture.connect(), "ACL SETUSER default -shutdown"),
-        "OK"
-    );
+    fixture.connect().assert_ok("ACL SETUSER default -shutdown");
     fixture
 }
 

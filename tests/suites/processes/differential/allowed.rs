@@ -13,9 +13,8 @@ pub fn may_differ(args: &[Vec<u8>], previous: &Frame, expected: &Frame, actual: 
         let is_allowed = match name {
             // Invalid arguments are rejected before the command is routed or logged. Redis checks the key first.
             b"GETEX" | b"RESTORE" => {
-                actual.is_error()
-                    && !is_key_error(actual)
-                    && (is_key_error(expected) || is_null(expected))
+                let is_about_key = is_key_error(expected) || is_null(expected);
+                actual.is_error() && !is_key_error(actual) && is_about_key
             }
             b"LCS" => args.len() > 3 && actual.is_error() && is_key_error(expected),
             _ => false,
@@ -41,9 +40,7 @@ pub fn may_differ(args: &[Vec<u8>], previous: &Frame, expected: &Frame, actual: 
         }
         b"HSCAN" => is_same_page(expected, actual, 2, Frame::eq),
         // Redis's ZSCAN writes scores with 17 digits if the set is large, unlike its other commands.
-        b"ZSCAN" => is_same_page(expected, actual, 2, |expected, actual| {
-            is_near(expected, actual, 0.0)
-        }),
+        b"ZSCAN" => is_same_page(expected, actual, 2, |one, other| is_near(one, other, 0.0)),
         // Each server draws its own random numbers.
         b"RANDOMKEY" => expected.kind == actual.kind,
         b"SPOP" | b"SRANDMEMBER" | b"HRANDFIELD" | b"ZRANDMEMBER" => {
@@ -57,9 +54,7 @@ pub fn may_differ(args: &[Vec<u8>], previous: &Frame, expected: &Frame, actual: 
         b"DUMP" => expected.kind == actual.kind,
         // The last bits of Redis's trigonometry depend on its C library.
         b"ZRANGE" if args[1] == b"distances" => {
-            is_equivalent(expected, actual, |expected, actual| {
-                is_near(expected, actual, 1e-12)
-            })
+            is_equivalent(expected, actual, |one, other| is_near(one, other, 1e-12))
         }
         [b'Z', ..] | [b'B', b'Z', ..] => is_equivalent(expected, actual, |expected, actual| {
             normalise_zero(expected) == normalise_zero(actual)
@@ -104,19 +99,16 @@ type Comparison = fn(&Frame, &Frame) -> bool;
 /// Returns the frame's text with -0 replaced by 0. This server stores 0; in Redis the sign depends on the encoding and the
 /// command.
 fn normalise_zero(frame: &Frame) -> &[u8] {
-    if frame.text == b"-0" {
-        b"0"
-    } else {
-        &frame.text
+    match &frame.text[..] {
+        b"-0" => b"0",
+        text => text,
     }
 }
 
 fn is_near(expected: &Frame, actual: &Frame, tolerance: f64) -> bool {
     let both = expected.parse::<f64>().zip(actual.parse::<f64>());
-    expected == actual
-        || both.is_some_and(|(expected, actual)| {
-            (expected - actual).abs() <= expected.abs() * tolerance
-        })
+    let is_within = |(one, other): (f64, f64)| (one - other).abs() <= one.abs() * tolerance;
+    expected == actual || both.is_some_and(is_within)
 }
 
 fn is_scalar(frame: &Frame) -> bool {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use trilith_tests::redis::Oracle;
-use trilith_tests::{Client, Reply, ServerOptions};
+use trilith_tests::{Client, Reply};
+
+use crate::differential::with_servers;
 
 /// Redis subcommands that this server lacks: Redis's cluster administration, module loading and LATENCY GRAPH.
 const ABSENT: &[&str] = &[
@@ -54,10 +56,8 @@ fn as_text(reply: &Reply) -> String {
 fn normalise(row: &[Reply]) -> Vec<String> {
     let mut parts: Vec<String> = row.iter().map(|part| format!("{part:?}")).collect();
     for at in UNORDERED_FIELDS {
-        let mut names: Vec<String> = as_array(&row[at])
-            .iter()
-            .map(|name| format!("{name:?}"))
-            .collect();
+        let names = as_array(&row[at]).iter();
+        let mut names = Vec::from_iter(names.map(|name| format!("{name:?}")));
         names.sort();
         parts[at] = names.join(" ");
     }
@@ -72,7 +72,7 @@ fn normalise(row: &[Reply]) -> Vec<String> {
 }
 
 /// Returns a server's normalised COMMAND rows, including subcommands, by name.
-fn command_rows(client: &mut Client) -> BTreeMap<String, Vec<String>> {
+fn command_rows(mut client: Client) -> BTreeMap<String, Vec<String>> {
     let reply = client.call(&["COMMAND"]).unwrap();
     let mut rows = BTreeMap::new();
     for row in as_array(&reply).iter().map(as_array) {
@@ -86,38 +86,28 @@ fn command_rows(client: &mut Client) -> BTreeMap<String, Vec<String>> {
 
 #[test]
 fn command_info_matches_redis() {
-    if !Oracle::Redis.is_installed() {
-        return;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let redis = Oracle::Redis
-        .start(directory.path(), &["--appendonly", "no"])
-        .unwrap();
-    let options = ServerOptions::default().appendfsync("no");
-    let server = options.start(&directory.path().join("store")).unwrap();
-    let expected_rows = command_rows(&mut redis.connect().unwrap());
-    let actual_rows = command_rows(&mut server.connect().unwrap());
+    with_servers(Oracle::Redis, |clients| {
+        let [expected_rows, actual_rows] = clients.map(command_rows);
 
-    let mut shared = 0;
-    let (mut absent, mut differences) = (Vec::new(), Vec::new());
-    for (name, expected) in &expected_rows {
-        let command = name.split('|').next().unwrap();
-        match actual_rows.get(name) {
-            Some(row) => {
-                let unequal = row
-                    .iter()
-                    .zip(expected)
-                    .filter(|(actual, reference)| actual != reference);
-                differences.extend(
-                    unequal.map(|(actual, reference)| format!("{name}: {actual}, not {reference}")),
-                );
-                shared += 1;
+        let mut shared = 0;
+        let (mut absent, mut differences) = (Vec::new(), Vec::new());
+        for (name, expected) in &expected_rows {
+            let command = name.split('|').next().unwrap();
+            match actual_rows.get(name) {
+                Some(row) => {
+                    for (actual, expected) in row.iter().zip(expected) {
+                        if actual != expected {
+                            differences.push(format!("{name}: {actual}, not {expected}"));
+                        }
+                    }
+                    shared += 1;
+                }
+                None if actual_rows.contains_key(command) => absent.push(name.as_str()),
+                None => {}
             }
-            None if actual_rows.contains_key(command) => absent.push(name.as_str()),
-            None => {}
         }
-    }
-    assert!(differences.is_empty(), "{}", differences.join("\n"));
-    assert!(shared > 150, "only {shared} are shared");
-    assert_eq!(absent, ABSENT);
+        assert!(differences.is_empty(), "{}", differences.join("\n"));
+        assert!(shared > 150, "only {shared} are shared");
+        assert_eq!(absent, ABSENT);
+    });
 }

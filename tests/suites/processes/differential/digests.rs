@@ -4,6 +4,8 @@ use trilith_tests::ServerOptions;
 use trilith_tests::process::peak_resident_bytes;
 use trilith_tests::redis::Oracle;
 
+use crate::support::ClientExt;
+
 const MIB: usize = 1 << 20;
 const STRING_MIB: usize = 96;
 
@@ -26,19 +28,9 @@ fn a_long_string_is_digested_in_bounded_memory() -> std::io::Result<()> {
         }
     }
     let before = peak_resident_bytes(server.pid())?;
-    let commands = [
-        "DIGEST k",
-        "MULTI",
-        "APPEND k x",
-        "DIGEST k",
-        "DEL k",
-        "EXEC",
-    ]
-    .map(|line| line.split(' ').collect());
-    assert_eq!(
-        clients[0].pipeline(&commands)?,
-        clients[1].pipeline(&commands)?
-    );
+    let lines = "DIGEST k; MULTI; APPEND k x; DIGEST k; DEL k; EXEC";
+    let expected = clients[0].pipeline_lines(lines)?;
+    assert_eq!(clients[1].pipeline_lines(lines)?, expected);
     let growth = peak_resident_bytes(server.pid())?.saturating_sub(before) as usize / MIB;
     assert!(growth < STRING_MIB / 2, "{growth} MiB");
     Ok(())

@@ -3,6 +3,9 @@
 use trilith_tests::redis::Oracle;
 use trilith_tests::{Client, Reply, ServerOptions};
 
+use crate::differential::with_servers;
+use crate::support::ClientExt;
+
 /// String values that cover the different encodings.
 const VALUES: [&str; 18] = [
     "",
@@ -32,18 +35,15 @@ fn restore_reports_an_existing_key_before_an_invalid_payload() {
     let server = options.start(&directory.path().join("store")).unwrap();
     let mut client = server.connect().unwrap();
     client.call(&["SET", "there", "1"]).unwrap();
-    let mut error_of = |args: &[&str]| match client.call(args).unwrap() {
+    let mut error_of = |line| match client.execute(line) {
         Reply::Error(text) => text,
         other => panic!("{other:?}"),
     };
     let busy = "BUSYKEY Target key name already exists.";
     let invalid = "ERR DUMP payload version or checksum are wrong";
-    assert_eq!(error_of(&["RESTORE", "there", "0", "rubbish"]), busy);
-    assert_eq!(error_of(&["RESTORE", "other", "0", "rubbish"]), invalid);
-    assert_eq!(
-        error_of(&["RESTORE", "there", "0", "rubbish", "REPLACE"]),
-        invalid
-    );
+    assert_eq!(error_of("RESTORE there 0 rubbish"), busy);
+    assert_eq!(error_of("RESTORE other 0 rubbish"), invalid);
+    assert_eq!(error_of("RESTORE there 0 rubbish REPLACE"), invalid);
 }
 
 fn dump_and_restore(from: &mut Client, to: &mut Client, value: &str) {
@@ -58,20 +58,11 @@ fn dump_and_restore(from: &mut Client, to: &mut Client, value: &str) {
 
 #[test]
 fn each_server_restores_the_dumps_of_the_other() {
-    if !Oracle::Redis.is_installed() {
-        return;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let redis = Oracle::Redis
-        .start(directory.path(), &["--appendonly", "no"])
-        .unwrap();
-    let options = ServerOptions::default().appendfsync("no");
-    let server = options.start(&directory.path().join("store")).unwrap();
-    let mut oracle = redis.connect().unwrap();
-    let mut client = server.connect().unwrap();
-    let long = ["ab".repeat(10_000), "0123456789".repeat(7)];
-    for value in VALUES.into_iter().chain(long.iter().map(String::as_str)) {
-        dump_and_restore(&mut oracle, &mut client, value);
-        dump_and_restore(&mut client, &mut oracle, value);
-    }
+    with_servers(Oracle::Redis, |[mut oracle, mut client]| {
+        let long = ["ab".repeat(10_000), "0123456789".repeat(7)];
+        for value in VALUES.into_iter().chain(long.iter().map(String::as_str)) {
+            dump_and_restore(&mut oracle, &mut client, value);
+            dump_and_restore(&mut client, &mut oracle, value);
+        }
+    });
 }

@@ -45,10 +45,8 @@ static RULES: LazyLock<BTreeMap<&str, Template>> = LazyLock::new(|| {
     ]
     .concat()
     {
-        assert!(
-            rules.insert(name, Template::parse(text)).is_none(),
-            "two rules are named {name}"
-        );
+        let previous = rules.insert(name, Template::parse(text));
+        assert!(previous.is_none(), "two rules are named {name}");
     }
     rules
 });
@@ -78,11 +76,9 @@ struct Expansion {
 impl Generator {
     pub fn new(seed: u64, families: &[Family]) -> Self {
         let parse = |&(weight, text)| (weight, Template::parse(text));
+        let parse_all = |family: &Family| family.iter().map(parse).collect();
         Self {
-            families: families
-                .iter()
-                .map(|family| family.iter().map(parse).collect())
-                .collect(),
+            families: families.iter().map(parse_all).collect(),
             rng: Random::new(seed),
             serial: 0,
             focus: 0,
@@ -122,9 +118,8 @@ impl Generator {
         let mut weighted = family
             .iter()
             .flat_map(|(weight, template)| std::iter::repeat_n(template, *weight));
-        let chosen = self
-            .rng
-            .index(family.iter().map(|(weight, _)| weight).sum());
+        let total = family.iter().map(|(weight, _)| weight).sum();
+        let chosen = self.rng.index(total);
         self.expand_commands(weighted.nth(chosen).unwrap())
     }
 
@@ -198,11 +193,10 @@ impl Generator {
     fn builtin(&mut self, name: &str) -> Vec<u8> {
         match name {
             "serial" => self.serial.to_string().into(),
-            "recent" => self
-                .serial
-                .saturating_sub(self.rng.below(40))
-                .to_string()
-                .into(),
+            "recent" => {
+                let recent = self.serial.saturating_sub(self.rng.below(40));
+                recent.to_string().into()
+            }
             "long" => vec![b'l'; *self.pick(&LONG_ARG_BYTES)],
             "payload" => self.payloads[self.rng.index(self.payloads.len())].clone(),
             _ => panic!("there is no #{name}"),

@@ -1,11 +1,12 @@
 //! Imports AOFs in which Redis and Valkey have logged their newer commands.
 
 use std::io;
-use std::process::Command;
 
 use trilith_tests::client::encode;
 use trilith_tests::redis::Oracle;
-use trilith_tests::{Reply, Server, server};
+use trilith_tests::{Reply, Server};
+
+use crate::support::{ClientExt, CommandExt, cli, split_args};
 
 /// Commands that both Redis and Valkey support. The keys are single letters.
 const COMMON_COMMANDS: &str = "MSETEX 3 a 1 b 2 c 3 NX EX 9000; SET a v IFEQ 1 KEEPTTL GET; SET b 5 IFEQ 2 EX 800; SET c 6 IFEQ 3;
@@ -19,17 +20,12 @@ fn assert_imported(oracle: Oracle, commands: &str) -> io::Result<()> {
     }
     let (from, into) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let preamble = ["MSETEX 2 p 1 q 2 PXAT 1000", "PERSIST p", "SET q 3 IFEQ 2"];
-    let preamble = preamble.map(|line| encode(&Vec::from_iter(line.split(' '))));
+    let preamble = preamble.map(|line| encode(&split_args(line)));
     std::fs::write(from.path().join("appendonly.aof"), preamble.concat())?;
-    let source = oracle.start(
-        from.path(),
-        &["--appendonly", "yes", "--appendfsync", "always"],
-    )?;
+    let args = ["--appendonly", "yes", "--appendfsync", "always"];
+    let source = oracle.start(from.path(), &args)?;
     let mut source_client = source.connect()?;
-    assert_eq!(
-        source_client.call(&["EXISTS", "p", "q"])?,
-        Reply::Integer(2)
-    );
+    assert_eq!(source_client.execute("EXISTS p q"), Reply::Integer(2));
     for line in COMMON_COMMANDS.split(';').chain(commands.split(';')) {
         let reply = source_client.call(&Vec::from_iter(line.split_whitespace()))?;
         assert!(
@@ -38,13 +34,7 @@ fn assert_imported(oracle: Oracle, commands: &str) -> io::Result<()> {
         );
     }
     let store = into.path().join("store");
-    let output = Command::new(server::binary()?)
-        .arg("import")
-        .arg(from.path())
-        .arg("--into")
-        .arg(&store)
-        .output()?;
-    assert!(output.status.success(), "{output:?}");
+    cli::import(from.path(), &store).succeeds();
     let target = Server::start(&store)?;
     let mut target_client = target.connect()?;
     for key in ('a'..='z').map(String::from) {
@@ -53,11 +43,8 @@ fn assert_imported(oracle: Oracle, commands: &str) -> io::Result<()> {
             vec!["PEXPIRETIME", &key],
             vec!["ZRANGE", &key, "0", "-1", "WITHSCORES"],
         ];
-        assert_eq!(
-            target_client.pipeline(&reads)?,
-            source_client.pipeline(&reads)?,
-            "{key}"
-        );
+        let imported = target_client.pipeline(&reads)?;
+        assert_eq!(imported, source_client.pipeline(&reads)?, "{key}");
     }
     Ok(())
 }

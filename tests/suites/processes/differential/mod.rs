@@ -23,6 +23,7 @@ mod template;
 
 use run::Run;
 use trilith_tests::redis::Oracle;
+use trilith_tests::{Client, ServerOptions};
 
 const PACKED: Run = Run {
     oracle: Oracle::Redis,
@@ -39,6 +40,19 @@ const LARGE: Run = Run {
     is_large: true,
     ..PACKED
 };
+
+/// Runs `test` with connections to an oracle and to this server.
+fn with_servers(oracle: Oracle, test: impl FnOnce([Client; 2])) {
+    if !oracle.is_installed() {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let args = ["--appendonly", "no"];
+    let reference = oracle.start(directory.path(), &args).unwrap();
+    let options = ServerOptions::default().appendfsync("no");
+    let server = options.start(&directory.path().join("store")).unwrap();
+    test([reference.connect().unwrap(), server.connect().unwrap()]);
+}
 
 #[test]
 fn replies_match_redis_in_resp2() {

@@ -61,12 +61,8 @@ impl Frame {
 
 impl fmt::Display for Frame {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}{:.120}",
-            self.kind.escape_ascii(),
-            self.text.escape_ascii().to_string()
-        )?;
+        let text = self.text.escape_ascii().to_string();
+        write!(f, "{}{text:.120}", self.kind.escape_ascii())?;
         self.items.iter().try_for_each(|item| write!(f, " {item}"))
     }
 }
@@ -80,12 +76,9 @@ impl Connection {
     pub fn open(address: SocketAddr) -> Self {
         let writer = TcpStream::connect(address).unwrap();
         writer.set_nodelay(true).unwrap();
-        writer
-            .set_read_timeout(Some(Duration::from_secs(30)))
-            .unwrap();
-        writer
-            .set_write_timeout(Some(Duration::from_secs(30)))
-            .unwrap();
+        let timeout = Some(Duration::from_secs(30));
+        writer.set_read_timeout(timeout).unwrap();
+        writer.set_write_timeout(timeout).unwrap();
         let reader = BufReader::new(writer.try_clone().unwrap());
         Self { writer, reader }
     }

@@ -49,10 +49,8 @@ impl Run {
             return;
         }
         let directory = tempfile::tempdir().unwrap();
-        let oracle = self
-            .oracle
-            .start(directory.path(), &["--appendonly", "no", "--hz", "500"])
-            .unwrap();
+        let args = ["--appendonly", "no", "--hz", "500"];
+        let oracle = self.oracle.start(directory.path(), &args).unwrap();
         let options = ServerOptions::default().appendfsync("no");
         let server = options.start(&directory.path().join("store")).unwrap();
         let connect = || [oracle.address(), server.address()].map(Connection::open);
@@ -60,26 +58,18 @@ impl Run {
         self.set_up(&mut clients, &mut subscribers);
 
         let seed = env_number("TRILITH_SEED").unwrap_or(self.seed);
-        let (mut generator, mut differences) =
-            (Generator::new(seed, self.families), Differences::default());
+        let mut generator = Generator::new(seed, self.families);
+        let mut differences = Differences::default();
         let (mut sent, mut rejected) = (0, 0);
         while (sent as u64) < env_number("TRILITH_COMMANDS").unwrap_or(self.commands) {
             let commands = self.generate_round(&mut generator);
-            let bytes = commands
-                .iter()
-                .map(|args| encode(args))
-                .collect::<Vec<_>>()
-                .concat();
+            let bytes = Vec::from_iter(commands.iter().map(|args| encode(args))).concat();
             let replies = clients
                 .each_mut()
                 .map(|client| client.pipeline(&bytes, commands.len()));
             if let Some(args) = commands.get(replies[0].len().min(replies[1].len())) {
-                panic!(
-                    "no reply to {}\n{}\n{}",
-                    format_command(args),
-                    server.output(),
-                    oracle.output()
-                );
+                let logs = [server.output(), oracle.output()].join("\n");
+                panic!("no reply to {}\n{logs}", format_command(args));
             }
             let exchanges = exchanges(&commands, &replies);
             let in_sync = differences.compare_replies(&exchanges);
@@ -134,19 +124,16 @@ fn env_number(name: &str) -> Option<u64> {
 }
 
 /// Pairs commands with their replies. The replies of a transaction's commands are taken from the reply to EXEC.
-fn exchanges<'a>(
-    commands: &'a [Args],
-    [expected, actual]: &'a [Vec<Frame>; 2],
-) -> Vec<Exchange<'a>> {
+fn exchanges<'a>(commands: &'a [Args], replies: &'a [Vec<Frame>; 2]) -> Vec<Exchange<'a>> {
+    let [expected, actual] = replies;
     let (mut exchanges, mut queued) = (Vec::new(), Vec::new());
     for (args, (expected, actual)) in commands.iter().zip(expected.iter().zip(actual)) {
         let is_same_header = (expected.kind, &expected.text) == (actual.kind, &actual.text);
         if is_same_header && expected.text == b"QUEUED" {
             queued.push(args);
         } else if is_same_header && args[0] == b"EXEC" {
-            let results = queued
-                .drain(..)
-                .zip(expected.items.iter().zip(&actual.items));
+            let replies = expected.items.iter().zip(&actual.items);
+            let results = queued.drain(..).zip(replies);
             let results = results.filter(|(args, _)| !ignores_transaction(args));
             exchanges.extend(results.map(|(args, (expected, actual))| Exchange {
                 args,
@@ -168,15 +155,10 @@ fn exchanges<'a>(
 }
 
 fn record_payloads(exchanges: &[Exchange<'_>], generator: &mut Generator) {
-    for Exchange {
-        args,
-        expected,
-        actual,
-    } in exchanges
-    {
-        if args[0] == b"DUMP" && expected.kind == b'$' {
-            generator.record_payload(&expected.text);
-            generator.record_payload(&actual.text);
+    for exchange in exchanges {
+        if exchange.args[0] == b"DUMP" && exchange.expected.kind == b'$' {
+            generator.record_payload(&exchange.expected.text);
+            generator.record_payload(&exchange.actual.text);
         }
     }
 }
@@ -184,23 +166,10 @@ fn record_payloads(exchanges: &[Exchange<'_>], generator: &mut Generator) {
 impl Differences {
     /// Records differences, and returns the number of exchanges before the states may have diverged.
     fn compare_replies(&mut self, exchanges: &[Exchange<'_>]) -> usize {
-        for (
-            at,
-            &Exchange {
-                args,
-                expected,
-                actual,
-            },
-        ) in exchanges.iter().enumerate()
-        {
-            if expected == actual
-                || may_differ(
-                    args,
-                    exchanges[at.saturating_sub(1)].expected,
-                    expected,
-                    actual,
-                )
-            {
+        for (at, exchange) in exchanges.iter().enumerate() {
+            let (args, expected, actual) = (exchange.args, exchange.expected, exchange.actual);
+            let previous = exchanges[at.saturating_sub(1)].expected;
+            if expected == actual || may_differ(args, previous, expected, actual) {
                 continue;
             }
             let key = args.get(1);
@@ -208,16 +177,12 @@ impl Differences {
                 .iter()
                 .filter(|earlier| key.is_none_or(|key| earlier.args.contains(key)));
             let related: Vec<_> = related.rev().take(MAX_HISTORY).collect();
-            let kind = format!(
-                "{} ({}, {})",
-                format_command(&args[..1]),
-                category(expected),
-                category(actual)
-            );
+            let (name, replies) = (format_command(&args[..1]), [expected, actual]);
+            let kind = format!("{name} ({})", replies.map(category).join(", "));
             self.record(
                 kind,
                 related.into_iter().rev(),
-                [expected, actual].map(Frame::to_string),
+                replies.map(Frame::to_string),
             );
             if !(expected.is_error() && actual.is_error()) {
                 return at;
@@ -234,8 +199,8 @@ impl Differences {
         subscribers: &mut [Connection; 2],
     ) {
         let mut seen = 0;
-        for group in exchanges.split_inclusive(|exchange| exchange.args[0] == MARKER[0].as_bytes())
-        {
+        let is_marker = |exchange: &Exchange<'_>| exchange.args[0] == MARKER[0].as_bytes();
+        for group in exchanges.split_inclusive(is_marker) {
             let events = subscribers.each_mut().map(events_before_marker);
             seen += group.len();
             let is_exact = !group
@@ -255,11 +220,8 @@ impl Differences {
         [expected, actual]: [String; 2],
     ) {
         let lines = history.map(|exchange| {
-            format!(
-                "    {:.300} => {:.60}",
-                format_command(exchange.args),
-                exchange.expected.to_string()
-            )
+            let (command, reply) = (format_command(exchange.args), exchange.expected.to_string());
+            format!("    {command:.300} => {reply:.60}")
         });
         let history = lines.collect::<Vec<_>>().join("\n");
         let example =

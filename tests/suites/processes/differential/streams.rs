@@ -1,9 +1,11 @@
 //! Templates for streams. A stream's contents never depend on the clock or on the size of Redis's stream nodes.
 
+use trilith_tests::Reply;
 use trilith_tests::redis::Oracle;
-use trilith_tests::{Client, Reply, ServerOptions};
 
 use super::replies::Frame;
+use crate::differential::with_servers;
+use crate::support::{ClientExt, split_args};
 
 #[rustfmt::skip]
 pub const TEMPLATES: &[(usize, &str)] = &[
@@ -105,30 +107,14 @@ fn masked(frame: &Frame) -> Frame {
     }
 }
 
-/// Runs `test` with connections to an oracle and to this server.
-fn with_servers(oracle: Oracle, test: impl FnOnce([Client; 2])) {
-    if !oracle.is_installed() {
-        return;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let reference = oracle
-        .start(directory.path(), &["--appendonly", "no"])
-        .unwrap();
-    let options = ServerOptions::default().appendfsync("no");
-    let server = options.start(&directory.path().join("store")).unwrap();
-    test([reference.connect().unwrap(), server.connect().unwrap()]);
-}
-
 #[test]
 fn approximate_trimming_of_equal_sized_entries_matches_redis() {
     with_servers(Oracle::Redis, |mut clients| {
         for len in [1, 30, 31, 64, 200, 1000, 2030, 2040, 5000] {
             let (value, mut lines) = ("v".repeat(len), vec!["DEL s".to_owned()]);
             for id in 1..400 {
-                lines.extend([
-                    format!("XADD s MAXLEN ~ 250 {id} f {value}"),
-                    "XLEN s".into(),
-                ]);
+                lines.push(format!("XADD s MAXLEN ~ 250 {id} f {value}"));
+                lines.push("XLEN s".into());
             }
             let trims = [
                 "MINID ~ 222",
@@ -137,8 +123,7 @@ fn approximate_trimming_of_equal_sized_entries_matches_redis() {
                 "MAXLEN ~ 9",
             ];
             lines.extend(trims.map(|trim| format!("XTRIM s {trim}")));
-            let commands: Vec<Vec<_>> =
-                lines.iter().map(|line| line.split(' ').collect()).collect();
+            let commands = Vec::from_iter(lines.iter().map(|line| split_args(line)));
             let [expected, actual] = clients
                 .each_mut()
                 .map(|client| client.pipeline(&commands).unwrap());
@@ -154,9 +139,7 @@ fn values_at_listpack_backlen_boundaries_are_restored() {
     for oracle in [Oracle::Redis, Oracle::Valkey] {
         with_servers(oracle, |[mut source, mut target]| {
             for len in [16_377, 16_378, 16_379, 2_097_146] {
-                source
-                    .call(&["XADD", "s", "*", "f", &"v".repeat(len)])
-                    .unwrap();
+                source.execute(&format!("XADD s * f {}", "v".repeat(len)));
             }
             let Reply::Bulk(dump) = source.call(&["DUMP", "s"]).unwrap() else {
                 panic!("no dump from {oracle:?}");

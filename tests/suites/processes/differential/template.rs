@@ -96,10 +96,8 @@ fn parse_part(text: &mut &'static str) -> Template {
 }
 
 fn parse_token(text: &'static str) -> Template {
-    match text
-        .split_at_checked(1)
-        .filter(|(_, name)| !name.is_empty())
-    {
+    let parts = text.split_at_checked(1);
+    match parts.filter(|(_, name)| !name.is_empty()) {
         Some(("$", name)) => Template::Rule(name),
         Some(("@", name)) => Template::Bound(name),
         Some(("#", name)) => match name.split_once("..") {

@@ -7,9 +7,9 @@ mod transcript;
 
 use std::fs;
 
-use trilith_tests::namespaces::{self, NamespaceStatus};
-use trilith_tests::{redis, skip, source};
+use trilith_tests::{redis, source};
 
+use crate::support::in_namespaces;
 use shell::Shell;
 
 /// Documented commands that need a build of several minutes, each with the step of `tests/all` that covers it.
@@ -30,18 +30,15 @@ fn run_page(path: &str) {
     if redis::version().is_none() {
         return;
     }
-    match namespaces::enter().unwrap() {
-        NamespaceStatus::Inside => {}
-        NamespaceStatus::Done => return,
-        NamespaceStatus::Unavailable(reason) => return skip(reason),
-    }
-    let (examples, mut shell) = (transcript::examples(&read(path)), Shell::start());
-    assert!(!examples.is_empty(), "{path} has no session");
-    for example in examples {
-        if let Err(difference) = shell.run(&example) {
-            panic!("{path}:{}: {difference}", example.line);
+    in_namespaces(|| {
+        let (examples, mut shell) = (transcript::examples(&read(path)), Shell::start());
+        assert!(!examples.is_empty(), "{path} has no session");
+        for example in examples {
+            if let Err(difference) = shell.run(&example) {
+                panic!("{path}:{}: {difference}", example.line);
+            }
         }
-    }
+    });
 }
 
 macro_rules! pages {

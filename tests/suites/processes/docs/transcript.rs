@@ -45,9 +45,7 @@ pub fn examples(page: &str) -> Vec<Example> {
             });
             continue;
         }
-        let example = examples
-            .last_mut()
-            .expect("a session starts with a command");
+        let example = examples.last_mut().expect("output follows a command");
         if example.command.ends_with('\\') {
             example.command += &format!("\n{text}");
         } else if !text.trim().is_empty() {

@@ -13,7 +13,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use trilith_tests::{Reply, Server, ServerOptions};
-use workload::{Rng, SHORT_TTL, Workload};
+use workload::{SHORT_TTL, Workload};
+
+use crate::support::Lcg;
 
 const CLIENTS: usize = 4;
 
@@ -32,7 +34,7 @@ const KILL_POINT_TIMEOUT: Duration = Duration::from_secs(60);
 struct CrashTest<'a> {
     data: &'a Path,
     workloads: Vec<Workload>,
-    rng: Rng,
+    rng: Lcg,
     kills: usize,
     last_kill: Instant,
 }
@@ -77,12 +79,9 @@ impl CrashTest<'_> {
             KillTrigger::After(_) => server.kill().unwrap(),
             KillTrigger::At(..) => {
                 let status = server.await_exit(KILL_POINT_TIMEOUT).unwrap();
-                assert_eq!(status.signal(), Some(9), "{trigger:?}: {}", server.output());
-                assert!(
-                    hit_kill_point(trigger, &server.output()),
-                    "{trigger:?}: {}",
-                    server.output()
-                );
+                let log = server.output();
+                assert_eq!(status.signal(), Some(9), "{trigger:?}: {log}");
+                assert!(hit_kill_point(trigger, &log), "{trigger:?}: {log}");
             }
         }
         self.record_kill();
@@ -148,12 +147,8 @@ fn options(appendfsync: &'static str) -> ServerOptions {
 }
 
 fn hit_kill_point(trigger: KillTrigger, output: &str) -> bool {
-    let KillTrigger::At(point, _) = trigger else {
-        return false;
-    };
-    output
-        .to_lowercase()
-        .contains(&format!("killed at {point}"))
+    let output = output.to_lowercase();
+    matches!(trigger, KillTrigger::At(point, _) if output.contains(&format!("killed at {point}")))
 }
 
 /// Cycles `rounds` times through all kill points, with an external kill after each.
@@ -164,10 +159,8 @@ fn kill_repeatedly(rounds: usize) {
     let data = directory.path().join("store");
     let mut test = CrashTest {
         data: &data,
-        workloads: (0..CLIENTS)
-            .map(|client| Workload::new(client, seed))
-            .collect(),
-        rng: Rng::new(seed),
+        workloads: (0..CLIENTS).map(|id| Workload::new(id, seed)).collect(),
+        rng: Lcg::new(seed),
         kills: 0,
         last_kill: Instant::now(),
     };
@@ -196,11 +189,8 @@ fn kill_repeatedly(rounds: usize) {
     let server = options("everysec").start(&data).unwrap();
     test.verify(&server).unwrap();
 
-    let acknowledged: u64 = test
-        .workloads
-        .iter()
-        .map(|workload| workload.acknowledged)
-        .sum();
+    let workloads = test.workloads.iter();
+    let acknowledged: u64 = workloads.map(|workload| workload.acknowledged).sum();
     let kills = test.kills;
     println!(
         "{kills} kills, {kill_point_hits} at a point under load; {acknowledged} commands acknowledged"

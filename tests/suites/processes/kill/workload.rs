@@ -12,6 +12,8 @@ use std::time::Duration;
 use trilith_redis::slot::slot_of;
 use trilith_tests::{Client, Reply, client::encode};
 
+use crate::support::Lcg;
+
 /// The TTL of keys that must have expired before each verification.
 pub const SHORT_TTL: Duration = Duration::from_millis(100);
 
@@ -19,23 +21,6 @@ pub const SHORT_TTL: Duration = Duration::from_millis(100);
 const MAX_PIPELINE: u64 = 16;
 
 type State = BTreeMap<String, Vec<u8>>;
-
-/// A small deterministic random number generator (an LCG).
-pub struct Rng(u64);
-
-impl Rng {
-    pub fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    pub fn below(&mut self, n: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % n
-    }
-}
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -140,7 +125,7 @@ impl Op {
 
 pub struct Workload {
     client: usize,
-    rng: Rng,
+    rng: Lcg,
     /// The state after all acknowledged commands.
     state: State,
     /// The commands that were sent but have no reply yet, in order.
@@ -154,7 +139,7 @@ impl Workload {
     pub fn new(client: usize, seed: u64) -> Self {
         Self {
             client,
-            rng: Rng::new(seed * 1000 + client as u64),
+            rng: Lcg::new(seed * 1000 + client as u64),
             state: State::new(),
             pending: Vec::new(),
             written_keys: BTreeSet::new(),
@@ -173,9 +158,8 @@ impl Workload {
             return;
         };
         loop {
-            let ops: Vec<Op> = (0..=self.rng.below(MAX_PIPELINE))
-                .map(|_| self.random_op())
-                .collect();
+            let last = self.rng.below(MAX_PIPELINE);
+            let ops: Vec<Op> = (0..=last).map(|_| self.random_op()).collect();
             if self.send(&mut connection, &ops).is_err() {
                 return;
             }
@@ -237,12 +221,7 @@ impl Workload {
     pub fn verify(&mut self, connection: &mut Client) -> io::Result<()> {
         let found = self.read_back(connection)?;
         let mut expected = self.state.clone();
-        let touched: BTreeSet<String> = self
-            .pending
-            .iter()
-            .flat_map(Op::keys)
-            .map(String::clone)
-            .collect();
+        let touched = BTreeSet::from_iter(self.pending.iter().flat_map(Op::keys).cloned());
         for key in self.written_keys.difference(&touched) {
             assert!(
                 found.get(key) == expected.get(key),
@@ -251,14 +230,14 @@ impl Workload {
             );
         }
         let mut rest = self.pending.iter().flat_map(Op::split_by_slot);
-        while !touched
-            .iter()
-            .all(|key| found.get(key) == expected.get(key))
-        {
+        let differs = |state: &State| {
+            touched
+                .iter()
+                .find(|key| found.get(*key) != state.get(*key))
+        };
+        while differs(&expected).is_some() {
             let Some(op) = rest.next() else {
-                let lost = touched
-                    .iter()
-                    .find(|key| found.get(*key) != self.state.get(*key));
+                let lost = differs(&self.state);
                 let key = lost.expect("the empty prefix did not match");
                 panic!(
                     "no prefix of the pending commands matches: {}",

@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tempfile::TempDir;
 use trilith_tests::cluster::poll_for;
-use trilith_tests::{Client, Cluster, ClusterOptions, Reply, ServerOptions};
+use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
+
+use crate::support::TempCluster;
 
 pub const PASSWORD: &str = "swordfish";
 
@@ -14,21 +15,15 @@ pub const PASSWORD: &str = "swordfish";
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Fixture {
-    // Fields drop in order: the cluster stops before its directory is removed.
-    pub cluster: Cluster,
-    directory: TempDir,
+    pub cluster: TempCluster,
 }
 
 impl Fixture {
     /// Starts a cluster that requires no password.
     pub fn without_password(nodes: usize) -> Self {
-        let directory = tempfile::tempdir().unwrap();
         let options = ClusterOptions::default().nodes(nodes).concurrent_moves(64);
-        let cluster = options.server(node_options()).start(directory.path());
-        Self {
-            cluster: cluster.unwrap(),
-            directory,
-        }
+        let cluster = TempCluster::start(options.server(node_options()));
+        Self { cluster }
     }
 
     /// Starts a cluster, and waits until every node requires `PASSWORD`.
@@ -42,7 +37,7 @@ impl Fixture {
     }
 
     pub fn data_dir(&self, node: usize) -> PathBuf {
-        self.directory.path().join(format!("node-{node}"))
+        self.cluster.data_dir(node)
     }
 
     /// Sets the cluster's password through a node that does not require one yet.

@@ -1,20 +1,18 @@
 //! Nodes that join or rejoin a password-protected cluster, and whose user list may be stale or missing.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
 use trilith_tests::Reply;
 use trilith_tests::ports::cluster_port;
-use trilith_tests::server::binary;
 
 use super::fixture::{
     Fixture, PASSWORD, TIMEOUT, accepts_password, call_once, log_in, node_options,
 };
 use super::unauthenticated::Probers;
+use crate::support::{ClientExt, CommandExt, TextExt, start_error, to_str, tool};
 
 const SET_PASSWORD: [&str; 4] = ["CONFIG", "SET", "requirepass", PASSWORD];
 
@@ -29,11 +27,8 @@ fn a_member_without_peers_requires_its_last_stored_password() {
         // The service's configuration still contains the cluster's previous password.
         let options = options.arguments(["--requirepass", "outdated"]);
         let server = options.start(&fixture.data_dir(node)).unwrap();
-        assert!(
-            !accepts_password(server.address(), "outdated"),
-            "node {node}"
-        );
-        assert!(accepts_password(server.address(), PASSWORD), "node {node}");
+        let accepts = |password| accepts_password(server.address(), password);
+        assert!(!accepts("outdated") && accepts(PASSWORD), "node {node}");
         probers.assert_all_rejected();
     }
 }
@@ -42,17 +37,8 @@ fn a_member_without_peers_requires_its_last_stored_password() {
 fn a_checkpoint_of_a_member_requires_the_same_password() {
     let mut fixture = Fixture::with_password(2);
     fixture.cluster.kill_all().unwrap();
-    let copy = fixture.data_dir(2);
-    let status = Command::new(binary().unwrap())
-        .arg("checkpoint")
-        .args([
-            Path::new("--data"),
-            &fixture.data_dir(1),
-            Path::new("--to"),
-            &copy,
-        ])
-        .status();
-    assert!(status.unwrap().success());
+    let (data, copy) = (fixture.data_dir(1), fixture.data_dir(2));
+    tool(&["checkpoint", "--data", to_str(&data), "--to", to_str(&copy)]).succeeds();
     let server = node_options().in_cluster().start(&copy).unwrap();
     let probers = Probers::start([server.address()]);
     assert!(accepts_password(server.address(), PASSWORD));
@@ -142,15 +128,9 @@ fn a_member_with_a_lost_cluster_map_admits_no_client_until_peers_send_it() {
         let probers = Probers::start([fixture.cluster.address(2)]);
         let options = node_options().port(fixture.cluster.address(2).port());
         // The node must not become ready within this timeout.
-        let started = options
-            .start_timeout(Duration::from_secs(8))
-            .start(&fixture.data_dir(2));
-        let error = started.err().map(|error| error.to_string());
-        let message = error.unwrap_or_default();
-        assert!(
-            message.contains("cluster.json is missing or corrupt"),
-            "{message}"
-        );
+        let options = options.start_timeout(Duration::from_secs(8));
+        let error = start_error(&options, &fixture.data_dir(2));
+        error.assert_contains(&["cluster.json is missing or corrupt"]);
         assert!(probers.assert_all_rejected().contains_key("LOADING"));
     }
     fixture.cluster.restart_all().unwrap();
@@ -166,14 +146,8 @@ fn a_user_can_be_deleted_immediately_after_its_creation_on_another_node() {
     let fixture = Fixture::with_password(3);
     let [mut one, mut other] = [0, 1].map(|node| log_in(fixture.cluster.address(node), PASSWORD));
     for _ in 0..10 {
-        assert_eq!(
-            one.call(&["ACL", "SETUSER", "u", "on"]).unwrap(),
-            Reply::ok()
-        );
-        assert_eq!(
-            other.call(&["ACL", "DELUSER", "u"]).unwrap(),
-            Reply::Integer(1)
-        );
+        one.assert_ok("ACL SETUSER u on");
+        assert_eq!(other.execute("ACL DELUSER u"), Reply::Integer(1));
     }
 }
 

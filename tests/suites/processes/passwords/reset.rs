@@ -2,19 +2,16 @@
 
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use trilith_tests::Reply;
-use trilith_tests::cluster::poll_for;
-use trilith_tests::server::binary;
 
 use super::fixture::{Fixture, PASSWORD, TIMEOUT, accepts_password, log_in};
+use crate::support::{TextExt, to_str, tool, wait_until};
 
 /// Runs `trilith cluster password` with `line` on its standard input.
 fn reset_password(data: &Path, arguments: &[&str], line: &str) -> Output {
-    let mut child = Command::new(binary().unwrap())
-        .args(["cluster", "password", "--data"])
-        .arg(data)
+    let mut child = tool(&["cluster", "password", "--data", to_str(data)])
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -39,13 +36,10 @@ fn a_reset_through_one_data_directory_applies_to_all_nodes() {
         assert!(!accepts_password(fixture.cluster.address(node), PASSWORD));
     }
     let file = fixture.data_dir(1).join("password.reset");
-    poll_for("the removal of the reset file", TIMEOUT, || {
-        (!file.exists()).then_some(())
-    })
-    .unwrap();
+    wait_until("the removal of the reset file", TIMEOUT, || !file.exists());
     let log = fixture.cluster.output(1);
-    assert!(log.contains("was reset on all nodes"), "{log}");
-    assert!(!log.contains(password), "{log}");
+    log.assert_contains(&["was reset on all nodes"]);
+    log.assert_lacks(&[password]);
 }
 
 #[test]
@@ -75,10 +69,7 @@ fn a_reset_fails_without_a_data_directory() {
     let output = reset_password(directory.path(), &[], "");
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1));
-    assert!(
-        stderr.contains("not a Trilith data directory") && stderr.contains("--data"),
-        "{stderr}"
-    );
+    stderr.assert_contains(&["not a Trilith data directory", "--data"]);
     assert_eq!(directory.path().read_dir().unwrap().count(), 0);
     let output = reset_password(directory.path(), &["--stdin"], "\n");
     assert_eq!(output.status.code(), Some(2), "{output:?}");

@@ -4,22 +4,20 @@ use trilith_tests::Reply;
 
 use super::fixture::{Fixture, PASSWORD, TIMEOUT, log_in};
 use super::unauthenticated::Probers;
+use crate::support::{ClientExt, is_long};
 
 const NODES: usize = 4;
 
 /// The number of rounds, each with a rolling restart and a full restart: 50 with `TRILITH_LONG=1`.
 fn rounds() -> usize {
-    match std::env::var_os("TRILITH_LONG") {
-        Some(_) => 50,
-        None => 2,
-    }
+    if is_long() { 50 } else { 2 }
 }
 
 #[test]
 fn no_client_is_admitted_without_a_password_across_restarts() {
     let mut fixture = Fixture::with_password(NODES);
     let mut client = log_in(fixture.cluster.address(0), PASSWORD);
-    assert_eq!(client.call(&["SET", "k", "v"]).unwrap(), Reply::ok());
+    client.assert_ok("SET k v");
     let probers = Probers::start(fixture.cluster.addresses());
     for round in 0..rounds() {
         // Alternate between `kill -9` and SIGTERM.

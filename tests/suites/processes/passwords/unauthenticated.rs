@@ -59,8 +59,8 @@ impl Probers {
             thread.join().unwrap();
         }
         let counts = self.counts.lock().unwrap().clone();
-        let is_rejection = |code: &&String| matches!(code.as_str(), "NOAUTH" | "LOADING");
-        assert!(counts.keys().all(|code| is_rejection(&code)), "{counts:?}");
+        let is_rejection = |code: &String| matches!(code.as_str(), "NOAUTH" | "LOADING");
+        assert!(counts.keys().all(is_rejection), "{counts:?}");
         assert!(!counts.is_empty(), "no prober got a reply");
         counts
     }

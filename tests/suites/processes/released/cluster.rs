@@ -15,21 +15,22 @@ use crate::released::fixtures::{
 use crate::released::replies::has_types;
 use crate::released::upgrade::{accepts_new_types, await_newest_semantics, rejects_new_types};
 
-/// Starts all nodes concurrently at new addresses, each with the address of one peer.
+/// Starts a node on a new port, with the address of one peer.
+fn start_node(directory: &Path, ports: [u16; 3], node: usize, peer: usize) -> io::Result<Server> {
+    let peer = format!("127.0.0.1:{}", ports[peer]);
+    let options = ServerOptions::default().port(ports[node]);
+    let data = directory.join(format!("node-{}", node + 1));
+    options.arguments(["--join", &peer]).start(&data)
+}
+
+/// Starts all nodes concurrently.
 fn start(directory: &Path) -> io::Result<Vec<Server>> {
     let ports = [cluster_port()?, cluster_port()?, cluster_port()?];
-    let start = |number: usize| {
-        let other = format!("127.0.0.1:{}", ports[(number + 1) % ports.len()]);
-        let options = ServerOptions::default().port(ports[number]);
-        let data = directory.join(format!("node-{}", number + 1));
-        options.arguments(["--join", &other]).start(&data)
-    };
+    let start = |node| start_node(directory, ports, node, (node + 1) % ports.len());
     thread::scope(|scope| {
-        let threads = [0, 1, 2].map(|number| scope.spawn(move || start(number)));
-        threads
-            .map(|thread| thread.join().unwrap())
-            .into_iter()
-            .collect()
+        let threads = [0, 1, 2].map(|node| scope.spawn(move || start(node)));
+        let nodes = threads.map(|thread| thread.join().unwrap());
+        nodes.into_iter().collect()
     })
 }
 
@@ -57,13 +58,7 @@ fn new_types_are_enabled_once_all_members_are_upgraded_and_stay_enabled() -> io:
     let oldest = &versions()[0];
     let directory = unpack(oldest, "cluster", root.path());
     let ports = [cluster_port()?, cluster_port()?, cluster_port()?];
-    let start = |number: usize, other: usize| {
-        let other = format!("127.0.0.1:{}", ports[other]);
-        let options = ServerOptions::default()
-            .port(ports[number])
-            .arguments(["--join", &other]);
-        options.start(&directory.join(format!("node-{}", number + 1)))
-    };
+    let start = |node, peer| start_node(&directory, ports, node, peer);
     let await_types = |node: &Server| {
         let mut client = node.connect()?;
         poll_for("the new types", Duration::from_secs(60), || {

@@ -4,12 +4,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, source};
 
 use crate::released::replies::{assert_recorded_replies, recorded_replies};
+use crate::support::{is_error, now_ms};
 
 /// A key, its value and its PEXPIRETIME.
 struct Record {
@@ -61,8 +62,7 @@ fn parse_record(line: &str) -> Record {
 
 /// Whether the key has expired since the fixture was created.
 fn is_expired(record: &Record) -> bool {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    (0..=now.as_millis() as i64).contains(&record.deadline_ms)
+    (0..=now_ms() as i64).contains(&record.deadline_ms)
 }
 
 /// Runs the command on each key, and returns the replies.
@@ -77,7 +77,6 @@ pub fn await_readable(client: &mut Client, version: &Path, name: &str) -> io::Re
     let records = load_records(version, name);
     poll_for("all keys to be readable", Duration::from_secs(60), || {
         let replies = query_each(client, "GET", &records).ok()?;
-        let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
         (!replies.iter().any(is_error)).then_some(())
     })
 }

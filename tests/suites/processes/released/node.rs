@@ -5,23 +5,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use trilith_tests::server::binary;
 use trilith_tests::{Reply, Server, ServerOptions};
 
 use crate::released::fixtures::{assert_has_exact_data, assert_has_user, unpack, versions};
 use crate::released::replies::has_types;
-
-/// Runs the program, which must succeed.
-fn trilith(arguments: &[&str]) -> io::Result<()> {
-    let output = Command::new(binary()?).args(arguments).output()?;
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {error}");
-    Ok(())
-}
-
-fn path_str(path: &Path) -> &str {
-    path.to_str().expect("test paths are UTF-8")
-}
+use crate::support::{CommandExt, cli, to_str, tool};
 
 /// Opens and verifies a directory twice, so that the second run reads files that the current version has written.
 fn assert_opens(data: &Path, version: &Path, name: &str) -> io::Result<()> {
@@ -30,7 +18,8 @@ fn assert_opens(data: &Path, version: &Path, name: &str) -> io::Result<()> {
         assert_has_exact_data(&mut server.connect()?, version, name)?;
         assert!(server.terminate(Duration::from_secs(30))?.success());
     }
-    trilith(&["verify", path_str(data)])
+    tool(&["verify", to_str(data)]).succeeds();
+    Ok(())
 }
 
 #[test]
@@ -41,7 +30,7 @@ fn a_node_that_was_stopped_has_every_key_user_and_setting() -> io::Result<()> {
         assert_opens(&data, &version, "node")?;
 
         let settings = version.join("settings.toml");
-        let options = ServerOptions::default().arguments(["--config", path_str(&settings)]);
+        let options = ServerOptions::default().arguments(["--config", to_str(&settings)]);
         let server = options.start(&data)?;
         let mut client = server.connect()?;
         let length = client.call(&["CONFIG", "GET", "slowlog-max-len"])?;
@@ -87,17 +76,10 @@ fn an_archive_and_a_backup_are_restored() -> io::Result<()> {
             // Give all files the same old modification time, as some unpacking tools do. Restore must rely on their
             // contents.
             let touch = ["-exec", "touch", "-t", "202001010000", "{}", "+"];
-            let touched = Command::new("find").arg(&from).args(touch).status()?;
-            assert!(touched.success());
+            Command::new("find").arg(&from).args(touch).succeeds();
             let into = root.path().join(format!("restored-{name}"));
-            trilith(&["check-archive", path_str(&from)])?;
-            trilith(&[
-                "restore",
-                "--from",
-                path_str(&from),
-                "--into",
-                path_str(&into),
-            ])?;
+            tool(&["check-archive", to_str(&from)]).succeeds();
+            cli::restore(&from, &into).succeeds();
             assert_opens(&into, &version, contents)?;
             if name == "backup" && has_types(&version) {
                 assert_has_user(&mut Server::start(&into)?.connect()?)?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use trilith_tests::{Reply, Server, ServerOptions, source};
 
 use crate::released::fixtures::{assert_has_exact_data, unpack};
+use crate::support::ClientExt;
 
 fn version() -> PathBuf {
     source::root().join("tests/fixtures/6d02c39")
@@ -39,11 +40,8 @@ fn a_thousand_setbits_that_aborted_their_node_replay_in_bounded_memory() -> io::
     let data = unpack(&version(), "setbits", root.path());
     for _ in 0..2 {
         let server = start(&data, "256mb")?;
-        let replies = server.connect()?.pipeline(&[
-            vec!["BITPOS", "b", "0"],
-            vec!["GETBIT", "b", "20000000"],
-            vec!["BITCOUNT", "b"],
-        ])?;
+        let mut client = server.connect()?;
+        let replies = client.pipeline_lines("BITPOS b 0; GETBIT b 20000000; BITCOUNT b")?;
         assert_eq!(replies, [1000, 1, 1001].map(Reply::Integer));
         server.kill()?;
     }

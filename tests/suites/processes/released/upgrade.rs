@@ -16,6 +16,7 @@ use trilith_tests::source::root;
 use trilith_tests::{Client, Cluster, ClusterOptions, Reply, Server, ServerOptions};
 
 use crate::released::fixtures::{unpack, versions};
+use crate::support::{ClientExt, TextExt, is_error};
 
 /// The released commits: the strings-only version, the first version with all data types, and 0.2.0.
 const RELEASED_COMMITS: [&str; 3] = [
@@ -45,10 +46,8 @@ fn build(commit: &str) -> io::Result<PathBuf> {
 
 /// Whether a node accepts a command on a collection.
 pub fn accepts_new_types(client: &mut Client) -> bool {
-    matches!(
-        client.call(&["SADD", "upgraded", "yes"]),
-        Ok(Reply::Integer(_))
-    )
+    let reply = client.call(&["SADD", "upgraded", "yes"]);
+    matches!(reply, Ok(Reply::Integer(_)))
 }
 
 /// Whether a node rejects a command on a collection with an error that mentions the upgrade.
@@ -62,9 +61,8 @@ fn semantics(client: &mut Client) -> io::Result<u8> {
         return Err(io::Error::other("INFO was rejected"));
     };
     let info = String::from_utf8_lossy(&info);
-    let field = info
-        .lines()
-        .find_map(|line| line.strip_prefix("semantics:"));
+    let mut lines = info.lines();
+    let field = lines.find_map(|line| line.strip_prefix("semantics:"));
     // The oldest version has no such field.
     Ok(field.map_or(OLDEST_SEMANTICS, |number| number.parse().unwrap()))
 }
@@ -103,9 +101,7 @@ const TYPED_WRITES: [(&str, &str); 5] = [
 
 /// Runs `;`-separated commands, with `@` replaced by the key.
 fn run(client: &mut Client, lines: &str, key: &str) -> io::Result<Vec<Reply>> {
-    let lines = lines.replace('@', key);
-    let commands = lines.split("; ").map(|line| line.split(' ').collect());
-    client.pipeline(&commands.collect::<Vec<Vec<&str>>>())
+    client.pipeline_lines(&lines.replace('@', key))
 }
 
 /// Returns whether the write was acknowledged.
@@ -133,9 +129,8 @@ fn under_load(
             thread::sleep(Duration::from_millis(2));
             let (key, (lines, read)) = (format!("key:{number}"), patterns[number % patterns.len()]);
             let address = addresses[number / patterns.len() % addresses.len()];
-            write(address, lines, &key)
-                .ok()?
-                .then_some((key, lines, read))
+            let is_acknowledged = write(address, lines, &key).ok()?;
+            is_acknowledged.then_some((key, lines, read))
         });
         acknowledged.collect::<Vec<_>>()
     });
@@ -145,11 +140,7 @@ fn under_load(
     println!("{} writes were acknowledged", keys.len());
     assert!(keys.len() >= 50);
     let patterns: BTreeSet<&str> = keys.iter().map(|&(_, lines, _)| lines).collect();
-    assert_eq!(
-        patterns.len(),
-        pattern_count,
-        "only {patterns:?} were acknowledged"
-    );
+    assert_eq!(patterns.len(), pattern_count, "acknowledged: {patterns:?}");
     for node in cluster.running() {
         let mut client = cluster.connect(node)?;
         for (key, lines, read) in &keys {
@@ -163,33 +154,22 @@ fn under_load(
 
 /// Asserts that no node has logged an undecodable packet or diverging replicas.
 fn assert_no_protocol_errors(cluster: &Cluster) {
-    for output in cluster
-        .running()
-        .into_iter()
-        .map(|node| cluster.output(node))
-    {
-        for message in ["holds no packet", "invalid packet", "differ", "has stopped"] {
-            assert!(!output.contains(message), "{output}");
-        }
+    for node in cluster.running() {
+        let log = cluster.output(node);
+        log.assert_lacks(&["holds no packet", "invalid packet", "differ", "has stopped"]);
     }
 }
 
 fn upgrade(cluster: &mut Cluster, node: usize) -> io::Result<()> {
     // This node is not upgraded yet, so no node may accept a command that it could not apply. Semantics 5 added no
     // commands.
-    let supports_all_commands = semantics(&mut cluster.connect(node)?)? >= METERED_SINCE;
-    for other in cluster
-        .running()
-        .into_iter()
-        .filter(|_| !supports_all_commands)
-    {
+    if semantics(&mut cluster.connect(node)?)? < METERED_SINCE {
         let lines = "HSETEX @ EX 99 FIELDS 1 f v; SET @ v IFNE w; BITOP ONE @ @; XADD @ ACKED MAXLEN 1 * f v; \
                      EVAL return(redis.call('HSETEX',KEYS[1],'EX',99,'FIELDS',1,'f','v')) 1 @";
-        let replies = run(&mut cluster.connect(other)?, lines, "too-new")?;
-        assert!(
-            replies.iter().all(|reply| matches!(reply, Reply::Error(_))),
-            "{replies:?}"
-        );
+        for other in cluster.running() {
+            let replies = run(&mut cluster.connect(other)?, lines, "too-new")?;
+            assert!(replies.iter().all(is_error), "{replies:?}");
+        }
     }
     assert_no_protocol_errors(cluster);
     cluster.set_server(ServerOptions::default());
@@ -216,15 +196,13 @@ fn a_single_node_accepts_the_new_types_immediately() -> io::Result<()> {
 fn upgrade_cluster(program: &Path) -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let old = ServerOptions::default().program(program);
-    let options = ClusterOptions::default()
-        .concurrent_moves(64)
-        .server(old.clone());
-    let mut cluster = options.start(root.path())?;
+    let options = ClusterOptions::default().concurrent_moves(64);
+    let mut cluster = options.server(old.clone()).start(root.path())?;
     let before = semantics(&mut cluster.connect(0)?)?;
     assert!(before < SEMANTICS, "{} is not older", program.display());
     let has_types = before >= TYPES_SEMANTICS;
     upgrade(&mut cluster, 0)?;
-    assert_eq!(cluster.connect(0)?.call(&["FLUSHDB"])?, Reply::ok());
+    cluster.connect(0)?.assert_ok("FLUSHDB");
     under_load(&mut cluster, has_types, |cluster| {
         upgrade(cluster, 1)?;
         // An old node still joins, and gets its ranges from both versions.
@@ -255,10 +233,10 @@ fn upgrade_cluster(program: &Path) -> io::Result<()> {
         true => format!("the peer uses version {SEMANTICS}, this node version {before}"),
         false => format!("it speaks version {SEMANTICS}, and this node {before}"),
     };
-    assert!(error.contains(&versions), "{error}");
+    error.assert_contains(&[&versions]);
     cluster.stop(1)?;
     let error = cluster.restart(1).unwrap_err().to_string();
-    assert!(error.contains("written by a newer version"), "{error}");
+    error.assert_contains(&["written by a newer version"]);
     Ok(())
 }
 

@@ -17,11 +17,12 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use footprint::Footprint;
-use trilith_tests::cluster::poll_for;
 use trilith_tests::namespaces::{NamespaceStatus, enter, run};
 use trilith_tests::ports::cluster_port;
 use trilith_tests::{Server, ServerOptions, skip};
 use workload::{Progress, Workload};
+
+use crate::support::{is_long, wait_until};
 
 const CLIENTS: usize = 3;
 
@@ -38,8 +39,7 @@ const RECOVERY_WRITES: u64 = 2_000;
 
 /// Returns the total duration of the test, and the uptime between kills.
 fn durations() -> (Duration, Duration) {
-    let is_long = std::env::var_os("TRILITH_LONG").is_some();
-    let (total_s, uptime_s) = if is_long { (600, 60) } else { (25, 8) };
+    let (total_s, uptime_s) = if is_long() { (600, 60) } else { (25, 8) };
     (Duration::from_secs(total_s), Duration::from_secs(uptime_s))
 }
 
@@ -82,10 +82,9 @@ impl Soak<'_> {
 
     /// Waits until clients have completed `RECOVERY_WRITES` more writes.
     fn await_writes(&self) {
-        let before = self.progress.acknowledged.load(Relaxed);
-        let has_recovered =
-            || (self.progress.acknowledged.load(Relaxed) > before + RECOVERY_WRITES).then_some(());
-        poll_for("writes", TIMEOUT, has_recovered).unwrap();
+        let acknowledged = || self.progress.acknowledged.load(Relaxed);
+        let goal = acknowledged() + RECOVERY_WRITES;
+        wait_until("writes", TIMEOUT, || acknowledged() > goal);
     }
 
     fn pause(&self) {
@@ -99,12 +98,11 @@ impl Soak<'_> {
     fn fill_disk(&self, ballast: &Path) {
         let mut file = File::create(ballast).unwrap();
         let before = self.progress.rejected.load(Relaxed);
-        let rejection = poll_for("a full disk", TIMEOUT, || {
+        wait_until("a full disk", TIMEOUT, || {
             // Also take any space that the node has freed.
             while file.write_all(&[0; 64 << 10]).is_ok() {}
-            (self.progress.rejected.load(Relaxed) > before).then_some(())
+            self.progress.rejected.load(Relaxed) > before
         });
-        rejection.unwrap();
         std::fs::remove_file(ballast).unwrap();
         drop(file);
         self.await_writes();
@@ -139,9 +137,7 @@ fn soak(data: &Path, ballast: Option<PathBuf>) {
     let progress = Progress::default();
     let server = options.start(data).unwrap();
     let address = server.address();
-    let mut workloads: Vec<Workload> = (0..CLIENTS)
-        .map(|client| Workload::new(client, 1))
-        .collect();
+    let mut workloads = Vec::from_iter((0..CLIENTS).map(|id| Workload::new(id, 1)));
     let mut kills = 0;
     scope(|scope| {
         let mut soak = Soak {

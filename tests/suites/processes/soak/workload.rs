@@ -59,9 +59,8 @@ impl Workload {
     /// Runs until it is stopped, reconnecting whenever the connection fails.
     pub fn run(&mut self, server: SocketAddr, progress: &Progress) {
         while !progress.is_stopped.load(Relaxed) {
-            let result =
-                Client::connect(server).and_then(|client| self.run_connection(client, progress));
-            if result.is_err() {
+            let run = |client| self.run_connection(client, progress);
+            if Client::connect(server).and_then(run).is_err() {
                 sleep(RECONNECT_DELAY);
             }
         }
@@ -71,15 +70,12 @@ impl Workload {
     fn run_connection(&mut self, mut client: Client, progress: &Progress) -> io::Result<()> {
         while !progress.is_stopped.load(Relaxed) {
             let requests: Vec<Request> = (0..PIPELINE_DEPTH).map(|_| self.next_request()).collect();
-            let commands: Vec<Vec<String>> =
-                requests.iter().map(|request| self.args(*request)).collect();
+            let commands = Vec::from_iter(requests.iter().map(|request| self.args(*request)));
             let replies = client.pipeline(&commands)?;
-            let acknowledged = (requests.iter().zip(replies))
+            let writes = (requests.iter().zip(replies))
                 .filter(|(request, reply)| self.on_reply(**request, reply, progress))
                 .count();
-            progress
-                .acknowledged
-                .fetch_add(acknowledged as u64, Relaxed);
+            progress.acknowledged.fetch_add(writes as u64, Relaxed);
         }
         Ok(())
     }
@@ -102,11 +98,8 @@ impl Workload {
             Request::Get(key) => vec!["GET".into(), self.key_name(key)],
             Request::Set(key, number) => {
                 let padding = "x".repeat(self.rng.index(MAX_PADDING_BYTES));
-                vec![
-                    "SET".into(),
-                    self.key_name(key),
-                    format!("{number}:{padding}"),
-                ]
+                let value = format!("{number}:{padding}");
+                vec!["SET".into(), self.key_name(key), value]
             }
         }
     }

@@ -7,6 +7,7 @@ use trilith_tests::cluster::poll_for;
 use trilith_tests::process::peak_resident_bytes;
 
 use super::*;
+use crate::support::all_ok;
 
 const VALUE_BYTES: u64 = 1000;
 const KEYS_PER_PIPELINE: u64 = 50;
@@ -26,42 +27,24 @@ fn write(client: &mut Client, next: &AtomicU64) {
     let first = next.load(Relaxed);
     let set = |key: u64| {
         let mut rng = trilith_store::random::Random::new(key);
-        let value = (0..VALUE_BYTES / 8)
-            .flat_map(|_| rng.next().to_le_bytes())
-            .collect();
-        vec![
-            b"SET".to_vec(),
-            format!("key:{key:010}").into_bytes(),
-            value,
-        ]
+        let value = (0..VALUE_BYTES / 8).flat_map(|_| rng.next().to_le_bytes());
+        let key = format!("key:{key:010}");
+        vec![b"SET".to_vec(), key.into(), value.collect()]
     };
-    let replies = client
-        .pipeline(&Vec::from_iter((first..first + KEYS_PER_PIPELINE).map(set)))
-        .unwrap();
-    assert!(
-        replies.iter().all(|reply| *reply == Reply::ok()),
-        "{replies:?}"
-    );
+    let sets = Vec::from_iter((first..first + KEYS_PER_PIPELINE).map(set));
+    let replies = client.pipeline(&sets).unwrap();
+    assert!(all_ok(&replies), "{replies:?}");
     next.store(first + KEYS_PER_PIPELINE, Relaxed);
 }
 
-fn info_number(cluster: &Cluster, node: usize, name: &str) -> u64 {
-    let info = text(call(&mut cluster.connect(node).unwrap(), "INFO everything"));
-    let value = info
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    value
-        .unwrap_or_else(|| panic!("INFO has no {name}"))
-        .parse()
-        .unwrap()
+fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
+    let mut client = cluster.connect(node).unwrap();
+    client.field("INFO everything", name).unwrap()
 }
 
 fn info_sum(cluster: &Cluster, name: &str) -> u64 {
-    cluster
-        .running()
-        .into_iter()
-        .map(|node| info_number(cluster, node, name))
-        .sum()
+    let nodes = cluster.running().into_iter();
+    nodes.map(|node| metric(cluster, node, name)).sum()
 }
 
 /// Waits until a node's own replica has a key that is written after this call.
@@ -70,7 +53,7 @@ fn await_caught_up(cluster: &Cluster, node: usize, next: &AtomicU64, timeout: Du
     let has_caught_up = || {
         let target = next.load(Relaxed);
         std::thread::sleep(Duration::from_millis(200));
-        let info = text(call(&mut client, "INFO keyspace"));
+        let info = text(client.execute("INFO keyspace"));
         let keys = info
             .split_once("db0:keys=")
             .and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
@@ -83,13 +66,11 @@ fn await_caught_up(cluster: &Cluster, node: usize, next: &AtomicU64, timeout: Du
 fn check_memory(cluster: &Cluster, scale: &Scale) {
     for node in cluster.running() {
         let peak_mib = peak_resident_bytes(cluster.pid(node).unwrap()).unwrap() >> 20;
-        let used_mib = info_number(cluster, node, "used_memory").div_ceil(1 << 20);
+        let used_mib = metric(cluster, node, "used_memory").div_ceil(1 << 20);
         println!("node {node} uses {used_mib} MiB, and its process peaked at {peak_mib} MiB");
         assert!(used_mib <= scale.memory_mib, "node {node}: {used_mib} MiB");
-        assert!(
-            peak_mib <= scale.memory_mib + OVERHEAD_MIB,
-            "node {node}: {peak_mib} MiB"
-        );
+        let limit_mib = scale.memory_mib + OVERHEAD_MIB;
+        assert!(peak_mib <= limit_mib, "node {node}: {peak_mib} MiB");
     }
 }
 
@@ -121,15 +102,11 @@ fn restart_and_join(cluster: &mut Cluster, follower: usize, next: &AtomicU64, sc
 }
 
 fn catch_up(scale: &Scale) {
-    let directory = tempfile::tempdir().unwrap();
     let memory = format!("{}mb", scale.memory_mib);
     // Retain only part of the log, so that a new node needs a snapshot.
     let retention = format!("{}mb", scale.data_mib / 2);
     let server = standalone().arguments(["--memory", &memory, "--wal-retention", &retention]);
-    let mut cluster = ClusterOptions::default()
-        .server(server)
-        .start(directory.path())
-        .unwrap();
+    let mut cluster = TempCluster::start(ClusterOptions::default().server(server));
     let follows = |&node: &usize| cluster.ranges(node).unwrap()[0]["role"] != "master";
     let follower = (0..3).find(follows).unwrap();
     let mut client = cluster.connect((follower + 1) % 3).unwrap();

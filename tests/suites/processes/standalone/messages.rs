@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use trilith_tests::cluster::poll_for;
-
 use super::*;
+use crate::support::{TextExt, wait_until};
 
 /// Includes one learner.
 const NODES: usize = 4;
@@ -12,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn subscribe(cluster: &Cluster, node: usize, line: &str) -> Client {
     let mut client = cluster.connect(node).unwrap();
-    let confirmation = call(&mut client, line);
+    let confirmation = client.execute(line);
     assert!(matches!(confirmation, Reply::Array(_)), "{confirmation:?}");
     client
 }
@@ -26,15 +25,13 @@ fn next_message(subscriber: &mut Client) -> String {
 }
 
 fn await_receivers(publisher: &mut Client, count: i64) {
-    let has_count =
-        || (call(publisher, "PUBLISH news probe") == Reply::Integer(count)).then_some(());
-    poll_for("the number of receivers", TIMEOUT, has_count).unwrap();
+    let has_count = || publisher.execute("PUBLISH news probe") == Reply::Integer(count);
+    wait_until("the number of receivers", TIMEOUT, has_count);
 }
 
 #[test]
 fn every_node_counts_subscribers_cluster_wide() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = start(directory.path(), NODES);
+    let cluster = start(NODES);
     let mut subscribers = [
         subscribe(&cluster, 0, "SUBSCRIBE news"),
         subscribe(&cluster, 1, "SUBSCRIBE news"),
@@ -55,31 +52,30 @@ fn every_node_counts_subscribers_cluster_wide() {
             ("PUBSUB SHARDCHANNELS", single("part")),
             ("PUBSUB SHARDNUMSUB part", pair("part", 1)),
         ] {
-            assert_eq!(call(client, line), expected, "{line} at node {node}");
+            assert_eq!(client.execute(line), expected, "{line} at node {node}");
         }
         for subscriber in &mut subscribers {
             assert_eq!(next_message(subscriber), "m");
         }
     }
     let publisher = &mut cluster.connect(2).unwrap();
-    call(&mut subscribers[0], "UNSUBSCRIBE");
-    assert_eq!(call(publisher, "PUBLISH news m"), Reply::Integer(3));
+    subscribers[0].execute("UNSUBSCRIBE");
+    assert_eq!(publisher.execute("PUBLISH news m"), Reply::Integer(3));
     drop(subscribers);
     await_receivers(publisher, 0);
 }
 
 #[test]
 fn a_subscription_covers_exactly_the_messages_between_its_confirmations() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = start(directory.path(), NODES);
+    let cluster = start(NODES);
     let connect = |node| cluster.connect(node).unwrap();
     for (from, to) in (0..NODES).map(|node| (node, (node + 1) % NODES)) {
         let (publisher, subscriber) = (&mut connect(from), &mut connect(to));
         for _ in 0..10 {
-            assert_eq!(call(publisher, "PUBLISH news before"), Reply::Integer(0));
-            call(subscriber, "SUBSCRIBE news");
-            assert_eq!(call(publisher, "PUBLISH news within"), Reply::Integer(1));
-            let first = call(subscriber, "UNSUBSCRIBE");
+            assert_eq!(publisher.execute("PUBLISH news before"), Reply::Integer(0));
+            subscriber.execute("SUBSCRIBE news");
+            assert_eq!(publisher.execute("PUBLISH news within"), Reply::Integer(1));
+            let first = subscriber.execute("UNSUBSCRIBE");
             let message = ["message", "news", "within"].map(Reply::bulk);
             assert_eq!(first, Reply::Array(message.into()));
             subscriber.receive().unwrap();
@@ -91,30 +87,24 @@ fn a_subscription_covers_exactly_the_messages_between_its_confirmations() {
 fn commands_transactions_and_scripts_publish_in_commit_order_on_every_node() {
     const ROUNDS: usize = 25;
     const SCRIPT: &str = "return redis.call('PUBLISH', 'news', 'n' .. redis.call('INCR', 'count'))";
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = start(directory.path(), NODES);
+    let cluster = start(NODES);
     let listen = |node| subscribe(&cluster, node, "SUBSCRIBE news");
     let mut subscribers: Vec<_> = (0..NODES).map(listen).collect();
     let receivers = &Reply::Integer(NODES as i64);
     std::thread::scope(|scope| {
         for mut client in (0..NODES).map(|node| cluster.connect(node).unwrap()) {
             scope.spawn(move || {
-                let client = &mut client;
                 for round in 0..ROUNDS {
-                    assert_eq!(
-                        &call(client, &format!("PUBLISH news plain{round}")),
-                        receivers
-                    );
+                    let plain = client.execute(&format!("PUBLISH news plain{round}"));
+                    assert_eq!(&plain, receivers);
                     assert_eq!(&client.call(&["EVAL", SCRIPT, "0"]).unwrap(), receivers);
                     // With `WATCH` the transaction is logged as effects, and otherwise as commands.
-                    call(client, ["UNWATCH", "WATCH unused"][round % 2]);
+                    client.execute(["UNWATCH", "WATCH unused"][round % 2]);
                     for line in ["MULTI", "PUBLISH news begin", "PUBLISH news end"] {
-                        call(client, line);
+                        client.execute(line);
                     }
-                    assert_eq!(
-                        call(client, "EXEC"),
-                        Reply::Array(vec![receivers.clone(); 2])
-                    );
+                    let expected = Reply::Array(vec![receivers.clone(); 2]);
+                    assert_eq!(client.execute("EXEC"), expected);
                 }
             });
         }
@@ -131,9 +121,9 @@ fn commands_transactions_and_scripts_publish_in_commit_order_on_every_node() {
 
     let client = &mut cluster.connect(1).unwrap();
     for line in ["WATCH count", "INCR count", "MULTI", "PUBLISH news aborted"] {
-        call(client, line);
+        client.execute(line);
     }
-    call(client, "EXEC");
+    client.execute("EXEC");
     let only_publishes = "return redis.call('PUBLISH', 'news', 'last')";
     client.call(&["EVAL", only_publishes, "0"]).unwrap();
     for subscriber in &mut subscribers {
@@ -143,17 +133,16 @@ fn commands_transactions_and_scripts_publish_in_commit_order_on_every_node() {
 
 #[test]
 fn a_restarted_node_replays_no_message_and_recounts_subscribers() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 3);
+    let mut cluster = start(3);
     let _surviving = subscribe(&cluster, 1, "SUBSCRIBE news");
     let _lost = subscribe(&cluster, 2, "SUBSCRIBE news");
     let publisher = &mut cluster.connect(0).unwrap();
-    assert_eq!(call(publisher, "PUBLISH news old"), Reply::Integer(2));
+    assert_eq!(publisher.execute("PUBLISH news old"), Reply::Integer(2));
     cluster.kill(2).unwrap();
     await_receivers(publisher, 1);
     cluster.restart(2).unwrap();
     let subscriber = &mut subscribe(&cluster, 2, "SUBSCRIBE news");
-    call(publisher, "PUBLISH news new");
+    publisher.execute("PUBLISH news new");
     assert_eq!(next_message(subscriber), "new");
     await_receivers(publisher, 2);
     await_receivers(&mut cluster.connect(2).unwrap(), 2);
@@ -161,13 +150,12 @@ fn a_restarted_node_replays_no_message_and_recounts_subscribers() {
 
 #[test]
 fn a_drained_node_disconnects_its_subscribers_and_still_publishes_and_counts_keys() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = start(directory.path(), NODES);
+    let cluster = start(NODES);
     let subscriber = &mut subscribe(&cluster, 3, "SUBSCRIBE news");
     let other = &mut subscribe(&cluster, 1, "SUBSCRIBE news");
     let client = &mut cluster.connect(3).unwrap();
     for line in ["SET a 1", "SELECT 2", "SET b 1 EX 1000", "SET c 1"] {
-        call(client, line);
+        client.execute(line);
     }
     let drained = cluster.trilith(0, &["drain", cluster.id(3)]).unwrap();
     assert!(drained.status.success(), "{drained:?}");
@@ -177,11 +165,8 @@ fn a_drained_node_disconnects_its_subscribers_and_still_publishes_and_counts_key
 
     await_receivers(client, 1);
     assert_eq!(next_message(other), "probe");
-    let rejected = call(client, "SUBSCRIBE news");
+    let rejected = client.execute("SUBSCRIBE news");
     assert!(matches!(rejected, Reply::Error(text) if text.starts_with("TRYAGAIN")));
-    let keyspace = text(call(client, "INFO keyspace"));
-    assert!(
-        keyspace.contains("db0:keys=1,expires=0,") && keyspace.contains("db2:keys=2,expires=1,"),
-        "{keyspace}"
-    );
+    let keyspace = text(client.execute("INFO keyspace"));
+    keyspace.assert_contains(&["db0:keys=1,expires=0,", "db2:keys=2,expires=1,"]);
 }

@@ -5,43 +5,29 @@ use std::fs;
 use trilith_tests::Server;
 
 use super::*;
+use crate::support::{TextExt, is_error, start_error};
 
 #[test]
 fn a_mode_that_contradicts_the_store_or_the_cluster_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, other) = (
-        directory.path().join("data"),
-        directory.path().join("other"),
-    );
+    let [data, other] = ["data", "other"].map(|name| directory.path().join(name));
     let assert_rejected = |options: ServerOptions, data: &Path| {
-        assert!(
-            options
-                .arguments(["--mode", "cluster"])
-                .start(data)
-                .is_err()
-        );
+        start_error(&options.arguments(["--mode", "cluster"]), data);
         let log = fs::read_to_string(data.with_extension("server.log")).unwrap();
-        assert!(
-            log.contains("is in standalone mode") && log.contains("restore --mode cluster"),
-            "{log}"
-        );
+        log.assert_contains(&["is in standalone mode", "restore --mode cluster"]);
     };
     let server = standalone().in_cluster().start(&data).unwrap();
-    call(&mut server.connect().unwrap(), "SET foo 1");
-    let joining = ServerOptions::default().in_cluster();
-    assert_rejected(
-        joining.arguments(["--join", &server.address().to_string()]),
-        &other,
-    );
+    server.connect().unwrap().execute("SET foo 1");
+    let join = ["--join", &server.address().to_string()];
+    let joining = ServerOptions::default().in_cluster().arguments(join);
+    assert_rejected(joining, &other);
     server.kill().unwrap();
     // The mode is recorded in the store too, not only in the cluster map.
     let _ = fs::remove_file(data.join("cluster.json"));
     assert_rejected(ServerOptions::default(), &data);
     let server = Server::start(&data).unwrap();
-    assert_eq!(
-        call(&mut server.connect().unwrap(), "GET foo"),
-        Reply::bulk("1")
-    );
+    let value = server.connect().unwrap().execute("GET foo");
+    assert_eq!(value, Reply::bulk("1"));
     assert!(server.output().contains("mode     standalone"));
 }
 
@@ -50,10 +36,8 @@ fn a_redis_conf_selects_the_mode_of_a_new_store_only() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("redis.conf");
     fs::write(&file, "cluster-enabled no\n").unwrap();
-    Server::start(&directory.path().join("old"))
-        .unwrap()
-        .kill()
-        .unwrap();
+    let old = Server::start(&directory.path().join("old")).unwrap();
+    old.kill().unwrap();
     for (name, mode) in [("old", "cluster"), ("new", "standalone")] {
         let options = ServerOptions::default().arguments(["--config", file.to_str().unwrap()]);
         let server = options.start(&directory.path().join(name)).unwrap();
@@ -63,14 +47,10 @@ fn a_redis_conf_selects_the_mode_of_a_new_store_only() {
 
 #[test]
 fn cluster_mode_suggests_standalone_mode_on_a_join_and_the_first_crossslot() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = ClusterOptions::default()
-        .nodes(2)
-        .start(directory.path())
-        .unwrap();
+    let cluster = TempCluster::start(ClusterOptions::default().nodes(2));
     let client = &mut cluster.connect(1).unwrap();
     for _ in 0..2 {
-        assert!(matches!(call(client, "RENAME foo bar"), Reply::Error(_)));
+        assert!(is_error(&client.execute("RENAME foo bar")));
     }
     let log = cluster.output(1);
     for line in [

@@ -6,7 +6,8 @@ use std::time::Duration;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Cluster, Reply};
 
-use super::{call, start};
+use super::start;
+use crate::support::ClientExt;
 
 const WRITES: [&str; 2] = ["INCR count", "EVAL return(redis.call('incr','count')) 0"];
 
@@ -14,7 +15,7 @@ const WRITES: [&str; 2] = ["INCR count", "EVAL return(redis.call('incr','count')
 fn write_until(is_done: &AtomicBool, mut client: Client, line: &str) -> u64 {
     let mut count = 0;
     while !is_done.load(SeqCst) {
-        let reply = call(&mut client, line);
+        let reply = client.execute(line);
         assert!(matches!(reply, Reply::Integer(_)), "{line}: {reply:?}");
         count += 1;
     }
@@ -23,8 +24,7 @@ fn write_until(is_done: &AtomicBool, mut client: Client, line: &str) -> u64 {
 
 #[test]
 fn a_rolling_restart_that_waits_only_for_readiness_fails_no_write_at_the_other_nodes() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 3);
+    let mut cluster = start(3);
     let mut acknowledged = 0;
     for node in [0, 1, 2, 2, 1, 0] {
         let is_done = &AtomicBool::new(false);
@@ -49,14 +49,13 @@ fn a_rolling_restart_that_waits_only_for_readiness_fails_no_write_at_the_other_n
             }
         });
     }
-    let stored = call(&mut cluster.connect(0).unwrap(), "GET count");
+    let stored = cluster.connect(0).unwrap().execute("GET count");
     assert_eq!(stored, Reply::bulk(acknowledged.to_string()));
 }
 
 #[test]
 fn readiness_counts_voters_and_not_learners() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 5);
+    let mut cluster = start(5);
     let (learners, voters): (Vec<usize>, Vec<usize>) =
         (0..5).partition(|&node| cluster.ranges(node).unwrap()[0]["role"] == "learner");
     assert_eq!(voters.len(), 3);

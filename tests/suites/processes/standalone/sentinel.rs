@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use trilith_tests::cluster::poll_for;
 use trilith_tests::ports::cluster_port;
-use trilith_tests::{Client, Cluster, ClusterOptions, Reply, ServerOptions};
+use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
 
-use super::{call, standalone, text};
+use super::{standalone, text};
+use crate::support::{ClientExt, TempCluster, TextExt, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,32 +25,31 @@ pub fn connect(port: u16) -> Client {
 
 /// Three nodes that have discovered each other's Sentinel ports. Node 0 is the initial leader.
 struct Sentinels {
-    cluster: Cluster,
+    cluster: TempCluster,
     ports: [u16; 3],
 }
 
 impl Sentinels {
-    fn start(directory: &Path) -> Self {
+    fn start() -> Self {
         let ports = [(); 3].map(|()| cluster_port().unwrap());
         let first = ClusterOptions::default().server(with_sentinel(ports[0]));
-        let mut cluster = first.nodes(1).start(directory).unwrap();
+        let mut cluster = TempCluster::start(first.nodes(1));
         for &port in &ports[1..] {
             cluster.set_server(with_sentinel(port));
             cluster.add().unwrap();
         }
         cluster.await_converged(TIMEOUT).unwrap();
         for port in ports {
-            let master = || fields(call(&mut connect(port), "SENTINEL MASTER mymaster"));
-            poll_for("the other Sentinels", TIMEOUT, || {
-                (master()["num-other-sentinels"] == "2").then_some(())
-            })
-            .unwrap();
+            let master = || fields(connect(port).execute("SENTINEL MASTER mymaster"));
+            wait_until("the other Sentinels", TIMEOUT, || {
+                master()["num-other-sentinels"] == "2"
+            });
         }
         Self { cluster, ports }
     }
 
     fn query(&self, node: usize, line: &str) -> Reply {
-        call(&mut connect(self.ports[node]), line)
+        connect(self.ports[node]).execute(line)
     }
 
     /// Returns a node's host and client port in the format of Sentinel events.
@@ -70,7 +69,7 @@ impl Sentinels {
 
     fn subscribe(&self, node: usize, line: &str) -> Client {
         let mut client = connect(self.ports[node]);
-        assert!(matches!(call(&mut client, line), Reply::Array(_)));
+        assert!(matches!(client.execute(line), Reply::Array(_)));
         client
     }
 
@@ -99,14 +98,13 @@ fn next_event(subscriber: &mut Client) -> String {
     parts[parts.len() - 2..].join(" ")
 }
 
-pub fn is_error(reply: &Reply, prefix: &str) -> bool {
+pub fn has_error(reply: &Reply, prefix: &str) -> bool {
     matches!(reply, Reply::Error(text) if text.starts_with(prefix))
 }
 
 #[test]
 fn every_sentinel_reports_the_leader_and_the_other_sentinels() {
-    let directory = tempfile::tempdir().unwrap();
-    let nodes = Sentinels::start(directory.path());
+    let nodes = Sentinels::start();
     for node in 0..3 {
         assert_eq!(nodes.leader(node), Some(0));
         let master = fields(list(nodes.query(node, "SENTINEL MASTERS")).remove(0));
@@ -125,25 +123,23 @@ fn every_sentinel_reports_the_leader_and_the_other_sentinels() {
 
         assert_eq!(list(nodes.query(node, "SENTINEL REPLICAS mymaster")), []);
         assert_eq!(list(nodes.query(node, "ROLE"))[0], Reply::bulk("sentinel"));
-        let role = call(&mut nodes.cluster.connect(node).unwrap(), "ROLE");
+        let role = nodes.cluster.connect(node).unwrap().execute("ROLE");
         assert_eq!(list(role)[0], Reply::bulk("master"));
     }
     let info = text(nodes.query(1, "INFO"));
     let leader = nodes.cluster.address(0);
     let master = format!("master0:name=mymaster,status=ok,address={leader},slaves=0,sentinels=3");
-    assert!(info.contains(&master), "{info}");
-    assert!(info.contains("redis_mode:sentinel"), "{info}");
+    info.assert_contains(&[&master, "redis_mode:sentinel"]);
     assert!(list(nodes.query(1, "HELLO 2")).contains(&Reply::bulk("sentinel")));
     let unknown = nodes.query(1, "SENTINEL get-master-addr-by-name other");
     assert_eq!(unknown, Reply::Nil);
     let unknown = nodes.query(1, "SENTINEL FAILOVER other");
-    assert!(is_error(&unknown, "ERR No such master"), "{unknown:?}");
+    assert!(has_error(&unknown, "ERR No such master"), "{unknown:?}");
 }
 
 #[test]
 fn subscribers_are_notified_of_a_new_leader_and_requests_wait_for_it() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut nodes = Sentinels::start(directory.path());
+    let mut nodes = Sentinels::start();
     let mut switches = nodes.subscribe(1, "SUBSCRIBE +switch-master");
     let mut failures = nodes.subscribe(2, "PSUBSCRIBE [-+]sdown");
     nodes.cluster.kill(0).unwrap();
@@ -157,7 +153,7 @@ fn subscribers_are_notified_of_a_new_leader_and_requests_wait_for_it() {
     let leader = nodes.leader(2).unwrap();
     assert_ne!(leader, 0);
     // The reply must precede the event, or ioredis would give up.
-    assert_eq!(list(call(&mut switches, "PING"))[0], Reply::bulk("pong"));
+    assert_eq!(list(switches.execute("PING"))[0], Reply::bulk("pong"));
     let new = nodes.address(leader);
     let expected = format!("+switch-master mymaster {old} {new}");
     assert_eq!(next_event(&mut switches), expected);
@@ -168,8 +164,7 @@ fn subscribers_are_notified_of_a_new_leader_and_requests_wait_for_it() {
 
 #[test]
 fn subscribers_of_a_stopping_leader_are_notified_of_its_successor() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut nodes = Sentinels::start(directory.path());
+    let mut nodes = Sentinels::start();
     let mut switches = nodes.subscribe(0, "SUBSCRIBE +switch-master");
     nodes.cluster.stop(0).unwrap();
     let (old, new) = (nodes.address(0), nodes.address(nodes.leader(1).unwrap()));
@@ -179,8 +174,7 @@ fn subscribers_of_a_stopping_leader_are_notified_of_its_successor() {
 
 #[test]
 fn subscribers_of_a_restarted_node_are_notified_of_its_first_leader() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut nodes = Sentinels::start(directory.path());
+    let mut nodes = Sentinels::start();
     nodes.cluster.kill_all().unwrap();
     nodes.restart(1);
     assert_eq!(nodes.leader(1), None);
@@ -193,8 +187,7 @@ fn subscribers_of_a_restarted_node_are_notified_of_its_first_leader() {
 
 #[test]
 fn a_failover_under_load_fails_no_write_and_survives_a_restart() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut nodes = Sentinels::start(directory.path());
+    let mut nodes = Sentinels::start();
     let mut switches = nodes.subscribe(0, "SUBSCRIBE +switch-master");
     let is_done = AtomicBool::new(false);
     let failover = std::thread::scope(|scope| {
@@ -202,7 +195,7 @@ fn a_failover_under_load_fails_no_write_and_survives_a_restart() {
             let (mut client, is_done) = (nodes.cluster.connect(node).unwrap(), &is_done);
             scope.spawn(move || {
                 while !is_done.load(SeqCst) {
-                    let reply = call(&mut client, "INCR count");
+                    let reply = client.execute("INCR count");
                     assert!(matches!(reply, Reply::Integer(_)), "{reply:?}");
                 }
             });
@@ -220,11 +213,10 @@ fn a_failover_under_load_fails_no_write_and_survives_a_restart() {
     // A cluster has converged only once its preferred leader is the leader.
     nodes.cluster.stop(leader).unwrap();
     nodes.restart(leader);
-    poll_for("the preferred leader", TIMEOUT, || {
+    wait_until("the preferred leader", TIMEOUT, || {
         nodes.cluster.await_converged(TIMEOUT).unwrap();
-        (nodes.leader(0) == Some(leader)).then_some(())
-    })
-    .unwrap();
+        nodes.leader(0) == Some(leader)
+    });
 
     for next in [3 - leader, 0] {
         assert_eq!(nodes.query(0, "SENTINEL FAILOVER mymaster"), Reply::ok());
@@ -232,15 +224,14 @@ fn a_failover_under_load_fails_no_write_and_survives_a_restart() {
     }
 
     let mut operator = nodes.cluster.connect(0).unwrap();
-    assert_eq!(call(&mut operator, "RING MOVING PAUSE"), Reply::ok());
+    operator.assert_ok("RING MOVING PAUSE");
     let rejected = nodes.query(0, "SENTINEL FAILOVER mymaster");
-    assert!(is_error(&rejected, "ERR cannot change"), "{rejected:?}");
+    assert!(has_error(&rejected, "ERR cannot change"), "{rejected:?}");
 }
 
 #[test]
 fn a_failover_waits_for_its_successor_although_another_node_leads_first() {
-    let directory = tempfile::tempdir().unwrap();
-    let nodes = Sentinels::start(directory.path());
+    let nodes = Sentinels::start();
     let (mut sentinel, mut operator) = (connect(nodes.ports[0]), nodes.cluster.connect(0).unwrap());
     sentinel.send(b"SENTINEL FAILOVER mymaster\r\n").unwrap();
     // A failover that began during the transfer would find no leader.
@@ -250,20 +241,16 @@ fn a_failover_waits_for_its_successor_although_another_node_leads_first() {
         std::thread::sleep(Duration::from_millis(1));
     }
     // This is rejected in the rare case that the failover is already over.
-    call(
-        &mut operator,
-        &format!("RING TRANSFER 0 {}", nodes.cluster.id(1)),
-    );
+    operator.execute(&format!("RING TRANSFER 0 {}", nodes.cluster.id(1)));
     assert_eq!(sentinel.receive().unwrap(), Reply::ok());
     assert_eq!(nodes.leader(0), Some(2));
 }
 
 #[test]
 fn writes_continue_when_the_successor_dies_during_a_failover() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut nodes = Sentinels::start(directory.path());
+    let mut nodes = Sentinels::start();
     let (mut sentinel, mut client) = (connect(nodes.ports[0]), nodes.cluster.connect(0).unwrap());
-    let failover = std::thread::spawn(move || call(&mut sentinel, "SENTINEL FAILOVER mymaster"));
+    let failover = std::thread::spawn(move || sentinel.execute("SENTINEL FAILOVER mymaster"));
     while !failover.is_finished() && !nodes.cluster.output(0).contains("preferred leader changed") {
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -273,22 +260,21 @@ fn writes_continue_when_the_successor_dies_during_a_failover() {
     let mut stalls = 0;
     while !failover.is_finished() {
         let started = Instant::now();
-        call(&mut client, "INCR count");
+        client.execute("INCR count");
         stalls += u32::from(started.elapsed() > Duration::from_millis(600));
         std::thread::sleep(Duration::from_millis(10));
     }
     assert!(stalls <= 3, "{stalls} writes stalled");
     // The successor may have taken over just before it died.
     let reply = failover.join().unwrap();
-    let timed_out = is_error(&reply, "ERR the preferred leader was changed");
+    let timed_out = has_error(&reply, "ERR the preferred leader was changed");
     assert!(timed_out || reply == Reply::ok(), "{reply:?}");
-    assert_eq!(call(&mut client, "SET key value"), Reply::ok());
+    client.assert_ok("SET key value");
 }
 
 #[test]
 fn concurrent_failovers_all_succeed_and_no_event_names_one_node_twice() {
-    let directory = tempfile::tempdir().unwrap();
-    let nodes = Sentinels::start(directory.path());
+    let nodes = Sentinels::start();
     let mut switches = nodes.subscribe(0, "SUBSCRIBE +switch-master");
     // Leadership passes through all nodes, faster than its changes are published.
     for _ in 0..3 {
@@ -298,7 +284,7 @@ fn concurrent_failovers_all_succeed_and_no_event_names_one_node_twice() {
     std::thread::scope(|scope| {
         for port in nodes.ports {
             scope.spawn(move || {
-                let reply = call(&mut connect(port), "SENTINEL FAILOVER mymaster");
+                let reply = connect(port).execute("SENTINEL FAILOVER mymaster");
                 assert_eq!(reply, Reply::ok());
             });
         }
@@ -314,18 +300,16 @@ fn concurrent_failovers_all_succeed_and_no_event_names_one_node_twice() {
 
 #[test]
 fn a_leaderless_node_reports_no_leader_and_disconnects_clients_but_not_operators() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut nodes = Sentinels::start(directory.path());
+    let mut nodes = Sentinels::start();
     let [mut idle, mut blocked, mut operator] = [(); 3].map(|()| nodes.cluster.connect(0).unwrap());
-    assert_eq!(call(&mut idle, "SET key value"), Reply::ok());
+    idle.assert_ok("SET key value");
     blocked.send(b"BLPOP jobs 0\r\n").unwrap();
     // Until it blocks, `BLPOP` is an in-flight write, which would get a reply.
-    poll_for("the client to block", TIMEOUT, || {
-        let clients = text(call(&mut operator, "INFO clients"));
-        clients.contains("blocked_clients:1").then_some(())
-    })
-    .unwrap();
-    text(call(&mut operator, "RING STATUS"));
+    wait_until("the client to block", TIMEOUT, || {
+        let clients = text(operator.execute("INFO clients"));
+        clients.contains("blocked_clients:1")
+    });
+    text(operator.execute("RING STATUS"));
     let started = Instant::now();
     for node in [1, 2] {
         nodes.cluster.kill(node).unwrap();
@@ -337,12 +321,12 @@ fn a_leaderless_node_reports_no_leader_and_disconnects_clients_but_not_operators
     }
     let elapsed = started.elapsed();
     assert!((4..20).contains(&elapsed.as_secs()), "{elapsed:?}");
-    text(call(&mut operator, "RING STATUS"));
+    text(operator.execute("RING STATUS"));
     assert_eq!(nodes.leader(0), None);
     let master = fields(nodes.query(0, "SENTINEL MASTER mymaster"));
     assert!(master["flags"].contains("s_down"), "{master:?}");
     let quorum = nodes.query(0, "SENTINEL CKQUORUM mymaster");
-    assert!(is_error(&quorum, "NOQUORUM 1 usable"), "{quorum:?}");
+    assert!(has_error(&quorum, "NOQUORUM 1 usable"), "{quorum:?}");
 
     nodes.restart(1);
     poll_for("a leader", TIMEOUT, || nodes.leader(0)).unwrap();

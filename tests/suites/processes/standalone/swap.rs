@@ -1,50 +1,37 @@
 //! SWAPDB, on a single node and through a follower.
 
 use super::*;
+use crate::support::cli;
 
-fn run_all(client: &mut Client, lines: &[&str]) -> Vec<Reply> {
-    lines.iter().map(|line| call(client, line)).collect()
+/// Sends `; `-separated lines one at a time.
+fn execute_all(client: &mut Client, lines: &str) -> Vec<Reply> {
+    lines.split("; ").map(|line| client.execute(line)).collect()
 }
 
 /// Gives databases 0 and 5 each a large collection under the same key, and some distinct keys.
 fn fill(client: &mut Client) {
     let elements = Vec::from_iter((0..3_000).map(|number| number.to_string())).join(" ");
-    let (push, add) = (
-        format!("RPUSH both {elements}"),
-        format!("SADD both {elements}"),
-    );
-    run_all(client, &["SELECT 5", &add, "HSET hash f v", "SET five 5"]);
-    run_all(
-        client,
-        &["SELECT 0", &push, "SET zero 0 PXAT 99999999999999"],
-    );
+    let five = format!("SELECT 5; SADD both {elements}; HSET hash f v; SET five 5");
+    let zero = format!("SELECT 0; RPUSH both {elements}; SET zero 0 PXAT 99999999999999");
+    execute_all(client, &format!("{five}; {zero}"));
 }
 
 fn assert_swapped(client: &mut Client) {
-    let lines = [
-        "SELECT 0",
-        "DBSIZE",
-        "SCARD both",
-        "SISMEMBER both 1500",
-        "HLEN hash",
-    ];
-    assert_eq!(
-        run_all(client, &lines)[1..],
-        [3, 3_000, 1, 1].map(Reply::Integer)
-    );
-    let lines = ["SELECT 5", "DBSIZE", "LPOS both 2999", "PEXPIRETIME zero"];
+    let lines = "SELECT 0; DBSIZE; SCARD both; SISMEMBER both 1500; HLEN hash";
+    let expected = [3, 3_000, 1, 1].map(Reply::Integer);
+    assert_eq!(execute_all(client, lines)[1..], expected);
+    let lines = "SELECT 5; DBSIZE; LPOS both 2999; PEXPIRETIME zero";
     let expected = [2, 2_999, 99_999_999_999_999].map(Reply::Integer);
-    assert_eq!(run_all(client, &lines)[1..], expected);
+    assert_eq!(execute_all(client, lines)[1..], expected);
 }
 
 #[test]
 fn swapped_databases_keep_their_values_and_expiry_times_across_a_crash() {
     for nodes in [1, 3] {
-        let directory = tempfile::tempdir().unwrap();
-        let mut cluster = start(directory.path(), nodes);
+        let mut cluster = start(nodes);
         let client = &mut cluster.connect(nodes - 1).unwrap();
         fill(client);
-        assert_eq!(call(client, "SWAPDB 0 5"), Reply::ok());
+        client.assert_ok("SWAPDB 0 5");
         assert_swapped(client);
         cluster.kill_all().unwrap();
         cluster.restart_all().unwrap();
@@ -54,28 +41,21 @@ fn swapped_databases_keep_their_values_and_expiry_times_across_a_crash() {
 
 #[test]
 fn a_swap_sees_the_writes_of_its_transaction_or_script_and_is_archived() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 3);
+    let mut cluster = start(3);
     let client = &mut cluster.connect(2).unwrap();
     fill(client);
-    let lines = ["MULTI", "SET new 1", "SWAPDB 0 9", "DBSIZE", "EXEC"];
+    let lines = "MULTI; SET new 1; SWAPDB 0 9; DBSIZE; EXEC";
     let replies = vec![Reply::ok(), Reply::ok(), Reply::Integer(0)];
-    assert_eq!(run_all(client, &lines)[4], Reply::Array(replies));
+    assert_eq!(execute_all(client, lines)[4], Reply::Array(replies));
     let script = "redis.call('SWAPDB', 9, 0) redis.call('SWAPDB', 0, 5) redis.call('SELECT', 5)
         return redis.call('DEL', 'new')";
-    assert_eq!(
-        client.call(&["EVAL", script, "0"]).unwrap(),
-        Reply::Integer(1)
-    );
+    let deleted = client.call(&["EVAL", script, "0"]).unwrap();
+    assert_eq!(deleted, Reply::Integer(1));
     assert_swapped(client);
 
     cluster.stop_all().unwrap();
-    let restored = directory.path().join("restored");
-    let (from, into) = (cluster.data_dir(2), restored.display());
-    run(
-        directory.path(),
-        &format!("restore --from {} --into {into}", from.display()),
-    );
+    let restored = cluster.path().join("restored");
+    cli::restore(&cluster.data_dir(2), &restored).succeeds();
     let server = ServerOptions::default().start(&restored).unwrap();
     assert_swapped(&mut server.connect().unwrap());
 }
@@ -87,12 +67,12 @@ fn a_swap_beyond_the_memory_limit_of_a_request_changes_nothing() {
     let server = options.start(directory.path()).unwrap();
     let client = &mut server.connect().unwrap();
     for number in 0..400 {
-        call(client, &format!("SETRANGE key{number} 100000 x"));
+        client.execute(&format!("SETRANGE key{number} 100000 x"));
     }
-    let rejected = call(client, "SWAPDB 0 1");
+    let rejected = client.execute("SWAPDB 0 1");
     assert!(
         matches!(&rejected, Reply::Error(text) if text.contains("nothing was written")),
         "{rejected:?}"
     );
-    assert_eq!(call(client, "DBSIZE"), Reply::Integer(400));
+    assert_eq!(client.execute("DBSIZE"), Reply::Integer(400));
 }

@@ -5,10 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use rustix::io::Errno;
-use trilith_tests::server::binary;
 use trilith_tests::{Reply, ServerOptions, skip};
 
-use crate::archive::files::to_str;
+use crate::support::{ClientExt, TextExt, cli, start_error, to_str};
 
 const WARNING: &str = "cannot sync directories";
 
@@ -84,13 +83,10 @@ fn an_unsupported_sync_causes_one_warning() {
         };
         let server = with_preload(&library).start(&root.path().join("data"));
         let server = server.unwrap();
-        let reply = server.connect().unwrap().call(&["SET", "key", "value"]);
-        assert_eq!(reply.unwrap(), Reply::ok());
+        server.connect().unwrap().assert_ok("SET key value");
         assert_eq!(server.output().matches(WARNING).count(), 1);
 
-        let mut backup = Command::new(binary().unwrap());
-        backup.args(["backup", "--at", &server.address().to_string(), "--to"]);
-        backup.arg(root.path().join("backup"));
+        let mut backup = cli::backup(server.address(), &root.path().join("backup"));
         let output = backup.env("LD_PRELOAD", &library).output().unwrap();
         let printed = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{printed}");
@@ -104,7 +100,6 @@ fn an_io_error_in_a_sync_prevents_startup() {
     let Some(library) = build_library(root.path(), Some(Errno::IO)) else {
         return;
     };
-    let started = with_preload(&library).start(&root.path().join("data"));
-    let error = started.err().unwrap().to_string();
-    assert!(error.contains("Input/output error"), "{error}");
+    let error = start_error(&with_preload(&library), &root.path().join("data"));
+    error.assert_contains(&["Input/output error"]);
 }

@@ -3,21 +3,20 @@
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{Pid, Signal, kill_process};
+use trilith_tests::Server;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 use trilith_tests::server::binary;
-use trilith_tests::{Reply, Server};
 
 use super::{TIMEOUT, unshare};
-use crate::archive::files::to_str;
+use crate::support::{ClientExt, KillOnDrop, to_str, wait_until};
 
-/// A child process that is killed on drop.
 struct Process {
-    child: Child,
+    child: KillOnDrop,
     is_pid_1: bool,
 }
 
@@ -28,7 +27,7 @@ impl Process {
         let is_pid_1 = namespace.is_some();
         let mut command = namespace.unwrap_or_else(|| Command::new("env"));
         command.arg(binary().unwrap()).args(arguments);
-        let child = command.stdin(Stdio::null()).spawn().unwrap();
+        let child = KillOnDrop(command.stdin(Stdio::null()).spawn().unwrap());
         Self { child, is_pid_1 }
     }
 
@@ -39,7 +38,7 @@ impl Process {
     }
 
     fn signal(&self, signal: Signal) {
-        let id = self.child.id();
+        let id = self.child.0.id();
         let pid = match self.is_pid_1 {
             true => fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap(),
             false => id.to_string(),
@@ -48,15 +47,8 @@ impl Process {
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        let status = poll_for("the exit", TIMEOUT, || self.child.try_wait().unwrap());
+        let status = poll_for("the exit", TIMEOUT, || self.child.0.try_wait().unwrap());
         status.unwrap().code()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -92,8 +84,7 @@ fn a_server_that_waits_for_other_nodes_stops_and_can_start_again() {
     assert_eq!(server.exit_code(), Some(0));
 
     let server = Server::start(&data).unwrap();
-    let reply = server.connect().unwrap().call(&["SET", "key", "value"]);
-    assert_eq!(reply.unwrap(), Reply::ok());
+    server.connect().unwrap().assert_ok("SET key value");
 }
 
 #[test]
@@ -101,8 +92,8 @@ fn a_running_server_logs_sighup_and_still_stops_gracefully() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::start(&root.path().join("data")).unwrap();
     server.signal("HUP").unwrap();
-    let is_logged = || server.output().contains("ignoring SIGHUP").then_some(());
-    poll_for("the log message", TIMEOUT, is_logged).unwrap();
+    let is_logged = || server.output().contains("ignoring SIGHUP");
+    wait_until("the log message", TIMEOUT, is_logged);
     assert_eq!(server.readiness().unwrap(), "ready");
     server.signal("TERM").unwrap();
     assert!(server.await_exit(TIMEOUT).unwrap().success());

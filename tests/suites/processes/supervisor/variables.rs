@@ -1,9 +1,8 @@
 //! Kubernetes's service variables do not prevent startup.
 
-use std::process::Command;
-
 use trilith_tests::ServerOptions;
-use trilith_tests::server::binary;
+
+use crate::support::{CommandExt, TextExt, start_error, tool};
 
 const SERVICE_URL: &str = "tcp://127.0.0.9:6379";
 const VARIABLES: [(&str, &str); 8] = [
@@ -27,16 +26,13 @@ fn the_server_and_the_tools_ignore_service_variables() {
     assert_eq!(log.matches("service variables").count(), 1, "{log}");
     assert!(log.contains("TRILITH_TLS_PORT") && !log.contains("TRILITH_CLIENTS_PORT"));
 
-    let mut tool = Command::new(binary().unwrap());
-    tool.args(["cluster", "status", "--at", &server.address().to_string()]);
-    let output = tool.envs(VARIABLES).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    let mut status = tool(&["cluster", "status", "--at", &server.address().to_string()]);
+    status.envs(VARIABLES).succeeds();
 }
 
 #[test]
 fn another_invalid_port_is_rejected() {
     let root = tempfile::tempdir().unwrap();
     let options = ServerOptions::default().env("TRILITH_SENTINEL_PORT", "tcp://26379");
-    let error = options.start(&root.path().join("data")).err().unwrap();
-    assert!(error.to_string().contains("invalid value"), "{error}");
+    start_error(&options, &root.path().join("data")).assert_contains(&["invalid value"]);
 }

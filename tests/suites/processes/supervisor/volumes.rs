@@ -3,13 +3,12 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use trilith_tests::server::binary;
-use trilith_tests::{Reply, Server};
+use trilith_tests::{Reply, Server, ServerOptions};
 
 use super::{TIMEOUT, unshare};
-use crate::archive::files::{run_err, run_ok, to_str};
+use crate::support::{CommandExt, TextExt, cli, start_error, to_str, tool};
 
 /// Creates a link to a directory that contains only `lost+found`.
 fn volume(root: &Path, name: &str) -> PathBuf {
@@ -24,8 +23,8 @@ fn backup(root: &Path) -> PathBuf {
     let server = Server::start(&root.join("source")).unwrap();
     let mut client = server.connect().unwrap();
     client.call(&["SET", "key", "value"]).unwrap();
-    let (to, address) = (volume(root, "backup"), server.address().to_string());
-    run_ok(&["backup", "--at", &address, "--to", to_str(&to)]);
+    let to = volume(root, "backup");
+    cli::backup(server.address(), &to).succeeds();
     to
 }
 
@@ -44,14 +43,13 @@ fn every_tool_writes_through_a_link_and_beside_lost_and_found() {
     let backup = backup(root.path());
     let volumes = ["restored", "copy", "export", "imported"].map(|name| volume(root.path(), name));
     let [restored, copy, export, imported] = volumes.each_ref().map(|path| to_str(path));
-    run_ok(&["restore", "--from", to_str(&backup), "--into", restored]);
-    run_ok(&["checkpoint", "--data", restored, "--to", copy]);
-    run_ok(&["export", "--from", copy, "--to", export]);
-    run_ok(&["import", export, "--into", imported]);
+    tool(&["restore", "--from", to_str(&backup), "--into", restored]).succeeds();
+    tool(&["checkpoint", "--data", restored, "--to", copy]).succeeds();
+    tool(&["export", "--from", copy, "--to", export]).succeeds();
+    tool(&["import", export, "--into", imported]).succeeds();
     assert!(volumes.iter().all(|path| path.is_symlink()));
     assert_restored(imported.as_ref());
-    let error = run_err(&["import", export, "--into", imported]);
-    assert!(error.contains("not an empty directory"), "{error}");
+    tool(&["import", export, "--into", imported]).fails_with(&["not an empty directory"]);
 }
 
 #[test]
@@ -66,8 +64,7 @@ fn a_restore_fills_a_mount_point_whose_parent_is_read_only() {
     let script = r#"mount --bind "$1" "$1" && mount -o remount,bind,ro "$1" && mount --bind "$2" "$1/data" &&
         exec "$0" restore --from "$3" --into "$1/data""#;
     command.args(["sh", "-c", script]).arg(binary().unwrap());
-    let output = command.args([&parent, &volume, &backup]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    command.args([&parent, &volume, &backup]).succeeds();
     assert_restored(&volume);
 }
 
@@ -75,22 +72,13 @@ fn a_restore_fills_a_mount_point_whose_parent_is_read_only() {
 fn an_interrupted_restore_does_not_start_and_can_be_repeated() {
     let root = tempfile::tempdir().unwrap();
     let (backup, data) = (backup(root.path()), volume(root.path(), "data"));
-    let restore = [
-        "restore",
-        "--from",
-        to_str(&backup),
-        "--into",
-        to_str(&data),
-    ];
     for point in ["exchange:3", "commit:1", "exchange:1"] {
-        let mut command = Command::new(binary().unwrap());
-        command.args(restore).env("TRILITH_KILL_AT", point);
-        let output = command.output().unwrap();
+        let mut restore = cli::restore(&backup, &data);
+        let output = restore.env("TRILITH_KILL_AT", point).run();
         assert!(output.stderr.starts_with(b"killed at"), "{output:?}");
         assert!(!data.join("META").exists());
-        let error = Server::start(&data).err().unwrap();
-        assert!(error.to_string().contains("was interrupted"), "{error}");
+        start_error(&ServerOptions::default(), &data).assert_contains(&["was interrupted"]);
     }
-    run_ok(&restore);
+    cli::restore(&backup, &data).succeeds();
     assert_restored(&data);
 }

@@ -5,7 +5,7 @@ use std::thread;
 
 use trilith_tests::{Client, Reply, ServerOptions};
 
-use crate::archive::files::{run_ok, to_str};
+use crate::support::{CommandExt, cli};
 
 const KEYS: usize = 40;
 
@@ -41,20 +41,13 @@ fn a_single_node_backup_keeps_transactions_and_lmove_atomic() -> io::Result<()> 
     let mut client = server.connect()?;
     client.call(&["RPUSH", "list:0", "job"])?;
     write_round(&mut client, 0)?;
-    let address = server.address().to_string();
     thread::scope(|scope| {
-        let tool = scope.spawn(|| run_ok(&["backup", "--at", &address, "--to", to_str(&backup)]));
+        let tool = scope.spawn(|| cli::backup(server.address(), &backup).succeeds());
         let mut rounds = (1..).take_while(|_| !tool.is_finished());
         rounds.try_for_each(|round| write_round(&mut client, round))
     })?;
 
-    run_ok(&[
-        "restore",
-        "--from",
-        to_str(&backup),
-        "--into",
-        to_str(&into),
-    ]);
+    cli::restore(&backup, &into).succeeds();
     let restored = options.start(&into)?;
     let mut client = restored.connect()?;
     let mut counters = query_all(&mut client, "GET", "counter")?;

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use trilith_store::random::Random;
 use trilith_tests::Reply;
 
-use super::{back_up, manifest, set_all, start_cluster};
-use crate::archive::files::{run_err, run_ok, to_str};
-use crate::archive::keys::random_pairs;
+use super::{back_up, import_command, manifest, start_cluster};
+use crate::archive::keys::{random_pairs, set_all};
+use crate::support::{CommandExt, cli, to_str, tool};
 
 fn range_file(backup: &Path, range: usize) -> io::Result<PathBuf> {
     let name = manifest(backup)?["ranges"][range]["file"].clone();
@@ -20,14 +20,11 @@ fn range_file(backup: &Path, range: usize) -> io::Result<PathBuf> {
 fn a_corrupt_file_is_rejected_with_its_name_and_advice() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let source = start_cluster(1, root.path(), "source")?;
-    set_all(
-        &mut source.connect(0)?,
-        &random_pairs(&mut Random::new(79), 3_000),
-    )?;
+    let pairs = random_pairs(&mut Random::new(79), 3_000);
+    set_all(&mut source.connect(0)?, &pairs)?;
     let to = root.path().join("backup");
-    back_up(&source, &to, &[])?;
+    back_up(&source, &to, &[]);
     let target = start_cluster(1, root.path(), "into")?;
-    let port = target.address(0).port().to_string();
     let (file, other) = (range_file(&to, 200)?, range_file(&to, 7)?);
     let name = file.file_name().expect("a file name").to_string_lossy();
     let intact = fs::read(&file)?;
@@ -45,28 +42,20 @@ fn a_corrupt_file_is_rejected_with_its_name_and_advice() -> io::Result<()> {
     ];
     for bytes in corrupt_files {
         fs::write(&file, bytes)?;
-        let error = run_err(&["import", to_str(&to), "--port", &port]);
-        assert!(
-            error.contains(&*name)
-                && error.contains("is corrupt")
-                && error.contains("another copy"),
-            "{error}"
-        );
-        let error = run_err(&["check-archive", to_str(&to)]);
-        assert!(error.contains("1 of 256 files failed the check"), "{error}");
+        import_command(&target, &to).fails_with(&[&name, "is corrupt", "another copy"]);
+        tool(&["check-archive", to_str(&to)]).fails_with(&["1 of 256 files failed the check"]);
     }
     fs::remove_file(&file)?;
-    let error = run_err(&["import", to_str(&to), "--port", &port]);
-    assert!(error.contains(&*name), "{error}");
+    import_command(&target, &to).fails_with(&[&name]);
     // Nothing has been loaded so far. An intact range file can be imported on its own.
     let mut client = target.connect(0)?;
     assert_eq!(client.call(&["DBSIZE"])?, Reply::Integer(0));
     let keys = manifest(&to)?["ranges"][7]["keys"].as_i64().unwrap_or(0);
     assert!(keys > 0);
-    run_ok(&["import", to_str(&other), "--port", &port]);
+    import_command(&target, &other).succeeds();
     assert_eq!(client.call(&["DBSIZE"])?, Reply::Integer(keys));
     fs::write(&file, &intact)?;
-    run_ok(&["import", to_str(&to), "--port", &port]);
+    import_command(&target, &to).succeeds();
     Ok(())
 }
 
@@ -75,13 +64,10 @@ fn an_incomplete_manifest_and_an_occupied_directory_are_rejected() -> io::Result
     let root = tempfile::tempdir()?;
     let source = start_cluster(1, root.path(), "source")?;
     let to = root.path().join("backup");
-    back_up(&source, &to, &[])?;
+    back_up(&source, &to, &[]);
     let port = source.address(0).port().to_string();
-    let error = run_err(&["backup", "--port", &port, "--to", to_str(&to)]);
-    assert!(
-        error.contains("already contains a complete backup"),
-        "{error}"
-    );
+    let mut again = tool(&["backup", "--port", &port, "--to", to_str(&to)]);
+    again.fails_with(&["already contains a complete backup"]);
 
     let path = to.join("manifest.json");
     let mut changed = manifest(&to)?;
@@ -90,12 +76,10 @@ fn an_incomplete_manifest_and_an_occupied_directory_are_rejected() -> io::Result
     }
     fs::write(&path, changed.to_string())?;
     let into = root.path().join("into");
-    let error = run_err(&["restore", "--from", to_str(&to), "--into", to_str(&into)]);
-    assert!(error.contains("range 9 is missing"), "{error}");
+    cli::restore(&to, &into).fails_with(&["range 9 is missing"]);
     assert!(!into.exists());
 
-    let error = run_err(&["backup", "--port", "1", "--to", to_str(&into)]);
-    assert!(error.contains("connection refused"), "{error}");
+    tool(&["backup", "--port", "1", "--to", to_str(&into)]).fails_with(&["connection refused"]);
     assert!(!into.exists());
     Ok(())
 }

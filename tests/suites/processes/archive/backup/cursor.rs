@@ -3,10 +3,10 @@
 use std::io;
 
 use trilith_redis::slot::{range_of_slot, slot_of};
-use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply, Server};
 
 use super::TIMEOUT;
+use crate::support::{TextExt, wait_until};
 
 /// The limit on concurrent backup cursors per node.
 const MAX_OPEN_CURSORS: usize = 16;
@@ -39,10 +39,7 @@ fn a_connection_reads_one_range_to_its_end() -> io::Result<()> {
     let header: serde_json::Value = serde_json::from_slice(&header)?;
     assert_eq!(header["keys"], 3);
     assert_eq!(header["index"], header["changed"]["index"]);
-    assert!(
-        next(&mut client)?.len() == 3,
-        "a large value fills a whole reply"
-    );
+    assert_eq!(next(&mut client)?.len(), 3, "a large value fills a reply");
     // The cursor does not see later writes, and the connection still serves other commands.
     client.call(&["SET", "{k}3", "late"])?;
     let mut remaining = 0;
@@ -74,14 +71,12 @@ fn open_cursors_are_limited_and_close_with_their_connection() -> io::Result<()> 
     let Reply::Error(error) = open(&mut extra_client, "0")? else {
         panic!("the cursor limit was not enforced");
     };
-    assert!(error.contains("already has the maximum"), "{error}");
+    error.assert_contains(&["already has the maximum"]);
     // Opening another range closes the connection's previous cursor.
     assert!(matches!(open(&mut clients[0], "99")?, Reply::Bulk(_)));
     drop(clients.pop());
-    poll_for("a free cursor", TIMEOUT, || {
-        let reply = open(&mut extra_client, "0");
-        reply
-            .is_ok_and(|reply| matches!(reply, Reply::Bulk(_)))
-            .then_some(())
-    })
+    wait_until("a free cursor", TIMEOUT, || {
+        matches!(open(&mut extra_client, "0"), Ok(Reply::Bulk(_)))
+    });
+    Ok(())
 }

@@ -9,19 +9,16 @@ use serde_json::Value;
 use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::random::Random;
 use trilith_tests::Reply;
-use trilith_tests::cluster::poll_for;
 
-use super::{RANGE_COUNT, TIMEOUT, back_up, manifest, set_all, start_cluster};
-use crate::archive::files::{read_store, run_ok, to_str};
-use crate::archive::keys::{assert_same, random_pairs};
+use super::{RANGE_COUNT, TIMEOUT, back_up, manifest, start_cluster};
+use crate::archive::files::read_store;
+use crate::archive::keys::{assert_same, random_pairs, set_all};
+use crate::support::{CommandExt, cli, to_str, wait_until};
 
 /// Counts the range files that two backups share.
 fn count_linked(one: &Path, other: &Path) -> io::Result<usize> {
-    let mut same = 0;
-    for file in manifest(one)?["ranges"]
-        .as_array()
-        .expect("a list of ranges")
-    {
+    let (mut same, manifest) = (0, manifest(one)?);
+    for file in manifest["ranges"].as_array().expect("a list of ranges") {
         let name = file["file"].as_str().expect("a name");
         let [one, other] = [one, other].map(|backup| backup.join("ranges").join(name));
         same += usize::from(other.exists() && is_same(&one, &other)?);
@@ -55,7 +52,7 @@ fn an_incremental_backup_transfers_only_changed_ranges() -> io::Result<()> {
     let backups = root.path().join("backups");
     let [first, second, third, full] =
         ["first", "second", "third", "full"].map(|name| backups.join(name));
-    let report = back_up(&source, &first, &[])?;
+    let report = back_up(&source, &first, &[]);
     assert_eq!(counts(&report), [RANGE_COUNT, 0]);
     assert!(report["from_last"].is_null());
 
@@ -79,18 +76,14 @@ fn an_incremental_backup_transfers_only_changed_ranges() -> io::Result<()> {
     assert!(transfer.status.success(), "{transfer:?}");
     // The new leader appends an entry at the start of its term.
     let before = index_of(&first)?.unwrap_or(0);
-    poll_for("another term", TIMEOUT, || {
-        let rows = source.running().into_iter().flat_map(|node| {
-            let rows = source.ranges(node).ok();
-            rows.and_then(|rows| rows.as_array().cloned())
-                .unwrap_or_default()
-        });
-        let mut rows = rows.filter(|row| row["range"] == unchanged);
+    wait_until("another term", TIMEOUT, || {
+        let nodes = source.running().into_iter();
+        let lists = nodes.filter_map(|node| source.ranges(node).ok()?.as_array().cloned());
+        let mut rows = lists.flatten().filter(|row| row["range"] == unchanged);
         rows.any(|row| row["applied"].as_u64() > Some(before))
-            .then_some(())
-    })?;
+    });
 
-    let report = back_up(&source, &second, &[])?;
+    let report = back_up(&source, &second, &[]);
     let [transferred, kept] = [changed.len(), RANGE_COUNT - changed.len()];
     assert_eq!(counts(&report), [transferred, kept]);
     assert_eq!(report["from_last"], to_str(&first));
@@ -101,9 +94,9 @@ fn an_incremental_backup_transfers_only_changed_ranges() -> io::Result<()> {
     );
 
     // An explicit previous backup, then a forced full backup.
-    let report = back_up(&source, &third, &["--from-last", to_str(&second)])?;
+    let report = back_up(&source, &third, &["--from-last", to_str(&second)]);
     assert_eq!(counts(&report), [0, RANGE_COUNT]);
-    let report = back_up(&source, &full, &["--full"])?;
+    let report = back_up(&source, &full, &["--full"]);
     assert_eq!(counts(&report), [RANGE_COUNT, 0]);
     // Each backup can be restored without the earlier ones.
     for backup in [&first, &second] {
@@ -111,7 +104,7 @@ fn an_incremental_backup_transfers_only_changed_ranges() -> io::Result<()> {
     }
     for backup in [&third, &full] {
         let into = root.path().join("into");
-        run_ok(&["restore", "--from", to_str(backup), "--into", to_str(&into)]);
+        cli::restore(backup, &into).succeeds();
         assert_same(&read_store(&into)?, &pairs);
         fs::remove_dir_all(&into)?;
     }
@@ -127,29 +120,20 @@ fn a_backup_of_another_cluster_is_not_reused() -> io::Result<()> {
         let mut client = cluster.connect(0)?;
         // Both clusters reach the same log indices.
         for n in 0..200 {
-            assert_eq!(
-                client.call(&["SET", &format!("key:{n}"), value])?,
-                Reply::ok()
-            );
+            let reply = client.call(&["SET", &format!("key:{n}"), value])?;
+            assert_eq!(reply, Reply::ok());
         }
         let to = backups.join(name);
-        let report = back_up(&cluster, &to, &[])?;
-        Ok((report, to))
+        Ok((back_up(&cluster, &to, &[]), to))
     };
-    let (_, _first) = write("one", "of one")?;
+    write("one", "of one")?;
     let (report, second) = write("other", "of the other")?;
     let with_keys: BTreeSet<u16> = (0..200)
         .map(|n| range_of_slot(slot_of(format!("key:{n}").as_bytes())))
         .collect();
     assert_eq!(report["transferred"]["ranges"], with_keys.len());
     let into = root.path().join("into");
-    run_ok(&[
-        "restore",
-        "--from",
-        to_str(&second),
-        "--into",
-        to_str(&into),
-    ]);
+    cli::restore(&second, &into).succeeds();
     let found = read_store(&into)?;
     assert_eq!(found.len(), 200);
     assert!(found.values().all(|(value, _)| value == b"of the other"));

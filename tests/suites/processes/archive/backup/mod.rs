@@ -13,15 +13,13 @@ mod settings;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use trilith_tests::server::binary;
-use trilith_tests::{Client, Cluster, ClusterOptions, ServerOptions};
+use trilith_tests::{Cluster, ClusterOptions, ServerOptions};
 
-use crate::archive::files::{run_ok, to_str};
-use crate::archive::keys::{Pairs, read_all};
+use crate::support::{CommandExt, to_str, tool};
 
 const RANGE_COUNT: usize = 256;
 /// Generous, to allow for a busy machine.
@@ -38,76 +36,28 @@ fn start_cluster(nodes: usize, root: &Path, name: &str) -> io::Result<Cluster> {
         "--memory",
         "64mb",
     ]);
-    ClusterOptions::default()
-        .nodes(nodes)
-        .concurrent_moves(64)
-        .server(server)
-        .start(&directory)
+    let options = ClusterOptions::default().nodes(nodes).concurrent_moves(64);
+    options.server(server).start(&directory)
 }
 
-/// Builds a `trilith backup` command that connects to `node`.
-fn backup_command(
-    cluster: &Cluster,
-    node: usize,
-    to: &Path,
-    extra_args: &[&str],
-) -> io::Result<Command> {
-    let address = cluster.address(node);
-    let mut command = Command::new(binary()?);
+fn backup_command(cluster: &Cluster, to: &Path) -> Command {
+    let address = cluster.address(0);
+    let mut command = tool(&["backup", "--json", "--host", &address.ip().to_string()]);
+    command.args(["--port", &address.port().to_string(), "--to", to_str(to)]);
     command
-        .args(["backup", "--json", "--host", &address.ip().to_string()])
-        .args(["--port", &address.port().to_string(), "--to", to_str(to)])
-        .args(extra_args)
-        .stdin(Stdio::null());
-    Ok(command)
 }
 
-/// Takes a backup, asserts that it succeeds, and returns its JSON report.
-fn back_up(cluster: &Cluster, to: &Path, extra_args: &[&str]) -> io::Result<Value> {
-    let output = backup_command(cluster, 0, to, extra_args)?.output()?;
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{error}");
-    Ok(serde_json::from_slice(&output.stdout)?)
+/// Takes a backup and returns its JSON report.
+fn back_up(cluster: &Cluster, to: &Path, extra_args: &[&str]) -> Value {
+    backup_command(cluster, to).args(extra_args).json()
 }
 
-/// Imports `from` into a running cluster and returns the JSON report.
-fn import(cluster: &Cluster, from: &Path) -> Value {
+fn import_command(cluster: &Cluster, from: &Path) -> Command {
     let port = cluster.address(0).port().to_string();
-    let output = run_ok(&["import", to_str(from), "--port", &port, "--json"]);
-    serde_json::from_str(&output).expect("the output is JSON")
+    tool(&["import", to_str(from), "--port", &port])
 }
 
 fn manifest(backup: &Path) -> io::Result<Value> {
-    Ok(serde_json::from_slice(&fs::read(
-        backup.join("manifest.json"),
-    )?)?)
-}
-
-/// Reads all keys from all running nodes.
-fn read_cluster(cluster: &Cluster) -> io::Result<Pairs> {
-    let mut pairs = Pairs::new();
-    for node in cluster.running() {
-        pairs.extend(read_all(&mut cluster.connect(node)?)?);
-    }
-    Ok(pairs)
-}
-
-fn set_all(client: &mut Client, pairs: &Pairs) -> io::Result<()> {
-    let all: Vec<_> = pairs.iter().collect();
-    for chunk in all.chunks(500) {
-        let commands: Vec<Vec<Vec<u8>>> = chunk
-            .iter()
-            .map(|(key, (value, deadline_ms))| {
-                let mut args = vec![b"SET".to_vec(), key.to_vec(), value.clone()];
-                if *deadline_ms != 0 {
-                    args.extend([b"PXAT".to_vec(), deadline_ms.to_string().into_bytes()]);
-                }
-                args
-            })
-            .collect();
-        for reply in client.pipeline(&commands)? {
-            assert_eq!(reply, trilith_tests::Reply::ok());
-        }
-    }
-    Ok(())
+    let bytes = fs::read(backup.join("manifest.json"))?;
+    Ok(serde_json::from_slice(&bytes)?)
 }

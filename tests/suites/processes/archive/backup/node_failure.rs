@@ -9,9 +9,10 @@ use trilith_store::random::Random;
 use trilith_tests::Cluster;
 use trilith_tests::cluster::poll_for;
 
-use super::{RANGE_COUNT, TIMEOUT, back_up, backup_command, set_all, start_cluster};
-use crate::archive::files::{read_store, run_ok, to_str};
-use crate::archive::keys::{Pairs, assert_same};
+use super::{RANGE_COUNT, TIMEOUT, back_up, backup_command, start_cluster};
+use crate::archive::files::read_store;
+use crate::archive::keys::{Pairs, assert_same, set_all};
+use crate::support::{CommandExt, TextExt, cli, to_str, tool};
 
 /// The number of ranges to back up before a node is killed.
 const RANGES_BEFORE_KILL: usize = 30;
@@ -33,7 +34,7 @@ fn throttled_cluster(root: &Path) -> io::Result<(Cluster, Pairs)> {
 
 /// Starts a backup and waits until it has transferred some ranges.
 fn start_backup(cluster: &Cluster, to: &Path) -> io::Result<Child> {
-    let mut child = backup_command(cluster, 0, to, &[])?
+    let mut child = backup_command(cluster, to)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;
@@ -47,9 +48,9 @@ fn start_backup(cluster: &Cluster, to: &Path) -> io::Result<Child> {
 }
 
 fn assert_restores(root: &Path, backup: &Path, pairs: &Pairs) -> io::Result<()> {
-    run_ok(&["check-archive", to_str(backup)]);
+    tool(&["check-archive", to_str(backup)]).succeeds();
     let into = root.join("into");
-    run_ok(&["restore", "--from", to_str(backup), "--into", to_str(&into)]);
+    cli::restore(backup, &into).succeeds();
     assert_same(&read_store(&into)?, pairs);
     Ok(())
 }
@@ -78,25 +79,15 @@ fn a_backup_fails_without_a_majority_and_resumes_later() -> io::Result<()> {
     let output = child.wait_with_output()?;
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(
-        error.contains("from any node") && error.contains("run the same command again"),
-        "{error}"
-    );
+    error.assert_contains(&["from any node", "run the same command again"]);
     assert!(!to.join("manifest.json").exists());
     let into = root.path().join("into");
-    let rejection = crate::archive::files::run_err(&[
-        "restore",
-        "--from",
-        to_str(&to),
-        "--into",
-        to_str(&into),
-    ]);
-    assert!(rejection.contains("not a complete backup"), "{rejection}");
+    cli::restore(&to, &into).fails_with(&["not a complete backup"]);
 
     cluster.restart(1)?;
     cluster.restart(2)?;
     cluster.await_converged(TIMEOUT)?;
-    let report = back_up(&cluster, &to, &[])?;
+    let report = back_up(&cluster, &to, &[]);
     let resumed = report["earlier"]["ranges"].as_u64().unwrap_or(0) as usize;
     assert!(resumed > 0 && resumed < RANGE_COUNT, "{report}");
     assert_restores(root.path(), &to, &pairs)

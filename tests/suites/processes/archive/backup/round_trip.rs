@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io;
-use std::process::{Command, Stdio};
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 
@@ -11,11 +10,11 @@ use trilith_tests::cluster::poll_for;
 use trilith_tests::redis::version;
 
 use super::load::{COUNTERS, Counters, take_counters};
-use super::{
-    RANGE_COUNT, TIMEOUT, back_up, import, manifest, read_cluster, set_all, start_cluster,
-};
-use crate::archive::files::{read_store, run_ok, to_str};
-use crate::archive::keys::{assert_same, random_pairs};
+use super::{RANGE_COUNT, TIMEOUT, back_up, import_command, manifest, start_cluster};
+use crate::archive::files::read_store;
+use crate::archive::keys::{assert_same, random_pairs, read_cluster, set_all};
+use crate::archive::redis_tools::assert_valid_rdb;
+use crate::support::{ClientExt, CommandExt, TextExt, cli, to_str, tool, wait_until};
 
 const WRITERS: usize = 3;
 
@@ -39,18 +38,13 @@ fn a_backup_under_load_is_consistent_per_range_and_fits_any_cluster_size() -> io
                 written.iter().all(|&number| number > 0).then_some(())
             })?;
             let before = counters.acknowledged();
-            let report = back_up(&source, &to, &[])?;
+            let report = back_up(&source, &to, &[]);
             Ok((report, before, counters.sent()))
         })();
         counters.stop.store(true, SeqCst);
         result
     })?;
-    assert!(
-        before
-            .iter()
-            .zip(&after)
-            .any(|(before, after)| before < after)
-    );
+    assert!(before.iter().zip(&after).any(|(old, new)| old < new));
     let keys = (pairs.len() + 2 * COUNTERS) as u64;
     assert_eq!(report["keys"], keys);
     assert_eq!(report["transferred"]["ranges"], RANGE_COUNT);
@@ -58,41 +52,30 @@ fn a_backup_under_load_is_consistent_per_range_and_fits_any_cluster_size() -> io
     let manifest = manifest(&to)?;
     let files = manifest["ranges"].as_array().expect("a list of ranges");
     assert_eq!(files.len(), RANGE_COUNT);
+    let has_redis = version().is_some();
     for (range, file) in files.iter().enumerate() {
         assert_eq!(file["range"], range);
         assert!(file["index"].as_u64() >= file["changed"]["index"].as_u64());
-        let path = to
-            .join("ranges")
-            .join(file["file"].as_str().expect("a name"));
+        let name = file["file"].as_str().expect("a name");
+        let path = to.join("ranges").join(name);
         assert_eq!(file["bytes"], fs::metadata(&path)?.len());
-        if version().is_some() {
-            let check = Command::new("redis-check-rdb")
-                .arg(&path)
-                .stdin(Stdio::null())
-                .output()?;
-            let output = String::from_utf8_lossy(&check.stdout);
-            assert!(check.status.success(), "{output}");
+        if has_redis {
+            assert_valid_rdb(&path)?;
         }
     }
-    let output = run_ok(&["check-archive", to_str(&to)]);
-    assert!(output.contains("All range files are intact"), "{output}");
+    let output = tool(&["check-archive", to_str(&to)]).succeeds();
+    output.assert_contains(&["All range files are intact"]);
 
     // Restore into a single node.
     let single_node = root.path().join("alone");
-    run_ok(&[
-        "restore",
-        "--from",
-        to_str(&to),
-        "--into",
-        to_str(&single_node),
-    ]);
+    cli::restore(&to, &single_node).succeeds();
     let restored = read_store(&single_node)?;
     let mut found = restored.clone();
     take_counters(&mut found, &before, &after);
     assert_same(&found, &pairs);
     // Import into a cluster that is larger than the source.
     let larger = start_cluster(5, root.path(), "larger")?;
-    let report = import(&larger, &to);
+    let report = import_command(&larger, &to).arg("--json").json();
     assert_eq!(report["keys"], keys);
     assert_same(&read_cluster(&larger)?, &restored);
     Ok(())
@@ -107,15 +90,12 @@ fn import_keeps_deadlines_and_skips_keys_that_have_since_expired() -> io::Result
     set_all(&mut client, &pairs)?;
     client.call(&["SET", "soon", "gone", "PX", "3000"])?;
     let to = root.path().join("backup");
-    assert_eq!(back_up(&source, &to, &[])?["keys"], pairs.len() as u64 + 1);
-    poll_for("the key's expiry", TIMEOUT, || {
-        let reply = client.call(&["EXISTS", "soon"]);
-        reply
-            .is_ok_and(|reply| reply == trilith_tests::Reply::Integer(0))
-            .then_some(())
-    })?;
+    assert_eq!(back_up(&source, &to, &[])["keys"], pairs.len() as u64 + 1);
     let target = start_cluster(1, root.path(), "into")?;
-    let report = import(&target, &to);
+    wait_until("the key's expiry", TIMEOUT, || {
+        client.query("EXISTS soon") == "0"
+    });
+    let report = import_command(&target, &to).arg("--json").json();
     assert_eq!(report["keys"], pairs.len());
     assert_eq!(report["expired"], 1);
     assert_same(&read_cluster(&target)?, &pairs);

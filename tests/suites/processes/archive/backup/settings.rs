@@ -5,11 +5,10 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
-use trilith_tests::server::binary;
-use trilith_tests::{Client, Cluster, Reply};
+use trilith_tests::{Cluster, Reply};
 
-use super::{back_up, manifest, start_cluster};
-use crate::archive::files::{run_ok, to_str};
+use super::{back_up, import_command, manifest, start_cluster};
+use crate::support::{ClientExt, CommandExt, TextExt, cli, to_str, tool};
 
 const PASSWORD: &str = "the password of before";
 
@@ -17,32 +16,22 @@ fn call(cluster: &Cluster, command: &[&str]) -> io::Result<Reply> {
     cluster.connect(0)?.call(command)
 }
 
-/// Runs `trilith` with the cluster's password, asserts that it succeeds, and returns its stdout.
-fn run_with_password(args: &[&str]) -> io::Result<String> {
-    let output = Command::new(binary()?)
-        .args(args)
-        .env("TRILITH_PASSWORD", PASSWORD)
-        .output()?;
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{args:?}: {error}");
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+fn run_with_password(mut command: Command) {
+    command.env("TRILITH_PASSWORD", PASSWORD).succeeds();
 }
 
 fn can_log_in(cluster: &Cluster, user: &str, password: &str) -> io::Result<bool> {
-    let mut client: Client = cluster.connect(0)?;
-    Ok(client.call(&["AUTH", user, password])? == Reply::ok())
+    Ok(call(cluster, &["AUTH", user, password])? == Reply::ok())
 }
 
 /// Backs up a cluster that has a custom user and custom settings.
 fn create_backup(root: &Path) -> io::Result<std::path::PathBuf> {
     let source = start_cluster(3, root, "source")?;
-    let user = [
-        "ACL", "SETUSER", "app", "on", ">secret", "~app:*", "+get", "+set",
-    ];
-    assert_eq!(call(&source, &user)?, Reply::ok());
+    let user = "ACL SETUSER app on >secret ~app:* +get +set";
+    source.connect(0)?.assert_ok(user);
     for node in source.running() {
-        let set = ["CONFIG", "SET", "slowlog-max-len", "256"];
-        assert_eq!(source.connect(node)?.call(&set)?, Reply::ok());
+        let mut client = source.connect(node)?;
+        client.assert_ok("CONFIG SET slowlog-max-len 256");
     }
     // Set on one node only.
     call(&source, &["CONFIG", "SET", "timeout", "99"])?;
@@ -50,7 +39,7 @@ fn create_backup(root: &Path) -> io::Result<std::path::PathBuf> {
     assert!(set.status.success(), "{set:?}");
     assert_eq!(call(&source, &["SET", "app:1", "v"])?, Reply::ok());
     let to = root.join("backup");
-    assert_eq!(back_up(&source, &to, &[])?["users"], 2);
+    assert_eq!(back_up(&source, &to, &[])["users"], 2);
     Ok(to)
 }
 
@@ -72,40 +61,31 @@ fn a_new_cluster_gets_the_users_and_settings_of_the_backup() -> io::Result<()> {
         assert_eq!(mode & 0o777, 0o600);
     }
     let users = fs::read_to_string(backup.join("users.acl"))?;
-    let hash = users
-        .split('#')
-        .nth(1)
-        .and_then(|rest| rest.split(' ').next());
-    let hash = hash.expect("a password's hash");
-    let report = run_ok(&["check-archive", to_str(&backup)]);
-    assert!(
-        report.contains("User app: on") && !report.contains(hash),
-        "{report}"
-    );
-    assert!(report.contains("N=3, W=3, R=1."), "{report}");
-    let report = run_ok(&["check-archive", to_str(&backup), "--json"]);
-    assert!(report.contains("app") && !report.contains(hash), "{report}");
+    let (_, rest) = users.split_once('#').expect("a password's hash");
+    let hash = rest.split(['#', ' ']).next().unwrap();
+    let report = tool(&["check-archive", to_str(&backup)]).succeeds();
+    report.assert_contains(&["User app: on"]);
+    report.assert_lacks(&[hash]);
+    report.assert_contains(&["N=3, W=3, R=1."]);
+    let report = tool(&["check-archive", to_str(&backup), "--json"]).succeeds();
+    report.assert_contains(&["app"]);
+    report.assert_lacks(&[hash]);
 
     let target = start_cluster(1, root.path(), "into")?;
-    let port = target.address(0).port().to_string();
-    let output = run_ok(&["import", to_str(&backup), "--port", &port]);
-    for expected in ["app", "N=3, W=3, R=1", "slowlog-max-len \"256\""] {
-        assert!(output.contains(expected), "{expected}: {output}");
-    }
+    let output = import_command(&target, &backup).succeeds();
+    output.assert_contains(&["app", "N=3, W=3, R=1", "slowlog-max-len \"256\""]);
     assert!(can_log_in(&target, "app", "secret")? && !can_log_in(&target, "app", "other")?);
     assert_eq!(target.status(0)?["quorum"]["w"], 3);
 
     // Users and settings are skipped on request, and by default if the target is not empty.
     let bare = start_cluster(1, root.path(), "bare")?;
-    let port = bare.address(0).port().to_string();
-    let import = ["import", to_str(&backup), "--port", &port];
-    run_ok(&[&import[..], &["--users", "no", "--settings", "no"]].concat());
+    let import = |args: &[&str]| import_command(&bare, &backup).args(args).succeeds();
+    import(&["--users", "no", "--settings", "no"]);
     assert!(!can_log_in(&bare, "app", "secret")?);
     assert_eq!(bare.status(0)?["quorum"]["w"], 2);
-    let output = run_ok(&import);
-    assert!(output.contains("--users yes"), "{output}");
+    import(&[]).assert_contains(&["--users yes"]);
     assert!(!can_log_in(&bare, "app", "secret")?);
-    run_ok(&[&import[..], &["--users", "yes"]].concat());
+    import(&["--users", "yes"]);
     assert!(can_log_in(&bare, "app", "secret")?);
     Ok(())
 }
@@ -119,33 +99,22 @@ fn a_password_is_imported_only_if_the_client_has_it() -> io::Result<()> {
     assert_eq!(call(&source, &set)?, Reply::ok());
     let to = root.path().join("backup");
     let port = source.address(0).port().to_string();
-    run_with_password(&["backup", "--port", &port, "--to", to_str(&to)])?;
+    run_with_password(tool(&["backup", "--port", &port, "--to", to_str(&to)]));
 
     let target = start_cluster(1, root.path(), "into")?;
-    let port = target.address(0).port().to_string();
-    let output = run_ok(&["import", to_str(&to), "--port", &port]);
-    assert!(output.contains("NO PASSWORD"), "{output}");
+    let output = import_command(&target, &to).succeeds();
+    output.assert_contains(&["NO PASSWORD"]);
     assert_eq!(call(&target, &["GET", "k"])?, Reply::bulk("v"));
 
     let protected = start_cluster(1, root.path(), "closed")?;
-    let port = protected.address(0).port().to_string();
-    run_with_password(&["import", to_str(&to), "--port", &port])?;
+    run_with_password(import_command(&protected, &to));
     assert!(matches!(call(&protected, &["GET", "k"])?, Reply::Error(_)));
     assert!(can_log_in(&protected, "default", PASSWORD)?);
 
     // A restore into a directory always keeps the passwords: with access to its files, nobody is locked out.
     let single_node = root.path().join("alone");
-    let output = run_ok(&[
-        "restore",
-        "--from",
-        to_str(&to),
-        "--into",
-        to_str(&single_node),
-    ]);
-    assert!(
-        output.contains("users and their passwords: default"),
-        "{output}"
-    );
+    let output = cli::restore(&to, &single_node).succeeds();
+    output.assert_contains(&["users and their passwords: default"]);
     let server = trilith_tests::ServerOptions::default().start(&single_node);
     // The server rejects PING before authentication, so the start may fail.
     let result = server.map(|server| server.connect()?.call(&["GET", "k"]));

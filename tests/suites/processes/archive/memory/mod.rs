@@ -3,17 +3,15 @@
 mod values;
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, io, thread};
 
 use trilith_tests::process::peak_resident_bytes;
-use trilith_tests::server::binary;
 use trilith_tests::{Reply, Server, ServerOptions};
 
 use self::values::TestValue;
-use super::files::to_str;
-use super::live::{await_info, info};
+use crate::support::{ClientExt, to_str, tool};
 
 const MIB: usize = 1 << 20;
 const BUDGET: &str = "4mb";
@@ -51,9 +49,9 @@ impl MemoryCap {
 
     /// Runs `trilith` and asserts that it succeeds. Kills the process if it exceeds the cap.
     fn run(self, args: &[&str]) -> io::Result<()> {
-        let mut command = Command::new(binary()?);
-        command.args(args).env(NO_PURGE_DELAY.0, NO_PURGE_DELAY.1);
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
+        let mut command = tool(args);
+        command.env(NO_PURGE_DELAY.0, NO_PURGE_DELAY.1);
+        let mut child = command.stdout(Stdio::null()).spawn()?;
         let mut peak = 0;
         while child.try_wait()?.is_none() && peak < self.0 {
             peak = peak_resident_bytes(child.id()).unwrap_or(peak);
@@ -62,11 +60,8 @@ impl MemoryCap {
         if peak >= self.0 {
             child.kill()?;
         }
-        assert!(
-            child.wait()?.success() && peak < self.0,
-            "{args:?}: {} MiB",
-            peak >> 20
-        );
+        let is_within_cap = child.wait()?.success() && peak < self.0;
+        assert!(is_within_cap, "{args:?}: {} MiB", peak >> 20);
         Ok(())
     }
 
@@ -74,24 +69,15 @@ impl MemoryCap {
     fn load(self, command: &[&str], source: &Path, values: &[TestValue]) -> io::Result<()> {
         let root = tempfile::tempdir()?;
         let into = root.path().join("new");
-        let rest = [
-            to_str(source),
-            "--into",
-            to_str(&into),
-            "--memory",
-            BUDGET,
-            "--mode",
-            "standalone",
-        ];
-        self.run(&[command, &rest].concat())?;
-        assert_contains(
-            &options().arguments(["--appendonly", "no"]).start(&into)?,
-            values,
-        )
+        let paths = [to_str(source), "--into", to_str(&into)];
+        let settings = ["--memory", BUDGET, "--mode", "standalone"];
+        self.run(&[command, &paths, &settings].concat())?;
+        let server = options().arguments(["--appendonly", "no"]).start(&into)?;
+        assert_has_values(&server, values)
     }
 }
 
-fn assert_contains(server: &Server, values: &[TestValue]) -> io::Result<()> {
+fn assert_has_values(server: &Server, values: &[TestValue]) -> io::Result<()> {
     let mut client = server.connect()?;
     for TestValue { key, checks, .. } in values {
         for (line, expected) in checks {
@@ -103,8 +89,8 @@ fn assert_contains(server: &Server, values: &[TestValue]) -> io::Result<()> {
             );
         }
     }
-    await_info(&mut client, "data_measuring", "0")?;
-    let bytes: usize = info(&mut client, "data_bytes")?.parse().unwrap();
+    client.await_info("data_measuring", "0")?;
+    let bytes: usize = client.field("INFO", "data_bytes")?;
     // Eight values are large, and the sorted set stores its members twice.
     assert!(
         bytes < 10 * VALUE_BYTES,
@@ -132,7 +118,7 @@ fn every_type_is_loaded_at_ten_times_the_memory_budget() -> io::Result<()> {
     cap.run(&["import", to_str(&file), "--at", &address])?;
     cap.run(&["backup", "--at", &address, "--to", to_str(&backup)])?;
     cap.check(&server, "the backup")?;
-    assert_contains(&server, &values)?;
+    assert_has_values(&server, &values)?;
     assert!(server.shutdown(TIMEOUT)?.success());
 
     fs::write(&file, values::rdb_file(&values))?;
@@ -169,10 +155,8 @@ fn the_dump_of_a_long_text_in_a_collection_is_restored() -> io::Result<()> {
     let mut client = server.connect()?;
     client.set_timeout(TIMEOUT)?;
     let record = |id: u64| {
-        format!(
-            r#"{{"id":{id},"active":true,"score":{}}},"#,
-            id * 7919 % 1000
-        )
+        let score = id * 7919 % 1000;
+        format!(r#"{{"id":{id},"active":true,"score":{score}}},"#)
     };
     let json = String::from_iter((0..320_000).map(record));
     client.call(&["HSET", "from", "field", &json])?;

@@ -31,10 +31,8 @@ impl TestValue {
         }
     }
 
-    fn with_number(mut self, command: &str, number: usize) -> Self {
-        self.checks
-            .push((command.to_owned(), Reply::Integer(number as i64)));
-        self
+    fn with_number(self, command: &str, number: usize) -> Self {
+        self.with_reply(command, Reply::Integer(number as i64))
     }
 
     fn with_reply(mut self, command: &str, reply: Reply) -> Self {
@@ -96,16 +94,11 @@ fn ziplist(elements: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     let (mut list, mut previous) = (b"\0\0\0\0\0\0\0\0\xff\xff".to_vec(), 0u32);
     for element in elements {
         let len = element.len() as u32;
-        list.extend_from_slice(
-            &[
-                &[254][..],
-                &previous.to_le_bytes(),
-                &[0x80],
-                &len.to_be_bytes(),
-                &element,
-            ]
-            .concat(),
-        );
+        list.push(254);
+        list.extend(previous.to_le_bytes());
+        list.push(0x80);
+        list.extend(len.to_be_bytes());
+        list.extend(element);
         previous = 10 + len;
     }
     list.push(0xff);
@@ -156,13 +149,10 @@ fn large_elements() -> TestValue {
     let value = string(&vec![b'x'; MIB]);
     let fields = (0..VALUE_BYTES / MIB)
         .flat_map(|n| [string(n.to_string().as_bytes()), value.clone()].concat());
-    TestValue::new(
-        "blobs",
-        4,
-        [length(VALUE_BYTES / MIB), fields.collect()].concat(),
-    )
-    .with_number("HLEN KEY", VALUE_BYTES / MIB)
-    .with_number("HSTRLEN KEY 39", MIB)
+    let content = [length(VALUE_BYTES / MIB), fields.collect()].concat();
+    TestValue::new("blobs", 4, content)
+        .with_number("HLEN KEY", VALUE_BYTES / MIB)
+        .with_number("HSTRLEN KEY 39", MIB)
 }
 
 fn collections() -> [TestValue; 5] {
@@ -170,11 +160,8 @@ fn collections() -> [TestValue; 5] {
     let (all, last) = (|| 0..ELEMENTS, ELEMENTS - 1);
     let scored = all().flat_map(|n| [text(padded(n)), Element::Integer(n as i64)]);
     let fields = all().flat_map(|n| {
-        [
-            text(n),
-            text(padded(n)),
-            Element::Integer(DEADLINE_MS + n as i64),
-        ]
+        let deadline = Element::Integer(DEADLINE_MS + n as i64);
+        [text(n), text(padded(n)), deadline]
     });
     let integers = [4, TINY_ELEMENTS].into_iter().chain(0..TINY_ELEMENTS);
     let intset = Vec::from_iter(integers.flat_map(|n| (n as u32).to_le_bytes()));
@@ -226,23 +213,13 @@ fn stream() -> TestValue {
     let mut value = [length(1), string(&id(0)), entries].concat();
     // The length, the last ID, and one group with its name, position and pending entries.
     value.extend([ELEMENTS, TINY_ELEMENTS, 0, 1].map(length).concat());
-    value.extend(
-        [
-            string(b"g"),
-            length(TINY_ELEMENTS),
-            length(0),
-            length(TINY_ELEMENTS),
-        ]
-        .concat(),
-    );
+    value.extend(string(b"g"));
+    value.extend([TINY_ELEMENTS, 0, TINY_ELEMENTS].map(length).concat());
     value.extend((1..=TINY_ELEMENTS).flat_map(|ms| [id(ms), vec![0; 8], vec![1]].concat()));
     value.extend([length(1), string(b"c"), vec![0; 8], length(TINY_ELEMENTS)].concat());
     value.extend((1..=TINY_ELEMENTS).flat_map(id));
     let fields = Reply::Array(vec![Reply::bulk(padded(0)), Reply::bulk("7")]);
-    let owners = Reply::Array(vec![Reply::Array(vec![
-        Reply::bulk("c"),
-        Reply::bulk("50000"),
-    ])]);
+    let owner = Reply::Array(vec![Reply::bulk("c"), Reply::bulk("50000")]);
     TestValue::new("stream", 15, value)
         .with_number("XLEN KEY", ELEMENTS)
         .with_reply(
@@ -255,7 +232,7 @@ fn stream() -> TestValue {
                 Reply::Integer(50_000),
                 Reply::bulk("1-0"),
                 Reply::bulk("50000-0"),
-                owners,
+                Reply::Array(vec![owner]),
             ]),
         )
 }

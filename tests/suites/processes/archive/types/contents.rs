@@ -5,6 +5,8 @@ use std::io;
 
 use trilith_tests::{Client, Reply};
 
+use crate::support::split_args;
+
 /// Lines that describe each key, by database and name.
 pub type Contents = BTreeMap<(u8, String), Vec<String>>;
 
@@ -29,8 +31,8 @@ fn format_reply(reply: &Reply) -> String {
 }
 
 /// Sends a command line and returns the reply, as one string per item.
-fn query(client: &mut Client, line: &str) -> io::Result<Vec<String>> {
-    Ok(match client.call(&line.split(' ').collect::<Vec<_>>())? {
+fn fetch(client: &mut Client, line: &str) -> io::Result<Vec<String>> {
+    Ok(match client.call(&split_args(line))? {
         Reply::Array(items) => items.iter().map(format_reply).collect(),
         other => vec![format_reply(&other)],
     })
@@ -49,11 +51,11 @@ pub fn contents(client: &mut Client) -> io::Result<Contents> {
     std::thread::sleep(std::time::Duration::from_millis(5));
     let mut all = Contents::new();
     for database in (0..16).rev() {
-        query(client, &format!("SELECT {database}"))?;
-        for key in query(client, "KEYS *")? {
-            let mut lines = query(client, &format!("TYPE {key}"))?;
+        fetch(client, &format!("SELECT {database}"))?;
+        for key in fetch(client, "KEYS *")? {
+            let mut lines = fetch(client, &format!("TYPE {key}"))?;
             lines.extend(read_value(client, &lines[0], &key)?);
-            lines.extend(query(client, &format!("PEXPIRETIME {key}"))?);
+            lines.extend(fetch(client, &format!("PEXPIRETIME {key}"))?);
             all.insert((database, key), lines);
         }
     }
@@ -62,16 +64,13 @@ pub fn contents(client: &mut Client) -> io::Result<Contents> {
 
 fn read_value(client: &mut Client, key_type: &str, key: &str) -> io::Result<Vec<String>> {
     match key_type {
-        "string" if key.starts_with("{v}") => query(client, &format!("PFCOUNT {key} {key}")),
-        "string" => query(client, &format!("GET {key}")),
-        "list" => query(client, &format!("LRANGE {key} 0 -1")),
-        "set" => Ok(sorted_groups(
-            &query(client, &format!("SMEMBERS {key}"))?,
-            1,
-        )),
+        "string" if key.starts_with("{v}") => fetch(client, &format!("PFCOUNT {key} {key}")),
+        "string" => fetch(client, &format!("GET {key}")),
+        "list" => fetch(client, &format!("LRANGE {key} 0 -1")),
+        "set" => fetch(client, &format!("SMEMBERS {key}")).map(|all| sorted_groups(&all, 1)),
         "hash" => read_hash(client, key),
         "zset" => {
-            let mut lines = query(client, &format!("ZRANGE {key} 0 -1 WITHSCORES"))?;
+            let mut lines = fetch(client, &format!("ZRANGE {key} 0 -1 WITHSCORES"))?;
             // Redis 7.0 writes the same scores with more digits.
             for score in lines.iter_mut().skip(1).step_by(2) {
                 *score = score.parse::<f64>().unwrap().to_string();
@@ -83,7 +82,7 @@ fn read_value(client: &mut Client, key_type: &str, key: &str) -> io::Result<Vec<
 }
 
 fn read_hash(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
-    let mut lines = sorted_groups(&query(client, &format!("HGETALL {key}"))?, 2);
+    let mut lines = sorted_groups(&fetch(client, &format!("HGETALL {key}"))?, 2);
     let Reply::Array(fields) = client.call(&["HKEYS", key])? else {
         panic!("{key} has no fields")
     };
@@ -95,17 +94,12 @@ fn read_hash(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
     }));
     // Redis 7.0 lacks this command.
     if let Reply::Array(deadlines) = client.call(&args)? {
-        let expiring = fields
-            .iter()
-            .zip(deadlines)
-            .filter(|(_, deadline)| *deadline != Reply::Integer(-1));
-        lines.extend(expiring.map(|(field, deadline)| {
-            format!(
-                "{} expires at {}",
-                format_reply(field),
-                format_reply(&deadline)
-            )
-        }));
+        for (field, deadline) in fields.iter().zip(&deadlines) {
+            if *deadline != Reply::Integer(-1) {
+                let [field, deadline] = [field, deadline].map(format_reply);
+                lines.push(format!("{field} expires at {deadline}"));
+            }
+        }
     }
     lines.sort();
     Ok(lines)
@@ -113,21 +107,17 @@ fn read_hash(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
 
 /// Reads a stream and its consumer groups, omitting idle times.
 fn read_stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
-    let mut lines = query(client, &format!("XRANGE {key} - +"))?;
-    let info = sorted_groups(&query(client, &format!("XINFO STREAM {key}"))?, 2);
-    lines.extend(
-        info.into_iter()
-            .filter(|field| STREAM_FIELDS.iter().any(|name| field.starts_with(name))),
-    );
-    for group in query(client, &format!("XINFO GROUPS {key}"))? {
+    let mut lines = fetch(client, &format!("XRANGE {key} - +"))?;
+    let info = sorted_groups(&fetch(client, &format!("XINFO STREAM {key}"))?, 2);
+    let is_content = |field: &String| STREAM_FIELDS.iter().any(|name| field.starts_with(name));
+    lines.extend(info.into_iter().filter(is_content));
+    for group in fetch(client, &format!("XINFO GROUPS {key}"))? {
         let fields: Vec<&str> = group.split(' ').collect();
         lines.push([&fields[..4], &fields[6..]].concat().join(" "));
-        for pending in query(client, &format!("XPENDING {key} {} - + 9999", fields[1]))? {
+        for pending in fetch(client, &format!("XPENDING {key} {} - + 9999", fields[1]))? {
             let fields: Vec<&str> = pending.split(' ').collect();
-            lines.push(format!(
-                "{} of {}, {} times",
-                fields[0], fields[1], fields[3]
-            ));
+            let (id, owner, deliveries) = (fields[0], fields[1], fields[3]);
+            lines.push(format!("{id} of {owner}, {deliveries} times"));
         }
     }
     Ok(lines)
@@ -152,12 +142,9 @@ pub fn as_replicated(mut all: Contents) -> Contents {
 #[track_caller]
 pub fn assert_same(found: &Contents, expected: &Contents, label: &str) {
     for key in expected.keys().chain(found.keys()) {
-        let (Some(found), Some(expected)) = (found.get(key), expected.get(key)) else {
-            panic!(
-                "{label}: {key:?} is {:?} instead of {:?}",
-                found.get(key),
-                expected.get(key)
-            );
+        let (found, expected) = (found.get(key), expected.get(key));
+        let (Some(found), Some(expected)) = (found, expected) else {
+            panic!("{label}: {key:?} is {found:?} instead of {expected:?}");
         };
         for line in 0..found.len().max(expected.len()) {
             assert_eq!(

@@ -14,10 +14,10 @@ use std::thread;
 use std::time::Instant;
 
 use trilith_tests::redis::Oracle;
-use trilith_tests::server::binary;
 
 use super::replicas::{fill, throttle};
 use super::*;
+use crate::support::KillOnDrop;
 
 const SOURCE_ARGS: &[&str] = &[
     "--repl-diskless-sync-delay",
@@ -33,48 +33,39 @@ struct Migration {
     root: tempfile::TempDir,
 }
 
-/// A `trilith follow` process that is killed on drop.
-struct Follower(Child, Lines<BufReader<ChildStdout>>);
+/// A running `trilith follow` process.
+struct Follower {
+    process: KillOnDrop,
+    lines: Lines<BufReader<ChildStdout>>,
+}
 
-fn follow_command(source: SocketAddr, target: SocketAddr, root: &Path) -> io::Result<Command> {
-    let mut command = Command::new(binary()?);
-    command.args([
-        "follow",
-        &format!("redis://{source}"),
-        "--at",
-        &target.to_string(),
-    ]);
+fn follow_command(source: SocketAddr, target: SocketAddr, root: &Path) -> Command {
+    let (source, target) = (format!("redis://{source}"), target.to_string());
+    let mut command = tool(&["follow", &source, "--at", &target]);
     command.args(["--json", "--state", to_str(&root.join("state"))]);
-    Ok(command)
+    command
 }
 
 impl Follower {
     fn start(mut command: Command, until: &str) -> io::Result<Self> {
-        let mut child = command.stdout(Stdio::piped()).spawn()?;
-        let lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
-        let mut follower = Self(child, lines);
+        let mut process = KillOnDrop(command.stdout(Stdio::piped()).spawn()?);
+        let lines = BufReader::new(process.0.stdout.take().expect("stdout is piped")).lines();
+        let mut follower = Self { process, lines };
         follower.await_phase(until);
         Ok(follower)
+    }
+
+    fn child(&mut self) -> &mut Child {
+        &mut self.process.0
     }
 
     /// Reads the follower's output until it reports `phase`.
     fn await_phase(&mut self, phase: &str) {
         let wanted = format!("\"phase\":\"{phase}\"");
         // The follower prints a line at least once a second.
-        let mut lines = self
-            .1
-            .by_ref()
-            .map_while(Result::ok)
-            .take(120)
-            .inspect(|line| eprintln!("{line}"));
+        let lines = self.lines.by_ref().map_while(Result::ok).take(120);
+        let mut lines = lines.inspect(|line| eprintln!("{line}"));
         assert!(lines.any(|line| line.contains(&wanted)), "no {wanted}");
-    }
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -105,10 +96,10 @@ impl Migration {
         })
     }
 
-    fn command(&self, extra_args: &[&str]) -> io::Result<Command> {
-        let mut command = follow_command(self.redis.address(), self.target, self.root.path())?;
+    fn command(&self, extra_args: &[&str]) -> Command {
+        let mut command = follow_command(self.redis.address(), self.target, self.root.path());
         command.args(extra_args);
-        Ok(command)
+        command
     }
 
     fn follow(&self, until: &str) -> io::Result<Follower> {
@@ -116,12 +107,12 @@ impl Migration {
     }
 
     fn follow_with(&self, extra_args: &[&str], until: &str) -> io::Result<Follower> {
-        Follower::start(self.command(extra_args)?, until)
+        Follower::start(self.command(extra_args), until)
     }
 
     /// Runs a takeover and returns its stdout, or its stderr as an error.
     fn take_over(&self, extra_args: &[&str]) -> io::Result<String> {
-        let output = self.command(extra_args)?.arg("--take-over").output()?;
+        let output = self.command(extra_args).arg("--take-over").output()?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into()),
             false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr))),
@@ -130,11 +121,8 @@ impl Migration {
 
     #[track_caller]
     fn assert_rejected(&self, extra_args: &[&str], reason: &str) {
-        let error = self
-            .take_over(extra_args)
-            .expect_err("a rejection")
-            .to_string();
-        assert!(error.contains(reason), "{error}");
+        let error = self.take_over(extra_args).expect_err("a rejection");
+        error.to_string().assert_contains(&[reason]);
     }
 
     /// Runs `action` while a client writes to the source. `denied` has ACL rules for the commands that this client may not
@@ -145,15 +133,8 @@ impl Migration {
         action: impl FnOnce() -> io::Result<()> + Send,
     ) -> io::Result<()> {
         let (mut client, mut random) = (self.redis.connect()?, Random::new(8));
-        client.call(
-            &[
-                &[
-                    "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@all", "-swapdb",
-                ],
-                denied,
-            ]
-            .concat(),
-        )?;
+        let user = split_args("ACL SETUSER app on nopass ~* +@all -swapdb");
+        client.call(&[&user[..], denied].concat())?;
         assert_eq!(client.call(&["AUTH", "app", ""])?, Reply::ok());
         let start = Instant::now();
         thread::scope(|scope| {
@@ -170,12 +151,8 @@ impl Migration {
     }
 
     fn assert_migrated(&self, found: Contents) -> io::Result<()> {
-        let expected = contents(&mut self.redis.connect()?)?;
-        assert_same(
-            &as_replicated(found),
-            &as_replicated(expected),
-            "the takeover",
-        );
+        let expected = as_replicated(contents(&mut self.redis.connect()?)?);
+        assert_same(&as_replicated(found), &expected, "the takeover");
         assert_has_library(&mut Client::connect(self.target)?)
     }
 }
@@ -202,7 +179,7 @@ fn a_node_takes_over_under_load_after_kills_and_a_broken_connection() -> io::Res
         migration.take_over(&[]).map(drop)
     })?;
     migration.assert_migrated(contents(&mut server.connect()?)?)?;
-    assert_eq!(crate::archive::live::info(&mut source, "sync_full")?, "1");
+    assert_eq!(source.info("sync_full")?, "1");
     assert!(matches!(
         source.call(&["SET", "late", "1"])?,
         Reply::Error(_)
@@ -219,10 +196,8 @@ fn a_cluster_takes_over_although_writes_cross_its_slots_and_databases_are_swappe
     }
     let root = tempfile::tempdir()?;
     let topology = ClusterOptions::default().nodes(2).quorum(1, 1, 1);
-    let cluster = topology
-        .concurrent_moves(64)
-        .server(options())
-        .start(root.path())?;
+    let topology = topology.concurrent_moves(64).server(options());
+    let cluster = topology.start(root.path())?;
     cluster.await_converged(TIMEOUT)?;
     let migration = Migration::populated(cluster.address(0), &["--repl-diskless-sync", "no"])?;
     migration.under_load(&[], || {
@@ -248,14 +223,7 @@ fn keys_that_expire_at_the_target_before_their_renewal_arrives_are_copied_again(
     let server = options().start(root.path())?;
     let migration = Migration::populated(server.address(), NO_ARGS)?;
     let (_follower, mut source) = (migration.follow("following")?, migration.redis.connect()?);
-    let mut send = |lines: &str| {
-        source.pipeline(
-            &lines
-                .split("; ")
-                .map(|line| line.split(' ').collect())
-                .collect::<Vec<_>>(),
-        )
-    };
+    let mut send = |lines| source.pipeline_lines(lines);
     send("RPUSH session a; SET visits 1; PEXPIRE session 1500; WAIT 1 60000")?;
     server.signal("STOP")?;
     send("RPUSH session b; PERSIST session; PEXPIRE visits 1500; INCR visits; EXPIRE visits 900")?;
@@ -274,10 +242,8 @@ fn a_source_that_rejects_psync_is_scanned() -> io::Result<()> {
     let server = options().start(root.path())?;
     let migration = Migration::populated(server.address(), &["--rename-command", "PSYNC", ""])?;
     migration.assert_rejected(&[], "notify-keyspace-events");
-    migration
-        .redis
-        .connect()?
-        .call(&["CONFIG", "SET", "notify-keyspace-events", "EAm"])?;
+    let mut source = migration.redis.connect()?;
+    source.execute("CONFIG SET notify-keyspace-events EAm");
     migration.under_load(&["-flushdb"], || {
         let mut follower = migration.follow("following")?;
         follower.await_phase("following");
@@ -295,19 +261,15 @@ fn a_scan_copies_more_long_strings_than_fit_in_its_buffer() -> io::Result<()> {
     let server = options().start(root.path())?;
     let migration = Migration::empty(server.address(), &["--rdbcompression", "no"])?;
     for key in 0..4 {
-        send(
-            &mut migration.redis.connect()?,
-            &format!("SETBIT {key} 8000000{key} 1; EXPIRE {key} 9999"),
-        )?;
+        let lines = format!("SETBIT {key} 8000000{key} 1; EXPIRE {key} 9999");
+        migration.redis.connect()?.run_all(&lines)?;
     }
     migration.take_over(&["--scan", "--writers-stopped"])?;
     let mut target = server.connect()?;
     for key in 0..4 {
         let name = key.to_string();
-        assert_eq!(
-            target.call(&["BITPOS", &name, "1"])?,
-            Reply::Integer(80_000_000 + key)
-        );
+        let position = target.call(&["BITPOS", &name, "1"])?;
+        assert_eq!(position, Reply::Integer(80_000_000 + key));
         assert!(matches!(target.call(&["TTL", &name])?, Reply::Integer(1..)));
     }
     Ok(())
@@ -320,44 +282,27 @@ fn flushing_the_target_and_skipping_data_require_explicit_flags() -> io::Result<
     }
     let root = tempfile::tempdir()?;
     let server = options().start(root.path())?;
-    let mut migration = Migration::populated(
-        server.address(),
-        &["--databases", "20", "--rename-command", "CONFIG", "HIDDEN"],
-    )?;
+    let settings = split_args("--databases 20 --rename-command CONFIG HIDDEN");
+    let mut migration = Migration::populated(server.address(), &settings)?;
     let mut source = migration.redis.connect()?;
     source.pipeline(&[vec!["SELECT", "19"], vec!["SET", "far", "1"]])?;
     server.connect()?.call(&["SET", "precious", "1"])?;
     migration.assert_rejected(&[], "--writers-stopped");
     migration.assert_rejected(&["--writers-stopped"], "--allow-flush");
-    assert_eq!(
-        server.connect()?.call(&["GET", "precious"])?,
-        Reply::bulk("1")
-    );
-    let allowed = [
-        "--writers-stopped",
-        "--allow-flush",
-        "--skip-unsupported",
-        "--take-over",
-    ];
+    assert_eq!(server.connect()?.execute("GET precious"), Reply::bulk("1"));
+    let allowed = split_args("--writers-stopped --allow-flush --skip-unsupported --take-over");
     migration.target = migration.redis.address();
     migration.assert_rejected(&allowed[..2], "the source itself");
     migration.target = server.address();
     migration.assert_rejected(&allowed[..2], "database 19");
     source.call(&["HIDDEN", "SET", "requirepass", "secret"])?;
-    let run_with = |variable: &str| {
-        migration
-            .command(&allowed)?
-            .env(variable, "secret")
-            .output()
-    };
+    let run_with = |variable: &str| migration.command(&allowed).env(variable, "secret").output();
     assert!(
         !run_with("TRILITH_PASSWORD")?.status.success(),
         "the target's password was sent to the source"
     );
-    assert!(
-        String::from_utf8_lossy(&run_with("TRILITH_SOURCE_PASSWORD")?.stdout)
-            .contains("\"database 19\":1")
-    );
+    let output = run_with("TRILITH_SOURCE_PASSWORD")?;
+    String::from_utf8_lossy(&output.stdout).assert_contains(&["\"database 19\":1"]);
     source.call(&["HIDDEN", "SET", "requirepass", ""])?;
     migration.assert_migrated(contents(&mut server.connect()?)?)
 }

@@ -8,18 +8,19 @@ pub mod replicas;
 pub mod workload;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
 use contents::{Contents, as_replicated, assert_same, contents};
 use trilith_store::random::Random;
+use trilith_tests::client::encode;
 use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
 use workload::{write, write_large};
 
-use crate::archive::files::{run_err, run_ok, to_str};
-use crate::archive::live::{await_info, copy_dir};
-use crate::archive::redis_tools::{check_aof, stop};
+use crate::archive::redis_tools::{assert_valid_aof, stop};
+use crate::support::{ClientExt, CommandExt, TextExt, cli, copy_dir, split_args, to_str, tool};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const WITH_AOF: &[&str] = &["--appendonly", "yes", "--appendfsync", "no"];
@@ -33,16 +34,8 @@ fn assert_has_library(client: &mut Client) -> io::Result<()> {
     Ok(())
 }
 
-pub fn send(client: &mut Client, lines: &str) -> io::Result<()> {
-    for line in lines.split("; ") {
-        let reply = client.call(&line.split(' ').collect::<Vec<_>>())?;
-        assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
-    }
-    Ok(())
-}
-
 fn assert_rejected(client: &mut Client, line: &str, reason: &str) -> io::Result<()> {
-    let reply = client.call(&line.split(' ').collect::<Vec<_>>())?;
+    let reply = client.call(&split_args(line))?;
     assert!(
         matches!(&reply, Reply::Error(error) if error.contains(reason)),
         "{line}: {reply:?}"
@@ -69,18 +62,18 @@ fn read_via_redis(directory: &Path, args: &[&str]) -> io::Result<Contents> {
     contents(&mut RedisServer::start(directory, args)?.connect()?)
 }
 
-/// Loads `source` into a new data directory with `command`, and returns that directory's contents.
-pub fn load_and_read(command: &[&str], source: &Path) -> io::Result<Contents> {
+/// Runs a command that loads `source` into a new data directory, and returns that directory's contents.
+pub fn load_and_read(command: fn(&Path, &Path) -> Command, source: &Path) -> io::Result<Contents> {
     let root = tempfile::tempdir()?;
     let into = root.path().join("new");
-    run_ok(&[command, &[to_str(source), "--into", to_str(&into)]].concat());
+    command(source, &into).succeeds();
     read_store(&into)
 }
 
 fn rewrite(client: &mut Client) -> io::Result<()> {
-    await_info(client, "aof_rewrite_in_progress", "0")?;
+    client.await_info("aof_rewrite_in_progress", "0")?;
     client.call(&["BGREWRITEAOF"])?;
-    await_info(client, "aof_rewrite_in_progress", "0")
+    client.await_info("aof_rewrite_in_progress", "0")
 }
 
 /// Fills a node, with an AOF rewrite, a kill and a snapshot between the writes. Returns its contents.
@@ -96,12 +89,9 @@ fn populate(data: &Path, seed: u64) -> io::Result<Contents> {
     let server = options().start(data)?;
     let mut client = server.connect()?;
     // From here on, every collection that is written converts to the large encoding.
-    assert_eq!(
-        client.call(&["DEBUG", "COLLECTION-LIMITS", "0", "64"])?,
-        Reply::ok()
-    );
+    client.assert_ok("DEBUG COLLECTION-LIMITS 0 64");
     write(&mut client, &mut random, 500)?;
-    assert_eq!(client.call(&["SAVE"])?, Reply::ok());
+    client.assert_ok("SAVE");
     write(&mut client, &mut random, 500)?;
     let expected = contents(&mut client)?;
     assert!(server.shutdown(TIMEOUT)?.success());
@@ -118,38 +108,16 @@ fn redis_loads_the_archive_and_the_export_of_a_node() -> io::Result<()> {
     let expected = populate(&data, 1)?;
     let archive = root.path().join("archive");
     copy_dir(&data.join("archive"), &archive)?;
-    let check = check_aof(&[], &archive.join("appendonlydir/appendonly.aof.manifest"))?;
-    assert!(
-        check.status.success(),
-        "{}",
-        String::from_utf8_lossy(&check.stdout)
-    );
+    assert_valid_aof(&[], &archive.join("appendonlydir/appendonly.aof.manifest"))?;
     assert_same(&read_via_redis(&archive, WITH_AOF)?, &expected, "the AOF");
     let exported = create_dir(root.path(), "exported")?;
-    run_ok(&[
-        "export",
-        "--from",
-        to_str(&data),
-        "--to",
-        to_str(&exported.join("dump.rdb")),
-    ]);
-    assert_same(
-        &read_via_redis(&exported, &["--sanitize-dump-payload", "yes"])?,
-        &expected,
-        "the export",
-    );
+    cli::export(&data, &exported.join("dump.rdb")).succeeds();
+    let found = read_via_redis(&exported, &["--sanitize-dump-payload", "yes"])?;
+    assert_same(&found, &expected, "the export");
     let redis = RedisServer::start(&create_dir(root.path(), "empty")?, NO_ARGS)?;
-    run_ok(&[
-        "import",
-        to_str(&data),
-        "--at",
-        &redis.address().to_string(),
-    ]);
-    assert_same(
-        &contents(&mut redis.connect()?)?,
-        &expected,
-        "the import into Redis",
-    );
+    cli::import_at(&data, redis.address()).succeeds();
+    let found = contents(&mut redis.connect()?)?;
+    assert_same(&found, &expected, "the import into Redis");
     Ok(())
 }
 
@@ -158,13 +126,10 @@ fn a_node_is_restored_from_its_base_and_recovered_from_its_snapshot() -> io::Res
     let root = tempfile::tempdir()?;
     let data = root.path().join("node");
     let expected = populate(&data, 2)?;
-    let output = run_ok(&["check-archive", to_str(&data)]);
-    assert!(!output.contains("Unsupported:"), "{output}");
-    assert_same(
-        &load_and_read(&["restore", "--from"], &data)?,
-        &expected,
-        "restored",
-    );
+    let output = tool(&["check-archive", to_str(&data)]).succeeds();
+    output.assert_lacks(&["Unsupported:"]);
+    let found = load_and_read(cli::restore, &data)?;
+    assert_same(&found, &expected, "restored");
     fs::remove_file(data.join("META"))?;
     for file in fs::read_dir(data.join("archive/appendonlydir"))? {
         let path = file?.path();
@@ -172,9 +137,8 @@ fn a_node_is_restored_from_its_base_and_recovered_from_its_snapshot() -> io::Res
             fs::remove_file(path)?;
         }
     }
-    let server = options()
-        .arguments(["--recover-from-archive"])
-        .start(&data)?;
+    let options = options().arguments(["--recover-from-archive"]);
+    let server = options.start(&data)?;
     assert_same(&contents(&mut server.connect()?)?, &expected, "recovered");
     Ok(())
 }
@@ -186,10 +150,8 @@ fn redis_aofs_and_snapshots_are_imported() -> io::Result<()> {
     }
     for (seed, preamble) in [(3, "yes"), (4, "no")] {
         let root = tempfile::tempdir()?;
-        let redis = RedisServer::start(
-            root.path(),
-            &[WITH_AOF, &["--aof-use-rdb-preamble", preamble]].concat(),
-        )?;
+        let args = [WITH_AOF, &["--aof-use-rdb-preamble", preamble]].concat();
+        let redis = RedisServer::start(root.path(), &args)?;
         let (mut client, mut random) = (redis.connect()?, Random::new(seed));
         write_large(&mut client)?;
         write(&mut client, &mut random, 2000)?;
@@ -198,13 +160,10 @@ fn redis_aofs_and_snapshots_are_imported() -> io::Result<()> {
         client.call(&["SAVE"])?;
         let saved = contents(&mut client)?;
         stop(&redis)?;
-        assert_same(
-            &load_and_read(&["import"], &root.path().join("dump.rdb"))?,
-            &saved,
-            "the snapshot",
-        );
+        let found = load_and_read(cli::import, &root.path().join("dump.rdb"))?;
+        assert_same(&found, &saved, "the snapshot");
         // Redis's AOF loses some consumer group counters, so compare with what Redis itself loads from it.
-        let imported = load_and_read(&["import"], &root.path().join("appendonlydir"))?;
+        let imported = load_and_read(cli::import, &root.path().join("appendonlydir"))?;
         assert_same(
             &imported,
             &read_via_redis(root.path(), WITH_AOF)?,
@@ -242,10 +201,8 @@ fn dumps_are_restored_in_both_directions_and_from_both_logs() -> io::Result<()> 
     }
     let root = tempfile::tempdir()?;
     let (redis_dir, node_dir) = (create_dir(root.path(), "redis")?, root.path().join("node"));
-    let redis = RedisServer::start(
-        &redis_dir,
-        &[WITH_AOF, &["--sanitize-dump-payload", "yes"]].concat(),
-    )?;
+    let args = [WITH_AOF, &["--sanitize-dump-payload", "yes"]].concat();
+    let redis = RedisServer::start(&redis_dir, &args)?;
     let server = options().start(&node_dir)?;
     let (mut redis_client, mut node_client) = (redis.connect()?, server.connect()?);
     write_large(&mut redis_client)?;
@@ -259,16 +216,10 @@ fn dumps_are_restored_in_both_directions_and_from_both_logs() -> io::Result<()> 
     assert_same(&contents(&mut redis_client)?, &expected, "to Redis");
     stop(&redis)?;
     assert!(server.shutdown(TIMEOUT)?.success());
-    assert_same(
-        &load_and_read(&["import"], &redis_dir.join("appendonlydir"))?,
-        &expected,
-        "Redis's log",
-    );
-    assert_same(
-        &read_via_redis(&node_dir.join("archive"), WITH_AOF)?,
-        &expected,
-        "the node's log",
-    );
+    let found = load_and_read(cli::import, &redis_dir.join("appendonlydir"))?;
+    assert_same(&found, &expected, "Redis's log");
+    let found = read_via_redis(&node_dir.join("archive"), WITH_AOF)?;
+    assert_same(&found, &expected, "the node's log");
     Ok(())
 }
 
@@ -277,11 +228,8 @@ fn a_cluster_is_restored_from_its_backup_and_from_its_nodes_archives() -> io::Re
     let root = tempfile::tempdir()?;
     let nodes = create_dir(root.path(), "cluster")?;
     // Most ranges are in two archives, and no archive has all.
-    let topology = ClusterOptions::default().nodes(3).quorum(2, 2, 1);
-    let mut cluster = topology
-        .concurrent_moves(64)
-        .server(options())
-        .start(&nodes)?;
+    let topology = ClusterOptions::default().quorum(2, 2, 1).server(options());
+    let mut cluster = topology.nodes(3).concurrent_moves(64).start(&nodes)?;
     cluster.await_converged(TIMEOUT)?;
     let (mut client, mut random) = (cluster.connect(0)?, Random::new(6));
     write_large(&mut client)?;
@@ -293,30 +241,15 @@ fn a_cluster_is_restored_from_its_backup_and_from_its_nodes_archives() -> io::Re
         expected.extend(contents(&mut cluster.connect(node)?)?);
     }
     let backup = root.path().join("backup");
-    run_ok(&[
-        "backup",
-        "--at",
-        &cluster.address(0).to_string(),
-        "--to",
-        to_str(&backup),
-    ]);
-    cluster
-        .running()
-        .into_iter()
-        .try_for_each(|node| cluster.stop(node))?;
-    assert_same(
-        &load_and_read(&["restore", "--from"], &nodes)?,
-        &expected,
-        "the archives",
-    );
+    cli::backup(cluster.address(0), &backup).succeeds();
+    for node in cluster.running() {
+        cluster.stop(node)?;
+    }
+    let found = load_and_read(cli::restore, &nodes)?;
+    assert_same(&found, &expected, "the archives");
     let server = options().start(&root.path().join("new"))?;
     for label in ["the backup", "the backup, loaded once more"] {
-        run_ok(&[
-            "import",
-            to_str(&backup),
-            "--at",
-            &server.address().to_string(),
-        ]);
+        cli::import_at(&backup, server.address()).succeeds();
         assert_same(&contents(&mut server.connect()?)?, &expected, label);
     }
     Ok(())
@@ -336,14 +269,9 @@ fn an_import_neither_flushes_nor_writes_to_the_wrong_database() -> io::Result<()
         ("1", &["FLUSHDB"][..], "--allow-flush"),
         ("2", &["SET", "k", "w"], "database 2"),
     ] {
-        fs::write(
-            &log,
-            [&["SELECT", database], command]
-                .map(trilith_tests::client::encode)
-                .concat(),
-        )?;
-        let error = run_err(&["import", to_str(&log), "--at", &redis.address().to_string()]);
-        assert!(error.contains(reason), "{error}");
+        let commands = [&["SELECT", database], command];
+        fs::write(&log, commands.map(encode).concat())?;
+        cli::import_at(&log, redis.address()).fails_with(&[reason]);
     }
     assert_eq!(client.call(&["GET", "k"])?, Reply::bulk("v"));
     assert_eq!(redis.connect()?.call(&["DBSIZE"])?, Reply::Integer(0));
@@ -358,11 +286,8 @@ fn a_library_survives_import_recovery_backup_and_export() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let redis = RedisServer::start(root.path(), WITH_AOF)?;
     let mut client = redis.connect()?;
-    client.call(&[
-        "FUNCTION",
-        "LOAD",
-        &LIBRARY.replace("kept", "deleted").replace("42", "0"),
-    ])?;
+    let deleted = LIBRARY.replace("kept", "deleted").replace("42", "0");
+    client.call(&["FUNCTION", "LOAD", &deleted])?;
     rewrite(&mut client)?;
     client.pipeline(&[
         vec!["FUNCTION", "DELETE", "deleted"],
@@ -372,33 +297,21 @@ fn a_library_survives_import_recovery_backup_and_export() -> io::Result<()> {
     stop(&redis)?;
     let [first, backup, second, dump] =
         ["first", "backup", "second", "dump.rdb"].map(|name| root.path().join(name));
-    let output = run_ok(&["import", to_str(root.path()), "--into", to_str(&first)]);
-    assert!(output.contains("libraries: kept."), "{output}");
+    let output = cli::import(root.path(), &first).succeeds();
+    output.assert_contains(&["libraries: kept."]);
     let server = options().start(&first)?;
     rewrite(&mut server.connect()?)?;
     server.shutdown(TIMEOUT)?;
     fs::remove_file(first.join("META"))?;
-    let server = options()
-        .arguments(["--recover-from-archive"])
-        .start(&first)?;
-    run_ok(&[
-        "backup",
-        "--at",
-        &server.address().to_string(),
-        "--to",
-        to_str(&backup),
-    ]);
+    let recovering = options().arguments(["--recover-from-archive"]);
+    let server = recovering.start(&first)?;
+    cli::backup(server.address(), &backup).succeeds();
     let server = options().start(&second)?;
-    run_ok(&[
-        "import",
-        to_str(&backup),
-        "--at",
-        &server.address().to_string(),
-    ]);
+    cli::import_at(&backup, server.address()).succeeds();
     assert_has_library(&mut server.connect()?)?;
     server.shutdown(TIMEOUT)?;
     fs::write(backup.join("functions.dump"), "damaged")?;
-    assert!(run_err(&["check-archive", to_str(&backup)]).contains("functions.dump"));
-    run_ok(&["export", "--from", to_str(&second), "--to", to_str(&dump)]);
+    tool(&["check-archive", to_str(&backup)]).fails_with(&["functions.dump"]);
+    cli::export(&second, &dump).succeeds();
     assert_has_library(&mut RedisServer::start(root.path(), NO_ARGS)?.connect()?)
 }

@@ -25,24 +25,12 @@ fn files_of_current_servers_are_imported_and_exported_to_them_again() -> io::Res
         let expected = as_replicated(contents(&mut client)?);
         stop(&server)?;
         let (data, export_dir) = (root.path().join("node"), create_dir(root.path(), "home")?);
-        let from_aof = load_and_read(&["import"], &root.path().join("appendonlydir"))?;
+        let from_aof = load_and_read(cli::import, &root.path().join("appendonlydir"))?;
         assert_same(&as_replicated(from_aof), &expected, "the AOF");
-        run_ok(&[
-            "import",
-            to_str(&root.path().join("dump.rdb")),
-            "--into",
-            to_str(&data),
-        ]);
+        cli::import(&root.path().join("dump.rdb"), &data).succeeds();
         let exported = export_dir.join("dump.rdb");
-        run_ok(&[
-            "export",
-            "--from",
-            to_str(&data),
-            "--to",
-            to_str(&exported),
-            "--rdb-version",
-            version,
-        ]);
+        let mut export = cli::export(&data, &exported);
+        export.args(["--rdb-version", version]).succeeds();
         let reloaded = contents(&mut oracle.start(&export_dir, NO_ARGS)?.connect()?)?;
         assert_same(&as_replicated(reloaded), &expected, "the export");
     }

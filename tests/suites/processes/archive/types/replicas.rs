@@ -13,7 +13,7 @@ use trilith_tests::cluster::poll_for;
 use trilith_tests::redis::Oracle;
 
 use super::*;
-use crate::archive::live::info;
+use crate::support::is_error;
 
 pub fn mode_options(mode: &str) -> ServerOptions {
     options().arguments(["--mode", mode])
@@ -21,9 +21,8 @@ pub fn mode_options(mode: &str) -> ServerOptions {
 
 /// Starts a three-node cluster in standalone mode. Returns it with the index of a follower.
 pub fn standalone_cluster(root: &Path) -> io::Result<(Cluster, usize)> {
-    let cluster = ClusterOptions::default()
-        .server(mode_options("standalone"))
-        .start(root)?;
+    let options = ClusterOptions::default().server(mode_options("standalone"));
+    let cluster = options.start(root)?;
     cluster.await_converged(TIMEOUT)?;
     let follower = usize::from(cluster.ranges(0)?[0]["role"] == "master");
     Ok((cluster, follower))
@@ -39,11 +38,8 @@ pub fn fill(client: &mut Client) -> io::Result<()> {
 /// Makes a server a replica, and waits until it has loaded the snapshot.
 pub fn replicate(replica: &RedisServer, primary: SocketAddr) -> io::Result<()> {
     let mut client = replica.connect()?;
-    send(
-        &mut client,
-        &format!("REPLICAOF {} {}", primary.ip(), primary.port()),
-    )?;
-    await_info(&mut client, "master_link_status", "up")
+    client.run_all(&format!("REPLICAOF {} {}", primary.ip(), primary.port()))?;
+    client.await_info("master_link_status", "up")
 }
 
 fn exact_offset(primary: &mut Client) -> io::Result<String> {
@@ -58,19 +54,12 @@ fn exact_offset(primary: &mut Client) -> io::Result<String> {
 pub fn assert_replicated(replica: &RedisServer, primary: &mut Client) -> io::Result<()> {
     let mut client = replica.connect()?;
     poll_for("equal offsets", TIMEOUT, || {
-        (exact_offset(primary).ok()? == info(&mut client, "slave_repl_offset").ok()?).then_some(())
+        (exact_offset(primary).ok()? == client.info("slave_repl_offset").ok()?).then_some(())
     })?;
     // If a replicated command fails, Redis only logs the failure and continues.
-    assert!(
-        !replica.output().contains("CRITICAL"),
-        "{}",
-        replica.output()
-    );
-    assert_same(
-        &as_replicated(contents(&mut client)?),
-        &as_replicated(contents(primary)?),
-        "the replica",
-    );
+    replica.output().assert_lacks(&["CRITICAL"]);
+    let found = as_replicated(contents(&mut client)?);
+    assert_same(&found, &as_replicated(contents(primary)?), "the replica");
     assert_has_library(&mut client)
 }
 
@@ -93,7 +82,7 @@ pub fn write_mib(client: &mut Client, command: &str, key: &str, mib: usize) -> i
     let value = Vec::from_iter((0..1 << 14).flat_map(|_| random.next().to_le_bytes()));
     for _ in 0..8 * mib {
         let reply = client.call(&[command.as_bytes(), key.as_bytes(), &value])?;
-        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+        assert!(!is_error(&reply), "{reply:?}");
     }
     Ok(())
 }
@@ -119,10 +108,8 @@ pub fn under_load(
             count += i64::from(matches!(replies[2], Reply::Integer(_)));
             throttle(start);
         }
-        action
-            .join()
-            .expect("the action does not panic")
-            .map(|()| count)
+        action.join().expect("the action does not panic")?;
+        Ok(count)
     })
 }
 
@@ -141,39 +128,28 @@ fn assert_serves_replicas(root: &Path, primary: SocketAddr) -> io::Result<()> {
     let mut client = Client::connect(primary)?;
     fill(&mut client)?;
     under_load(Client::connect(primary)?, || {
-        replicas
-            .iter()
-            .try_for_each(|replica| replicate(replica, primary))
+        let mut replicas = replicas.iter();
+        replicas.try_for_each(|replica| replicate(replica, primary))
     })?;
     let compare = |client: &mut Client| {
-        replicas
-            .iter()
-            .try_for_each(|replica| assert_replicated(replica, client))
+        let mut replicas = replicas.iter();
+        replicas.try_for_each(|replica| assert_replicated(replica, client))
     };
     compare(&mut client)?;
-    send(&mut client, "FLUSHALL; FUNCTION FLUSH")?;
+    client.run_all("FLUSHALL; FUNCTION FLUSH")?;
     fill(&mut client)?;
     client.call(&["SET", "long", &"chunk".repeat(600_000)])?;
-    send(
-        &mut client,
-        "MULTI; COPY long copy DB 3; APPEND long er; EXEC; DEBUG COLLECTION-LIMITS 0 64",
-    )?;
-    send(
-        &mut client,
-        "SELECT 7; SUNIONSTORE union large:SADD; COPY large:ZADD zset; COPY large:XADD stream; DEL large:ZADD",
-    )?;
+    client.run_all("MULTI; COPY long copy DB 3; APPEND long er; EXEC")?;
+    client.run_all("DEBUG COLLECTION-LIMITS 0 64; SELECT 7; SUNIONSTORE union large:SADD")?;
+    client.run_all("COPY large:ZADD zset; COPY large:XADD stream; DEL large:ZADD")?;
     compare(&mut client)?;
-    assert_eq!(info(&mut client, "sync_full")?, replicas.len().to_string());
+    assert_eq!(client.info("sync_full")?, replicas.len().to_string());
     for (number, replica) in replicas.iter().enumerate() {
-        let listed = format!(
-            "ip=127.0.0.1,port={},state=online,",
-            replica.address().port()
-        );
-        assert!(info(&mut client, &format!("slave{number}"))?.starts_with(&listed));
-        assert_eq!(
-            info(&mut replica.connect()?, "master_replid")?,
-            info(&mut client, "master_replid")?
-        );
+        let port = replica.address().port();
+        let listed = format!("ip=127.0.0.1,port={port},state=online,");
+        assert!(client.info(&format!("slave{number}"))?.starts_with(&listed));
+        let id = replica.connect()?.info("master_replid")?;
+        assert_eq!(id, client.info("master_replid")?);
     }
     Ok(())
 }
@@ -188,9 +164,8 @@ fn a_single_node_in_cluster_mode_serves_replicas() -> io::Result<()> {
 #[test]
 fn a_node_without_an_aof_serves_replicas() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let server = mode_options("standalone")
-        .arguments(["--appendonly", "no"])
-        .start(&root.path().join("node"))?;
+    let options = mode_options("standalone").arguments(["--appendonly", "no"]);
+    let server = options.start(&root.path().join("node"))?;
     assert_serves_replicas(root.path(), server.address())
 }
 
@@ -208,9 +183,8 @@ fn a_follower_that_installs_a_snapshot_forces_its_replica_to_resync() -> io::Res
         return Ok(());
     }
     let root = tempfile::tempdir()?;
-    let cluster = ClusterOptions::default()
-        .server(small_node_options())
-        .start(root.path())?;
+    let options = ClusterOptions::default().server(small_node_options());
+    let cluster = options.start(root.path())?;
     cluster.await_converged(TIMEOUT)?;
     let follower = usize::from(cluster.ranges(0)?[0]["role"] == "master");
     let replica = RedisServer::start(root.path(), NO_ARGS)?;
@@ -220,12 +194,12 @@ fn a_follower_that_installs_a_snapshot_forces_its_replica_to_resync() -> io::Res
     write_mib(&mut client, "RPUSH", "filler", 40)?;
     fill(&mut client)?;
     write_mib(&mut client, "RPUSH", "filler", 40)?;
-    send(&mut client, "DEL filler")?;
+    client.run_all("DEL filler")?;
     cluster.resume(follower)?;
     poll_for("a second synchronization", TIMEOUT, || {
-        (info(&mut cluster.connect(follower).ok()?, "sync_full").ok()? != "1").then_some(())
+        (cluster.connect(follower).ok()?.info("sync_full").ok()? != "1").then_some(())
     })?;
-    await_info(&mut replica.connect()?, "master_link_status", "up")?;
+    replica.connect()?.await_info("master_link_status", "up")?;
     assert_replicated(&replica, &mut cluster.connect(follower)?)
 }
 
@@ -244,10 +218,10 @@ fn redis_cli_downloads_the_keys_or_only_the_functions() -> io::Result<()> {
         Oracle::Valkey.program("redis-cli"),
     ] {
         for option in ["--rdb", "--functions-rdb"] {
-            let output = Command::new(&program)
-                .args(["-p", &server.address().port().to_string(), option])
-                .arg(root.path().join("dump.rdb"))
-                .output()?;
+            let port = server.address().port().to_string();
+            let mut cli = Command::new(&program);
+            cli.args(["-p", &port, option]);
+            let output = cli.arg(root.path().join("dump.rdb")).output()?;
             assert!(output.status.success(), "{output:?}");
             let redis = RedisServer::start(root.path(), NO_ARGS)?;
             assert_has_library(&mut redis.connect()?)?;
@@ -267,26 +241,20 @@ fn waitaof_counts_only_replicas_that_are_known_to_have_fsynced() -> io::Result<(
     let (mut cluster, follower) = standalone_cluster(root.path())?;
     let mut client = cluster.connect(1 - follower)?;
     let counts = |counts: [i64; 2]| Reply::Array(counts.map(Reply::Integer).into());
-    send(&mut client, "SET a 1")?;
+    client.run_all("SET a 1")?;
     poll_for("two fsynced replicas", TIMEOUT, || {
         (client.call(&["WAITAOF", "1", "1", "0"]).ok()? == counts([1, 1])).then_some(())
     })?;
     cluster.kill(follower)?;
     cluster.kill(2)?;
     assert_eq!(client.call(&["WAITAOF", "1", "1", "100"])?, counts([0, 0]));
-    let single = options()
-        .appendfsync("no")
-        .start(&root.path().join("single"))?;
+    let options = options().appendfsync("no");
+    let single = options.start(&root.path().join("single"))?;
     let mut client = single.connect()?;
     let replies = client.pipeline(&[vec!["SET", "a", "1"], vec!["WAITAOF", "1", "0", "0"]])?;
     assert_eq!(replies[1], counts([1, 0]));
-    for line in [
-        "WAITAOF 2 0 0",
-        "WAITAOF 1 -1 0",
-        "WAITAOF 1 0 -1",
-        "WAITAOF x 0 0",
-    ] {
-        assert_rejected(&mut client, line, "ERR")?;
+    for args in ["2 0 0", "1 -1 0", "1 0 -1", "x 0 0"] {
+        assert_rejected(&mut client, &format!("WAITAOF {args}"), "ERR")?;
     }
     Ok(())
 }

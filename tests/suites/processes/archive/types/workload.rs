@@ -3,7 +3,9 @@
 use std::io;
 
 use trilith_store::random::Random;
-use trilith_tests::{Client, Reply};
+use trilith_tests::Client;
+
+use crate::support::{ClientExt, is_error, split_args};
 
 /// Command templates, in which `;` separates the commands of a sequence. A `$` placeholder is replaced at random by a key
 /// that usually has the named type (`$list`), any key (`$key`), an element (`$e`), a small number (`$n`) or a database
@@ -60,14 +62,9 @@ const TYPES: [&str; 6] = ["string", "list", "set", "hash", "zset", "stream"];
 
 /// Expands a randomly chosen template into commands.
 pub fn generate(templates: &[&str], random: &mut Random) -> Vec<Vec<Vec<u8>>> {
-    templates[random.index(templates.len())]
-        .split(';')
-        .map(|line| {
-            line.split(' ')
-                .map(|token| expand_arg(token, random))
-                .collect()
-        })
-        .collect()
+    let template = templates[random.index(templates.len())];
+    let expand = |line: &str| line.split(' ').map(|arg| expand_arg(arg, random)).collect();
+    template.split(';').map(expand).collect()
 }
 
 fn expand_arg(template: &str, random: &mut Random) -> Vec<u8> {
@@ -108,16 +105,12 @@ pub fn write_newer(client: &mut Client, random: &mut Random, count: usize) -> io
 /// Adds field TTLs to the hash of [`write_large`], and writes a value whose encoding has changed since Redis 7.0.
 pub fn write_large_newer(client: &mut Client) -> io::Result<()> {
     write_newer(client, &mut Random::new(3), 300)?;
-    let expire = String::from_iter(
-        (0..900).map(|n| format!("; HEXPIRE large:HSET {} FIELDS 1 {n}", 3000 + n)),
-    );
-    super::send(
-        client,
-        &format!(
-            "SELECT 7{expire}; XADD boundary 1-1 f {}; SELECT 0",
-            "x".repeat(16_378)
-        ),
-    )
+    client.run_all("SELECT 7")?;
+    for n in 0..900 {
+        client.run_all(&format!("HEXPIRE large:HSET {} FIELDS 1 {n}", 3000 + n))?;
+    }
+    let value = "x".repeat(16_378);
+    client.run_all(&format!("XADD boundary 1-1 f {value}; SELECT 0"))
 }
 
 fn write_from(
@@ -142,12 +135,9 @@ fn write_from(
 pub fn write_large(client: &mut Client) -> io::Result<()> {
     let mut lines = vec!["SELECT 7".to_owned()];
     for from in (0..2500).step_by(100) {
-        let args: String = (from..from + 100)
-            .map(|n| format!(" {n} element:{n}"))
-            .collect();
-        lines.extend(
-            ["RPUSH", "SADD", "HSET", "ZADD"].map(|name| format!("{name} large:{name}{args}")),
-        );
+        let args = String::from_iter((from..from + 100).map(|n| format!(" {n} element:{n}")));
+        let names = ["RPUSH", "SADD", "HSET", "ZADD"];
+        lines.extend(names.map(|name| format!("{name} large:{name}{args}")));
     }
     lines.extend((1..1300).map(|n| format!("XADD large:XADD {n}-1 number {n}")));
     let rest = [
@@ -158,12 +148,8 @@ pub fn write_large(client: &mut Client) -> io::Result<()> {
         "SELECT 0",
     ];
     let lines = lines.iter().map(String::as_str).chain(rest);
-    for reply in client.pipeline(
-        &lines
-            .map(|line| line.split(' ').collect())
-            .collect::<Vec<_>>(),
-    )? {
-        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+    for reply in client.pipeline(&Vec::from_iter(lines.map(split_args)))? {
+        assert!(!is_error(&reply), "{reply:?}");
     }
     Ok(())
 }

@@ -43,11 +43,10 @@ fn parse<'a>(tokens: &mut impl Iterator<Item = &'a str>, is_optional: bool) -> S
 
 /// Parses a command's argument syntax.
 fn parse_syntax(text: &str) -> Vec<Syntax> {
-    let spaced = ["[", "]", "<", ">"]
-        .iter()
-        .fold(text.to_owned(), |text, bracket| {
-            text.replace(bracket, &format!(" {bracket} "))
-        });
+    let mut spaced = text.to_owned();
+    for bracket in ["[", "]", "<", ">"] {
+        spaced = spaced.replace(bracket, &format!(" {bracket} "));
+    }
     match parse(&mut spaced.split_whitespace(), false) {
         Syntax::Group {
             mut alternatives, ..
@@ -130,10 +129,8 @@ impl RequestShape<'_> {
         let mut out = head.iter().map(|&arg| arg.to_owned()).collect();
         for (index, part) in syntax.iter().enumerate() {
             match (part, self.option) {
-                (Syntax::Group { alternatives, .. }, Some((option, alternative)))
-                    if option == index =>
-                {
-                    self.expand(&alternatives[alternative], &mut out);
+                (Syntax::Group { alternatives, .. }, Some((option, choice))) if option == index => {
+                    self.expand(&alternatives[choice], &mut out);
                 }
                 (
                     Syntax::Group {
@@ -189,10 +186,7 @@ fn requests_of(spec: &Spec, head: &[&str], text: &str) -> Vec<Request> {
             });
         }
     }
-    let mut requests: Vec<_> = shapes
-        .iter()
-        .map(|shape| shape.request(head, &syntax))
-        .collect();
+    let mut requests = Vec::from_iter(shapes.iter().map(|shape| shape.request(head, &syntax)));
     requests.sort();
     requests.dedup();
     requests

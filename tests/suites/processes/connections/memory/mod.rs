@@ -2,6 +2,7 @@
 
 mod generator;
 
+use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use trilith_tests::process::peak_resident_bytes;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
 use self::generator::{Request, key_of, requests};
-use super::fixture::{query, query_reply};
+use crate::support::{ClientExt, is_error, split_args};
 
 const MIB: usize = 1 << 20;
 const MEMORY_BYTES: usize = 16 * MIB;
@@ -47,11 +48,7 @@ fn peak_bytes(server: &Server) -> usize {
 #[track_caller]
 fn assert_within_bound(server: &Server, after: &str) {
     let peak = peak_bytes(server);
-    assert!(
-        peak < MAX_RESIDENT_BYTES,
-        "{} MiB after {after}",
-        peak / MIB
-    );
+    assert!(peak < MAX_RESIDENT_BYTES, "{peak} bytes after {after}");
 }
 
 /// Writes a large value of each type. Every collection also has one large element.
@@ -82,9 +79,9 @@ fn fill(client: &mut Client) {
     for name in ["list", "set", "hash", "zset", "stream", "sketch", "string"] {
         lines.push(format!("COPY {{m}}{name} {{m}}{name}:original"));
     }
-    let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+    let commands = Vec::from_iter(lines.iter().map(|line| split_args(line)));
     for reply in client.pipeline(&commands).unwrap() {
-        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+        assert!(!is_error(&reply), "{reply:?}");
     }
 }
 
@@ -134,22 +131,17 @@ fn has_run(reply: &Reply) -> bool {
 /// Restores the value that a command may have changed.
 fn reset(client: &mut Client, spec: &Spec) {
     if spec.name.starts_with("flush") {
-        if query(client, "DBSIZE") == "0" {
+        if client.query("DBSIZE") == "0" {
             fill(client);
         }
     } else if spec.has_flag(Flag::Write) || spec.name == "xgroup" {
         let key = key_of(spec);
-        assert_eq!(
-            query(client, &format!("COPY {key}:original {key} REPLACE")),
-            "1"
-        );
-        query_reply(client, "DEL other");
+        client.assert_reply(&format!("COPY {key}:original {key} REPLACE"), "1");
+        client.execute("DEL other");
     }
 }
 
-fn try_every_command(
-    send: fn(&mut Client, &Request) -> std::io::Result<Reply>,
-) -> Vec<&'static str> {
+fn try_every_command(send: fn(&mut Client, &Request) -> io::Result<Reply>) -> Vec<&'static str> {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path());
     let mut admin = server.connect().unwrap();
@@ -170,20 +162,17 @@ fn try_every_command(
                     assert_eq!(spec.name, "quit", "{summary}: {error}\n{}", server.output())
                 }
             }
-            println!(
-                "{:?}, {} MiB: {summary}",
-                started.elapsed(),
-                peak_bytes(&server) / MIB
-            );
+            let (elapsed, peak_mib) = (started.elapsed(), peak_bytes(&server) / MIB);
+            println!("{elapsed:?}, {peak_mib} MiB: {summary}");
             assert_within_bound(&server, &summary);
             reset(&mut admin, spec);
         }
         never_run.extend((!ran).then_some(spec.name));
     }
-    let keys = query(&mut admin, "DBSIZE");
+    let keys = admin.query("DBSIZE");
     server.kill().unwrap();
     let server = start(directory.path());
-    assert_eq!(query(&mut server.connect().unwrap(), "DBSIZE"), keys);
+    assert_eq!(server.connect().unwrap().query("DBSIZE"), keys);
     assert_within_bound(&server, "a restart");
     never_run
 }
@@ -220,10 +209,7 @@ fn every_command_stays_within_the_bound_in_a_transaction() {
 #[test]
 fn every_command_stays_within_the_bound_in_a_script() {
     let not_in_scripts = TABLE.iter().filter(|spec| spec.has_flag(Flag::NoScript));
-    let exempt: Vec<_> = not_in_scripts
-        .map(|spec| spec.name)
-        .chain(["explain"])
-        .collect();
+    let exempt = Vec::from_iter(not_in_scripts.map(|spec| spec.name).chain(["explain"]));
     assert_all_ran(&try_every_command(send_in_script), &exempt);
 }
 
@@ -236,14 +222,12 @@ fn a_small_dump_of_a_huge_collection_is_restored_within_the_bound() {
     for _ in 0..24 {
         client.call(&["RPUSH", "list", &element]).unwrap();
     }
-    let Reply::Bulk(dump) = query_reply(&mut client, "DUMP list") else {
+    let Reply::Bulk(dump) = client.execute("DUMP list") else {
         panic!("no dump");
     };
-    let reply = client
-        .call(&[&b"RESTORE"[..], b"copy", b"0", &dump])
-        .unwrap();
-    assert_eq!(reply, Reply::ok());
-    assert_eq!(query(&mut client, "LLEN copy"), "24");
+    let restore = [&b"RESTORE"[..], b"copy", b"0", &dump];
+    assert_eq!(client.call(&restore).unwrap(), Reply::ok());
+    client.assert_reply("LLEN copy", "24");
     assert_within_bound(&server, "RESTORE");
 }
 
@@ -254,19 +238,11 @@ fn a_union_of_many_large_members_is_sorted_within_the_bound() {
     let mut client = server.connect().unwrap();
     // Each member fills a sorted run, and together they exceed the bound.
     for (key, score) in [("a", "1"), ("b", "2")] {
-        client
-            .call(&["ZADD", key, score, &key.repeat(2 * MIB)])
-            .unwrap();
+        client.execute(&format!("ZADD {key} {score} {}", key.repeat(2 * MIB)));
     }
     client.set_timeout(Duration::from_secs(120)).unwrap();
-    assert_eq!(
-        query(
-            &mut client,
-            &format!("ZUNIONSTORE c 100{}", " a b".repeat(50))
-        ),
-        "2"
-    );
-    assert_eq!(query(&mut client, "ZCOUNT c 100 100"), "1");
+    client.assert_reply(&format!("ZUNIONSTORE c 100{}", " a b".repeat(50)), "2");
+    client.assert_reply("ZCOUNT c 100 100", "1");
     assert_within_bound(&server, "ZUNIONSTORE");
 }
 
@@ -275,17 +251,13 @@ fn replies_to_a_pipeline_of_large_reads_are_sent_incrementally() {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path());
     let mut client = server.connect().unwrap();
-    query_reply(&mut client, &format!("SETRANGE large {STRING_BYTES} x"));
-    let pair = [
-        encode(&["GETRANGE", "large", "1", "-1"]),
-        encode(&["INCR", "n"]),
-    ]
-    .concat();
+    client.execute(&format!("SETRANGE large {STRING_BYTES} x"));
+    let read = encode(&["GETRANGE", "large", "1", "-1"]);
+    let pair = [read, encode(&["INCR", "n"])].concat();
     client.send(&pair.repeat(100)).unwrap();
     for n in 1..=100 {
-        assert!(
-            matches!(client.receive().unwrap(), Reply::Bulk(value) if value.len() == STRING_BYTES)
-        );
+        let reply = client.receive().unwrap();
+        assert!(matches!(reply, Reply::Bulk(value) if value.len() == STRING_BYTES));
         assert_eq!(client.receive().unwrap(), Reply::Integer(n));
     }
     assert_within_bound(&server, "the pipeline");

@@ -8,11 +8,10 @@ use trilith_tests::{Client, Reply};
 
 use super::TIMEOUT;
 use super::nodes::{MAX_DATA, Nodes, SURVIVOR};
-use crate::archive::files::{run_ok, to_str};
-use crate::archive::live::{await_info, info};
 use crate::archive::types::contents::{Contents, assert_same, contents};
+use crate::archive::types::load_and_read;
 use crate::archive::types::replicas::assert_replicated;
-use crate::archive::types::{load_and_read, send};
+use crate::support::{ClientExt, CommandExt, cli};
 
 /// TTLs are extended to at least this, so that nothing expires during the comparison. Later deadlines are compared
 /// unchanged.
@@ -48,7 +47,7 @@ pub fn assert_copies_equal(nodes: &Nodes) -> io::Result<usize> {
         let mut replica = local_reader(nodes, node)?;
         assert_same(&contents(&mut replica)?, &expected, &format!("node {node}"));
         check_key_counts(&mut replica, &expected)?;
-        await_info(&mut redis.connect()?, "master_link_status", "up")?;
+        redis.connect()?.await_info("master_link_status", "up")?;
         assert_replicated(redis, &mut replica)?;
         let archived = restored_archive(nodes, node)?;
         assert_same(&archived, &expected, &format!("the archive of node {node}"));
@@ -61,7 +60,7 @@ pub fn assert_copies_equal(nodes: &Nodes) -> io::Result<usize> {
 
 fn local_reader(nodes: &Nodes, node: usize) -> io::Result<Client> {
     let mut client = nodes.cluster.connect(node)?;
-    send(&mut client, "CONSISTENCY WEAK")?;
+    client.run_all("CONSISTENCY WEAK")?;
     Ok(client)
 }
 
@@ -69,7 +68,7 @@ fn local_reader(nodes: &Nodes, node: usize) -> io::Result<Client> {
 fn await_idle(nodes: &Nodes) -> io::Result<()> {
     let state = |node| {
         let applied = nodes.cluster.ranges(node).ok()?[0]["applied"].as_u64()?;
-        let size = info(&mut nodes.cluster.connect(node).ok()?, "data_bytes").ok()?;
+        let size = nodes.cluster.connect(node).ok()?.info("data_bytes").ok()?;
         Some((applied, size))
     };
     let mut states = Vec::new();
@@ -85,7 +84,7 @@ fn await_idle(nodes: &Nodes) -> io::Result<()> {
 
 fn check_key_counts(client: &mut Client, expected: &Contents) -> io::Result<()> {
     for database in (0..16).rev() {
-        send(client, &format!("SELECT {database}"))?;
+        client.run_all(&format!("SELECT {database}"))?;
         let keys = expected.keys().filter(|key| key.0 == database).count();
         let size = client.call(&["DBSIZE"])?;
         assert_eq!(size, Reply::Integer(keys as i64), "database {database}");
@@ -99,15 +98,14 @@ fn restored_archive(nodes: &Nodes, node: usize) -> io::Result<Contents> {
     nodes.close_aof_gap(node)?;
     let mut client = nodes.cluster.connect(node)?;
     for field in ["aof_rewrite_in_progress", "aof_buffer_length"] {
-        await_info(&mut client, field, "0")?;
+        client.await_info(field, "0")?;
     }
-    load_and_read(&["restore", "--from"], &nodes.cluster.data_dir(node))
+    load_and_read(cli::restore, &nodes.cluster.data_dir(node))
 }
 
 fn restored_backup(nodes: &Nodes) -> io::Result<Contents> {
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup");
-    let address = nodes.cluster.address(SURVIVOR).to_string();
-    run_ok(&["backup", "--at", &address, "--to", to_str(&backup)]);
-    load_and_read(&["restore", "--from"], &backup)
+    cli::backup(nodes.cluster.address(SURVIVOR), &backup).succeeds();
+    load_and_read(cli::restore, &backup)
 }

@@ -7,8 +7,8 @@ use std::io;
 use trilith_store::random::Random;
 use trilith_tests::{Client, Reply};
 
-use super::writes::{Command, as_script, as_transaction, is_clean_rejection, split_args};
-use crate::archive::types::send;
+use super::writes::{Command, as_script, as_transaction, is_clean_rejection, parse_command};
+use crate::support::ClientExt;
 
 /// No other client uses this database, and nothing in it can be evicted.
 const SELECT: &str = "SELECT 9";
@@ -48,7 +48,7 @@ impl Ledger {
         let prefix = format!("ledger{number}");
         let members = String::from_iter((0..MEMBERS).map(|n| format!(" {n} member:{n}")));
         let lines = format!("{SELECT}; ZADD {prefix}:zset{members}; HSET {prefix}:hash{members}");
-        send(client, &lines)?;
+        client.run_all(&lines)?;
         Ok(Self {
             prefix,
             count: 0,
@@ -59,7 +59,7 @@ impl Ledger {
     /// Pipelines some increments, and returns how many were acknowledged.
     pub fn increment(&mut self, client: &mut Client, rng: &mut Random) -> io::Result<u64> {
         let increments = Vec::from_iter((0..=rng.below(3)).map(|_| self.random_increment(rng)));
-        assert_eq!(client.call(&split_args(SELECT))?, Reply::ok());
+        assert_eq!(client.call(&parse_command(SELECT))?, Reply::ok());
         let replies = client
             .pipeline(&increments.concat())
             .inspect_err(|_| self.unknown += increments.len() as u64)?;
@@ -82,7 +82,7 @@ impl Ledger {
     }
 
     fn random_increment(&self, rng: &mut Random) -> Vec<Command> {
-        let command = |line: &str| split_args(&line.replace('@', &self.prefix));
+        let command = |line: &str| parse_command(&line.replace('@', &self.prefix));
         let disturbance = DISTURBANCES[rng.index(DISTURBANCES.len())];
         let lines = INCREMENTS.into_iter().chain(disturbance.split(';'));
         let commands = lines.map(command).collect();

@@ -18,12 +18,11 @@ use std::time::{Duration, Instant, SystemTime};
 use clients::Clients;
 use nodes::{Nodes, SURVIVOR};
 use trilith_store::random::Random;
-use trilith_tests::namespaces::{NamespaceStatus, enter};
 use trilith_tests::redis::Oracle;
 use trilith_tests::skip;
 
 use super::footprint::Footprint;
-use crate::archive::live::info;
+use crate::support::{ClientExt, in_namespaces, is_long};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const LONG_RUN: Duration = Duration::from_secs(3600);
@@ -31,7 +30,7 @@ const LONG_RUN: Duration = Duration::from_secs(3600);
 /// Caches and buffers have their final sizes after this many rounds.
 const WARM_UP_ROUNDS: usize = 3;
 
-/// Each flush adds a value file, and about 500 stay. A snapshot replaces them with a few, so no round can serve as a baseline.
+/// Each flush adds a value file, and about 500 stay. A snapshot replaces them with a few, so no round can be a baseline.
 const MAX_TABLE_FILES: usize = 800;
 
 fn seed() -> u64 {
@@ -63,13 +62,13 @@ fn soak(nodes: &mut Nodes) -> io::Result<()> {
             footprint.assert_no_growth(*baseline.get_or_insert(footprint));
         }
         assert!(files <= MAX_TABLE_FILES);
-        if std::env::var_os("TRILITH_LONG").is_none() || start.elapsed() > LONG_RUN {
+        if !is_long() || start.elapsed() > LONG_RUN {
             break;
         }
     }
     let mut survivor = nodes.cluster.connect(SURVIVOR)?;
     for counter in ["expired_keys", "expired_subkeys", "evicted_keys"] {
-        assert_ne!(info(&mut survivor, counter)?, "0", "{counter}");
+        assert_ne!(survivor.info(counter)?, "0", "{counter}");
     }
     Ok(())
 }
@@ -83,13 +82,9 @@ fn all_copies_agree_after_running_every_feature_under_every_fault() {
     if !Oracle::Redis.is_installed() {
         return;
     }
-    match enter().unwrap() {
-        NamespaceStatus::Done => {}
-        NamespaceStatus::Inside => {
-            // This is a private tmpfs, which disappears with the namespace.
-            let mut nodes = Nodes::start(Path::new("/run"), &faketime).unwrap();
-            soak(&mut nodes).unwrap();
-        }
-        NamespaceStatus::Unavailable(reason) => skip(reason),
-    }
+    in_namespaces(|| {
+        // This is a private tmpfs, which disappears with the namespace.
+        let mut nodes = Nodes::start(Path::new("/run"), &faketime).unwrap();
+        soak(&mut nodes).unwrap();
+    });
 }

@@ -11,9 +11,9 @@ use trilith_tests::redis::Oracle;
 use trilith_tests::{Client, Cluster, ClusterOptions, RedisServer, ServerOptions};
 
 use super::TIMEOUT;
-use crate::archive::live::info;
+use crate::archive::types::create_dir;
 use crate::archive::types::replicas::replicate;
-use crate::archive::types::{create_dir, send};
+use crate::support::ClientExt;
 
 /// The node that is never killed or drained, so that a leak has the whole run to show.
 pub const SURVIVOR: usize = 0;
@@ -209,7 +209,7 @@ impl Nodes {
     pub fn close_aof_gap(&self, node: usize) -> io::Result<()> {
         let mut client = self.cluster.connect(node)?;
         poll_for("a complete AOF", TIMEOUT, || {
-            if info(&mut client, "aof_gap_since").ok()? == "0" {
+            if client.info("aof_gap_since").ok()? == "0" {
                 return Some(());
             }
             client.call(&["BGREWRITEAOF"]).ok().and(None)
@@ -219,14 +219,13 @@ impl Nodes {
     /// The number of a node's SSTables and value files.
     pub fn table_files(&self, node: usize) -> io::Result<usize> {
         let files = fs::read_dir(self.cluster.data_dir(node))?.flatten();
-        Ok(files
-            .filter(|file| file.path().extension() == Some("table".as_ref()))
-            .count())
+        let is_table = |file: &fs::DirEntry| file.path().extension() == Some("table".as_ref());
+        Ok(files.filter(is_table).count())
     }
 
     pub fn send_to_all(&self, line: &str) -> io::Result<()> {
         let mut running = self.cluster.running().into_iter();
-        running.try_for_each(|node| send(&mut self.cluster.connect(node)?, line))
+        running.try_for_each(|node| self.cluster.connect(node)?.run_all(line))
     }
 }
 

@@ -65,17 +65,13 @@ const EXPECTED_ERRORS: &[&str] = &[
 const CACHE_KEYS: u64 = 10_000;
 const MAX_CACHED_BYTES: usize = 12_000;
 
-pub fn split_args(line: &str) -> Command {
+pub fn parse_command(line: &str) -> Command {
     line.split(' ').map(Vec::from).collect()
 }
 
 pub fn as_transaction(commands: Vec<Command>) -> Vec<Command> {
-    [
-        vec![split_args("MULTI")],
-        commands,
-        vec![split_args("EXEC")],
-    ]
-    .concat()
+    let [multi, exec] = ["MULTI", "EXEC"].map(parse_command);
+    [vec![multi], commands, vec![exec]].concat()
 }
 
 pub fn as_script(commands: Vec<Command>) -> Vec<Command> {
@@ -116,43 +112,40 @@ pub fn send_mixed(client: &mut Client, rng: &mut Random) -> io::Result<()> {
     for _ in 0..=rng.below(6) {
         let commands = Vec::from_iter((0..=rng.below(6)).flat_map(|_| random_commands(rng)));
         pipeline.extend(match rng.below(6) {
-            _ if commands.contains(&split_args("MULTI")) => commands,
+            _ if commands.contains(&parse_command("MULTI")) => commands,
             0 => as_transaction(commands),
             1 => as_script(commands),
             2 => as_transaction(as_script(commands)),
             _ => commands,
         });
     }
-    send(client, &pipeline)
+    send_checked(client, &pipeline)
 }
 
 /// Reads and replaces a key with a TTL, which keeps the nodes evicting.
 pub fn send_cache_update(client: &mut Client, rng: &mut Random) -> io::Result<()> {
-    send(client, &cache_commands(rng))
+    send_checked(client, &cache_commands(rng))
 }
 
 /// Writes more than `max-data`.
 pub fn fill_cache(client: &mut Client, rng: &mut Random) -> io::Result<()> {
     for _ in 0..CACHE_KEYS / 40 {
         let pipeline = Vec::from_iter((0..10).flat_map(|_| cache_commands(rng)));
-        send(client, &pipeline)?;
+        send_checked(client, &pipeline)?;
     }
     Ok(())
 }
 
 fn cache_commands(rng: &mut Random) -> [Command; 3] {
     let key = rng.below(CACHE_KEYS);
-    let mut set = split_args(&format!("SETEX cached:{key} 90000"));
+    let mut set = parse_command(&format!("SETEX cached:{key} 90000"));
     let length = rng.index(MAX_CACHED_BYTES);
     set.push((0..length).map(|_| b'a' + rng.below(26) as u8).collect());
-    [
-        split_args("SELECT 2"),
-        split_args(&format!("GET cached:{key}")),
-        set,
-    ]
+    let get = parse_command(&format!("GET cached:{key}"));
+    [parse_command("SELECT 2"), get, set]
 }
 
-fn send(client: &mut Client, pipeline: &[Command]) -> io::Result<()> {
+fn send_checked(client: &mut Client, pipeline: &[Command]) -> io::Result<()> {
     for (command, reply) in pipeline.iter().zip(client.pipeline(pipeline)?) {
         check_errors(command, &reply);
     }

@@ -29,7 +29,7 @@ fn round_trip(oracle: Oracle, mode: &str) -> io::Result<()> {
     workload::write_newer(&mut client, &mut Random::new(9), 300)?;
     write(&mut client, &mut Random::new(9), 1000)?;
     assert_replicated(&fallback, &mut client)?;
-    await_info(&mut client, "sync_full", "1")?;
+    client.await_info("sync_full", "1")?;
     // Valkey needs a snapshot in its own dialect.
     let original = oracle.start(&create_dir(root.path(), "home")?, NO_ARGS)?;
     replicate(&original, server.address())?;
@@ -47,38 +47,29 @@ fn data_moves_from_valkey_through_trilith_to_redis() -> io::Result<()> {
     round_trip(Oracle::Valkey, "cluster")
 }
 
-/// Migrates `source` to a new node in `mode`, while clients write through `entry_node`.
-fn change_mode(
-    root: &Path,
-    source: SocketAddr,
-    entry_node: SocketAddr,
-    mode: &str,
-) -> io::Result<()> {
+/// Migrates `source` to a new node in `mode`, while clients write through the node `entry`.
+fn change_mode(root: &Path, source: SocketAddr, entry: SocketAddr, mode: &str) -> io::Result<()> {
     let target = mode_options(mode).start(&root.join("target"))?;
-    let (mut client, mut blocked) = (Client::connect(entry_node)?, Client::connect(entry_node)?);
+    let (mut client, mut blocked) = (Client::connect(entry)?, Client::connect(entry)?);
     fill(&mut client)?;
     blocked.send(b"BLPOP nothing 0\r\n")?;
     let command = || follow_command(source, target.address(), root);
-    let count = under_load(Client::connect(entry_node)?, || {
-        let mut follower = Follower::start(command()?, "following")?;
-        send(&mut Client::connect(source)?, "CLIENT KILL TYPE replica")?;
+    let count = under_load(Client::connect(entry)?, || {
+        let mut follower = Follower::start(command(), "following")?;
+        Client::connect(source)?.run_all("CLIENT KILL TYPE replica")?;
         for phase in ["copying", "following", "following"] {
             follower.await_phase(phase);
         }
-        let output = command()?.arg("--take-over").output()?;
-        assert!(output.status.success(), "{output:?}");
+        command().arg("--take-over").succeeds();
         Ok(())
     })?;
     let found = as_replicated(contents(&mut target.connect()?)?);
-    assert_same(
-        &found,
-        &as_replicated(contents(&mut client)?),
-        "the takeover",
-    );
+    let expected = as_replicated(contents(&mut client)?);
+    assert_same(&found, &expected, "the takeover");
     assert_eq!(found[&(9, "count".into())][1], count.to_string());
     assert_has_library(&mut target.connect()?)?;
     assert!(matches!(blocked.receive()?, Reply::Error(reason) if reason.starts_with("NOREPLICAS")));
-    send(&mut client, "MULTI; SET late 1")?;
+    client.run_all("MULTI; SET late 1")?;
     for line in [
         "EXEC",
         "SET late 1",
@@ -88,32 +79,24 @@ fn change_mode(
     ] {
         assert_rejected(&mut client, line, "NOREPLICAS")?;
     }
-    send(&mut Client::connect(source)?, "RING FENCE OFF")?;
-    send(&mut client, "SET late 1")
+    Client::connect(source)?.run_all("RING FENCE OFF")?;
+    client.run_all("SET late 1")
 }
 
 #[test]
 fn a_standalone_cluster_moves_into_cluster_mode() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let (cluster, follower) = standalone_cluster(root.path())?;
-    change_mode(
-        root.path(),
-        cluster.address(follower),
-        cluster.address(2),
-        "cluster",
-    )
+    let (source, entry) = (cluster.address(follower), cluster.address(2));
+    change_mode(root.path(), source, entry, "cluster")
 }
 
 #[test]
 fn a_single_node_in_cluster_mode_moves_into_standalone_mode() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let source = mode_options("cluster").start(&root.path().join("source"))?;
-    change_mode(
-        root.path(),
-        source.address(),
-        source.address(),
-        "standalone",
-    )
+    let address = source.address();
+    change_mode(root.path(), address, address, "standalone")
 }
 
 #[test]
@@ -124,13 +107,10 @@ fn a_new_value_larger_than_the_source_memory_is_replicated() -> io::Result<()> {
     let mut client = source.connect()?;
     write_mib(&mut client, "RPUSH", "list", 36)?;
     let command = || follow_command(source.address(), target.address(), root.path());
-    let _follower = Follower::start(command()?, "following")?;
-    send(&mut client, "COPY list copy; DEL list")?;
-    let output = command()?.arg("--take-over").output()?;
-    assert!(output.status.success(), "{output:?}");
-    assert_eq!(
-        target.connect()?.call(&["LLEN", "copy"])?,
-        client.call(&["LLEN", "copy"])?
-    );
+    let _follower = Follower::start(command(), "following")?;
+    client.run_all("COPY list copy; DEL list")?;
+    command().arg("--take-over").succeeds();
+    let length = target.connect()?.execute("LLEN copy");
+    assert_eq!(length, client.execute("LLEN copy"));
     Ok(())
 }

@@ -7,10 +7,8 @@ use super::*;
 
 /// `generic.crt` has no extensions, which OpenSSL before 3.2 writes as X.509 version 1.
 fn make_certificates(directory: &Path) -> io::Result<()> {
-    fs::write(
-        directory.join("server.cnf"),
-        "keyUsage = digitalSignature, keyEncipherment\nnsCertType = server\n",
-    )?;
+    let extensions = "keyUsage = digitalSignature, keyEncipherment\nnsCertType = server\n";
+    fs::write(directory.join("server.cnf"), extensions)?;
     let sign = "x509 -req -sha256 -in request -CA ca.crt -CAkey ca.key -CAcreateserial";
     for line in [
         "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -subj /O=Test/CN=Authority -out ca.crt",
@@ -18,11 +16,11 @@ fn make_certificates(directory: &Path) -> io::Result<()> {
         &format!("{sign} -out generic.crt"),
         &format!("{sign} -extfile server.cnf -out server.crt"),
     ] {
-        let output = Command::new("openssl")
+        let mut openssl = Command::new("openssl");
+        openssl
             .args(line.split(' '))
             .current_dir(directory)
-            .output()?;
-        assert!(output.status.success(), "{output:?}");
+            .succeeds();
     }
     Ok(())
 }
@@ -47,15 +45,10 @@ fn a_certificate_without_names_is_accepted_only_if_it_is_pinned() -> io::Result<
              --tls-protocols {protocol} --repl-diskless-sync-delay 0"
         );
         let redis = RedisServer::start(root.path(), &Vec::from_iter(settings.split(' ')))?;
-        send(&mut redis.connect()?, &format!("SET port {port}"))?;
+        redis.connect()?.run_all(&format!("SET port {port}"))?;
+        let source = format!("rediss://127.0.0.1:{port}");
         let take_over = |variable: &str, file: &str| {
-            Command::new(binary()?)
-                .args([
-                    "follow",
-                    &format!("rediss://127.0.0.1:{port}"),
-                    "--at",
-                    &server.address().to_string(),
-                ])
+            tool(&["follow", &source, "--at", &server.address().to_string()])
                 .args(["--state", &port.to_string(), "--take-over", "--allow-flush"])
                 .envs([
                     (variable, file),
@@ -74,17 +67,12 @@ fn a_certificate_without_names_is_accepted_only_if_it_is_pinned() -> io::Result<
             ("TRILITH_SOURCE_TLS_PIN", other, "is not the pinned one"),
         ] {
             let error = String::from_utf8(take_over(variable, file)?.stderr).unwrap();
-            assert!(
-                error.contains(cause) && error.contains("TRILITH_SOURCE_TLS_PIN"),
-                "{error}"
-            );
+            error.assert_contains(&[cause, "TRILITH_SOURCE_TLS_PIN"]);
         }
         let output = take_over("TRILITH_SOURCE_TLS_PIN", certificate)?;
         assert!(output.status.success(), "{output:?}");
-        assert_eq!(
-            server.connect()?.call(&["GET", "port"])?,
-            Reply::bulk(port.to_string())
-        );
+        let migrated = server.connect()?.execute("GET port");
+        assert_eq!(migrated, Reply::bulk(port.to_string()));
     }
     Ok(())
 }

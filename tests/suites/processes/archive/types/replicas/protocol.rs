@@ -4,6 +4,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use super::*;
+use crate::support::wait_until;
+
+const UNKNOWN_VERSION: &str = "replica of unknown version";
 
 /// A minimal replica that uses SYNC and announces no capabilities.
 struct SyncClient(BufReader<TcpStream>);
@@ -39,8 +42,8 @@ impl SyncClient {
     }
 
     fn read_command(&mut self) -> io::Result<String> {
-        let args =
-            (0..self.read_length()?).map(|_| self.read_length().and_then(|_| self.read_line()));
+        let count = self.read_length()?;
+        let args = (0..count).map(|_| self.read_length().and_then(|_| self.read_line()));
         Ok(args.collect::<io::Result<Vec<_>>>()?.join(" "))
     }
 
@@ -48,18 +51,14 @@ impl SyncClient {
     fn read_writes(&mut self, count: usize) -> io::Result<String> {
         let all = std::iter::repeat_with(|| self.read_command()).take(count + 10);
         let writes = all.filter(|command| !matches!(command.as_deref(), Ok("PING")));
-        Ok(writes
-            .take(count)
-            .collect::<io::Result<Vec<_>>>()?
-            .join("; "))
+        let writes: Vec<_> = writes.take(count).collect::<io::Result<_>>()?;
+        Ok(writes.join("; "))
     }
 
     #[track_caller]
     fn assert_closed(mut self) {
-        assert_eq!(
-            self.read_writes(1).unwrap_err().kind(),
-            io::ErrorKind::UnexpectedEof
-        );
+        let error = self.read_writes(1).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
     }
 }
 
@@ -67,13 +66,10 @@ impl SyncClient {
 fn atomic_writes_arrive_as_transactions_and_expiry_as_deletes() -> io::Result<()> {
     for (mode, flush) in [("cluster", "DEL c"), ("standalone", "FLUSHDB")] {
         let root = tempfile::tempdir()?;
-        let server = mode_options(mode)
-            .arguments(["--appendonly", "no"])
-            .start(root.path())?;
-        let (mut client, mut replica) = (
-            server.connect()?,
-            SyncClient::attach(server.address(), "PING")?,
-        );
+        let options = mode_options(mode).arguments(["--appendonly", "no"]);
+        let server = options.start(root.path())?;
+        let mut client = server.connect()?;
+        let mut replica = SyncClient::attach(server.address(), "PING")?;
         // The slot of b is below that of a, so both modes have the same order.
         for (lines, expected) in [
             ("INCR a", "SET a 1"),
@@ -95,10 +91,10 @@ fn atomic_writes_arrive_as_transactions_and_expiry_as_deletes() -> io::Result<()
                 &format!("MULTI; SELECT 2; {flush}; SELECT 0; EXEC"),
             ),
         ] {
-            send(&mut client, lines)?;
+            client.run_all(lines)?;
             assert_eq!(replica.read_writes(expected.split("; ").count())?, expected);
         }
-        send(&mut client, "SET brief 1 PX 20")?;
+        client.run_all("SET brief 1 PX 20")?;
         assert!(replica.read_writes(2)?.ends_with("; DEL brief"));
     }
     Ok(())
@@ -109,28 +105,21 @@ fn an_idle_replica_is_listed_and_pinged() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let server = mode_options("cluster").start(root.path())?;
     let mut replica = SyncClient::attach(server.address(), "REPLCONF listening-port 7")?;
-    replica
-        .0
-        .get_mut()
-        .write_all(b"GET ignored\r\nREPLCONF ACK 5\r\n")?;
+    let socket = replica.0.get_mut();
+    socket.write_all(b"GET ignored\r\nREPLCONF ACK 5\r\n")?;
     assert_eq!(replica.read_command()?, "PING");
     let mut client = server.connect()?;
-    let listed = Reply::Array(vec![Reply::Array(
-        ["127.0.0.1", "7", "5"].map(Reply::bulk).into(),
-    )]);
+    let row = Reply::Array(["127.0.0.1", "7", "5"].map(Reply::bulk).into());
+    let listed = Reply::Array(vec![row]);
     poll_for("the replica in ROLE", TIMEOUT, || {
         matches!(client.call(&["ROLE"]), Ok(Reply::Array(role)) if role[2] == listed).then_some(())
     })?;
-    assert_eq!(
-        client.call(&["CLIENT", "KILL", "TYPE", "replica"])?,
-        Reply::Integer(1)
-    );
+    let killed = client.execute("CLIENT KILL TYPE replica");
+    assert_eq!(killed, Reply::Integer(1));
     replica.assert_closed();
     assert_eq!(client.call(&["MODULE", "LIST"])?, Reply::Array(Vec::new()));
-    assert_eq!(
-        client.call(&["CLUSTER", "MYSHARDID"])?,
-        client.call(&["CLUSTER", "MYID"])?
-    );
+    let shard_id = client.execute("CLUSTER MYSHARDID");
+    assert_eq!(shard_id, client.execute("CLUSTER MYID"));
     Ok(())
 }
 
@@ -150,12 +139,9 @@ fn replication_needs_valid_options_and_ends_when_permission_is_revoked() -> io::
     ] {
         assert_rejected(&mut client, line, "ERR")?;
     }
-    send(&mut client, "ACL SETUSER copy on >secret +sync")?;
+    client.run_all("ACL SETUSER copy on >secret +sync")?;
     let replica = SyncClient::attach(server.address(), "AUTH copy secret")?;
-    send(
-        &mut client,
-        "ACL SETUSER copy ~* +@all -@admin; SET private 1; AUTH copy secret",
-    )?;
+    client.run_all("ACL SETUSER copy ~* +@all -@admin; SET private 1; AUTH copy secret")?;
     replica.assert_closed();
     assert_rejected(&mut client, "SYNC", "NOPERM")?;
     assert_rejected(&mut client, "PSYNC ? -1", "NOPERM")
@@ -171,10 +157,8 @@ fn a_node_that_no_longer_has_all_writes_disconnects_its_replicas() -> io::Result
         cluster.add()?;
         if mode == "standalone" {
             cluster.await_converged(TIMEOUT)?;
-            send(
-                &mut cluster.connect(0)?,
-                &format!("RING DRAIN {}", cluster.id(0)),
-            )?;
+            let drain = format!("RING DRAIN {}", cluster.id(0));
+            cluster.connect(0)?.run_all(&drain)?;
         }
         replica.assert_closed();
         assert_rejected(&mut cluster.connect(0)?, "PSYNC ? -1", error)?;
@@ -185,26 +169,17 @@ fn a_node_that_no_longer_has_all_writes_disconnects_its_replicas() -> io::Result
 #[test]
 fn a_replica_that_stalls_in_its_snapshot_is_dropped_while_writes_continue() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let server = options()
-        .arguments(["--appendonly", "no"])
-        .start(root.path())?;
+    let options = options().arguments(["--appendonly", "no"]);
+    let server = options.start(root.path())?;
     let mut client = server.connect()?;
-    client.call(&[
-        "CONFIG",
-        "SET",
-        "client-output-buffer-limit",
-        "replica 8mb 0 0",
-    ])?;
+    let setting = ["client-output-buffer-limit", "replica 8mb 0 0"];
+    client.call(&[["CONFIG", "SET"], setting].concat())?;
     // More than the socket buffers can hold.
     write_mib(&mut client, "RPUSH", "list", 16)?;
     let (mut replica, bytes) = SyncClient::request(server.address(), "PING")?;
     write_mib(&mut client, "SET", "string", 9)?;
-    await_info(
-        &mut client,
-        "client_output_buffer_limit_disconnections",
-        "1",
-    )?;
-    assert_eq!(info(&mut client, "connected_slaves")?, "0");
+    client.await_info("client_output_buffer_limit_disconnections", "1")?;
+    assert_eq!(client.info("connected_slaves")?, "0");
     assert!(io::copy(&mut replica.0, &mut io::sink())? < bytes);
     Ok(())
 }
@@ -216,22 +191,15 @@ fn a_field_ttl_for_a_replica_of_unknown_version_is_logged_once() -> io::Result<(
         let server = mode_options("standalone").start(root.path())?;
         let mut replica = SyncClient::attach(server.address(), handshake)?;
         let mut client = server.connect()?;
-        let count = || {
-            server
-                .output()
-                .matches("replica of unknown version")
-                .count()
-        };
-        send(&mut client, "HSET h f v; PEXPIRE h 99000")?;
+        let count = || server.output().matches(UNKNOWN_VERSION).count();
+        client.run_all("HSET h f v; PEXPIRE h 99000")?;
         replica.read_writes(2)?;
         assert_eq!(count(), 0);
         for _ in 0..3 {
-            send(&mut client, "HSETEX h EX 99 FIELDS 1 f v")?;
+            client.run_all("HSETEX h EX 99 FIELDS 1 f v")?;
             assert!(replica.read_writes(4)?.contains("HPEXPIREAT"));
         }
-        poll_for("the warning", TIMEOUT, || {
-            (count() >= warnings).then_some(())
-        })?;
+        wait_until("the warning", TIMEOUT, || count() >= warnings);
         assert_eq!(count(), warnings);
     }
     Ok(())
@@ -248,14 +216,14 @@ fn a_field_ttl_in_the_snapshot_for_a_replica_of_unknown_version_is_logged() -> i
         let root = tempfile::tempdir()?;
         let server = mode_options("standalone").start(root.path())?;
         let mut client = server.connect()?;
-        send(&mut client, "HSETEX h EX 99 FIELDS 1 f v")?;
-        send(&mut client, write)?;
+        client.run_all("HSETEX h EX 99 FIELDS 1 f v")?;
+        client.run_all(write)?;
         let _replica = SyncClient::attach(server.address(), handshake)?;
         // The log is in order, so this line follows any warning.
-        send(&mut client, "DEBUG LOG attached")?;
+        client.run_all("DEBUG LOG attached")?;
         let output = || Some(server.output()).filter(|output| output.contains("attached"));
         let output = poll_for("the log", TIMEOUT, output)?;
-        let count = output.matches("replica of unknown version").count();
+        let count = output.matches(UNKNOWN_VERSION).count();
         assert_eq!(count, warnings, "{write}; {handshake}");
     }
     Ok(())

@@ -23,15 +23,10 @@ fn assert_waits(client: &mut Client, replica: &RedisServer, count: i64) -> io::R
         "MULTI; INCR n; EXEC",
     ];
     for (number, write) in (1..=30).zip(writes.iter().cycle()) {
-        send(client, write)?;
-        assert_eq!(
-            client.call(&["WAIT", &count.to_string(), "0"])?,
-            Reply::Integer(count)
-        );
-        assert_eq!(
-            reader.call(&["GET", "n"])?,
-            Reply::Bulk(number.to_string().into())
-        );
+        client.run_all(write)?;
+        let waited = client.execute(&format!("WAIT {count} 0"));
+        assert_eq!(waited, Reply::Integer(count));
+        assert_eq!(reader.execute("GET n"), Reply::bulk(number.to_string()));
     }
     Ok(())
 }
@@ -49,12 +44,12 @@ fn wait_counts_a_redis_replica_once_it_has_the_write() -> io::Result<()> {
     assert_eq!(client.call(&["WAIT", "5", "0"])?, Reply::Integer(1));
 
     signal(replica.pid(), "STOP")?;
-    send(&mut client, "INCR n")?;
+    client.run_all("INCR n")?;
     assert_eq!(client.call(&["WAIT", "1", "100"])?, Reply::Integer(0));
-    send(&mut client, "MULTI; WAIT 1 0; EXEC")?;
+    client.run_all("MULTI; WAIT 1 0; EXEC")?;
     thread::scope(|scope| {
         let waiting = scope.spawn(|| client.call(&["WAIT", "1", "0"]));
-        await_info(&mut other, "blocked_clients", "1")?;
+        other.await_info("blocked_clients", "1")?;
         signal(replica.pid(), "KILL")?;
         assert_eq!(waiting.join().unwrap()?, Reply::Integer(0));
         Ok(())

@@ -8,6 +8,7 @@ use super::disks::{Disks, Syscall};
 use super::fixture::Nodes;
 use super::*;
 use crate::cluster_faults::proxies::Proxies;
+use crate::support::TextExt;
 
 /// The flags that the Sentinel of `node` reports for the Sentinel of `other`.
 fn flags(nodes: &Nodes, node: usize, other: usize) -> Option<String> {
@@ -42,12 +43,10 @@ fn await_quorum(nodes: &Nodes, node: usize, prefix: &str) {
 #[test]
 fn a_follower_cut_off_from_only_the_leader_becomes_unready() {
     let proxies = Proxies::new(3).unwrap();
-    let server = ServerOptions::default().appendfsync("everysec");
-    let cluster = ClusterOptions::default().machines(proxies.machines());
-    let nodes = Nodes::start_with(Mode::Standalone, 3, server, cluster);
+    let nodes = Nodes::behind(&proxies, Mode::Standalone, ServerOptions::default());
     proxies.cut_link(0, 1);
     let body = nodes.await_readiness(1, "cut off");
-    assert!(body.contains(nodes.id(0)), "{body}");
+    body.assert_contains(&[nodes.id(0)]);
     nodes.await_log(1, "node is not ready: cut off");
     assert_eq!(nodes.metric(1, "cut_off"), 1);
     await_flags(&nodes, 2, 1, "s_down,sentinel");
@@ -65,9 +64,7 @@ fn a_follower_cut_off_from_only_the_leader_becomes_unready() {
 #[test]
 fn the_node_that_reaches_both_ends_of_a_broken_link_stays_ready() {
     let proxies = Proxies::new(3).unwrap();
-    let server = ServerOptions::default().appendfsync("everysec");
-    let cluster = ClusterOptions::default().machines(proxies.machines());
-    let nodes = Nodes::start_with(Mode::Cluster, 3, server, cluster);
+    let nodes = Nodes::behind(&proxies, Mode::Cluster, ServerOptions::default());
     proxies.cut_link(0, 1);
     for node in [0, 1] {
         nodes.await_readiness(node, "cut off");
@@ -124,9 +121,7 @@ fn a_crash_looping_node_regains_leadership_only_after_a_delay() {
             nodes.restart(0);
         }
         nodes.await_log(1, "member has failed repeatedly");
-        wait_for("the node to lead its ranges again", || {
-            nodes.led_by(0).len() >= led_count
-        });
+        wait_for("its leaderships", || nodes.led_by(0).len() >= led_count);
         assert!(restarted.elapsed() >= Duration::from_secs(5));
         nodes.await_health();
     });

@@ -10,7 +10,7 @@ use trilith_tests::{Reply, Server};
 use super::fixture::Nodes;
 use super::load::Load;
 use super::*;
-use crate::archive::live::copy_dir;
+use crate::support::{ClientExt, TextExt, copy_dir};
 
 /// Copies a node's directory while the node is stopped, and starts the node again.
 fn copy_stopped(nodes: &mut Nodes, node: usize, name: &str) -> PathBuf {
@@ -79,7 +79,7 @@ fn a_node_that_cannot_record_its_start_does_not_run() {
     let temporary = nodes.data_dir(1).join("lineage.new");
     fs::create_dir(&temporary).unwrap();
     let output = nodes.configure(1).restart(1).unwrap_err().to_string();
-    assert!(output.contains("recording this start"), "{output}");
+    output.assert_contains(&["recording this start"]);
     fs::remove_dir(&temporary).unwrap();
     nodes.restart(1);
     nodes.await_health();
@@ -129,16 +129,15 @@ fn a_copy_that_starts_elsewhere_exits_with_advice_but_the_original_may_move() {
         for (node, started) in [1, 0].into_iter().zip(copies) {
             let (output, id) = (await_failure(started), nodes.id(node));
             let address = nodes.address(node);
-            assert!(output.contains(&format!("copy of node {id}")), "{output}");
-            assert!(output.contains(&format!(" {address}\n")), "{output}");
-            assert!(output.contains("with an empty data directory"), "{output}");
+            output.assert_contains(&[&format!("copy of node {id}"), &format!(" {address}\n")]);
+            output.assert_contains(&["with an empty data directory"]);
         }
         assert_undisturbed(&nodes);
 
         nodes.stop(1).unwrap();
         let output = await_failure(start_copy(&nodes, &stopped));
         let cause = format!("is an older copy of node {}", nodes.id(1));
-        assert!(output.contains(&cause), "{output}");
+        output.assert_contains(&[&cause]);
         assert_undisturbed(&nodes);
 
         nodes.configure(1).restart_on_new_port(1).unwrap();
@@ -162,7 +161,7 @@ fn a_member_at_another_members_old_address_is_not_treated_as_its_replacement() {
     let options = nodes.options.clone().port(nodes.address(2).port());
     let moved = options.start(&nodes.data_dir(1)).unwrap();
     wait_for("the readiness of the member", || {
-        let status = text(call(&mut moved.connect().unwrap(), "RING STATUS"));
+        let status = text(moved.connect().unwrap().execute("RING STATUS"));
         serde_json::from_str::<serde_json::Value>(&status).unwrap()["condition"] == "ready"
     });
 }
@@ -181,11 +180,9 @@ fn copies_of_all_nodes_do_not_affect_the_original_cluster() {
         // Copies that find each other before an original member detects them form a separate cluster.
         for copy in copies.iter().flatten() {
             wait_for("a copy to exit or to accept a write", || {
-                let reply = copy
-                    .connect()
-                    .and_then(|mut client| client.call(&["SET", "staging", "1"]));
-                reply.is_ok_and(|reply| reply == Reply::ok())
-                    || copy.output().contains("copy of node")
+                let set = |mut client: Client| client.call(&["SET", "staging", "1"]);
+                let reply = copy.connect().and_then(set);
+                reply.ok() == Some(Reply::ok()) || copy.output().contains("copy of node")
             });
         }
         // A restarted member has only its persisted state.

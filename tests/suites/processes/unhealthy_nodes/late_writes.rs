@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 
 use trilith_tests::client::encode;
 use trilith_tests::process::signal;
-use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
+use trilith_tests::{Client, Reply, ServerOptions};
 
 use super::fixture::Nodes;
 use super::*;
 use crate::cluster_faults::proxies::Proxies;
+use crate::support::{ClientExt, CommandExt};
 
 /// Longer than the gap between ticks from which a process detects that it was suspended.
 const FREEZE: Duration = Duration::from_secs(2);
@@ -89,7 +90,7 @@ impl Target {
 fn connect_all(nodes: &Nodes, node: usize) -> Vec<Client> {
     let connect = |_| {
         let mut client = nodes.connect(node).unwrap();
-        assert_eq!(text(call(&mut client, "PING")), "PONG");
+        assert_eq!(text(client.execute("PING")), "PONG");
         client
     };
     (0..KEYS).map(connect).collect()
@@ -183,10 +184,8 @@ fn abandoned_user_and_function_changes_are_dropped() {
     let password = encode(&["CONFIG", "SET", "requirepass", "paid"]);
     let [user, _] = map_changes("paid");
     let transaction = [b"MULTI\r\nGET order\r\n", &user[..], b"EXEC\r\n"].concat();
-    for change in map_changes("paid")
-        .into_iter()
-        .chain([password, transaction])
-    {
+    let changes = map_changes("paid").into_iter();
+    for change in changes.chain([password, transaction]) {
         nodes.connect(1).unwrap().send(&change).unwrap();
     }
     sleep(FREEZE);
@@ -261,13 +260,7 @@ fn writes_abandoned_during_a_slow_start_are_dropped() {
     let (file, address) = (nodes.data_dir(1).join("sightings.json"), nodes.address(1));
     let contents = fs::read(&file).unwrap();
     fs::remove_file(&file).unwrap();
-    assert!(
-        Command::new("mkfifo")
-            .arg(&file)
-            .status()
-            .unwrap()
-            .success()
-    );
+    Command::new("mkfifo").arg(&file).succeeds();
     let mut other = nodes.connect(0).unwrap();
     let peers = [0, 2].map(|node| nodes.pid(node));
     let signal_peers = |name| peers.iter().for_each(|&pid| signal(pid, name).unwrap());
@@ -277,7 +270,7 @@ fn writes_abandoned_during_a_slow_start_are_dropped() {
         abandon_writes(&targets, (0..KEYS).map(connect).map(Result::unwrap));
         sleep(FREEZE);
         for target in &targets {
-            let reply = call(&mut other, &target.new_write());
+            let reply = other.execute(&target.new_write());
             assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
         }
         // With its store open, the node still waits for its peers before it accepts connections.
@@ -305,7 +298,7 @@ fn count_unknown(targets: &[Target], mut clients: Vec<Client>) -> usize {
 /// whether any write was in flight.
 fn check_partition(nodes: &Nodes, proxies: &Proxies, node: usize, round: usize) -> bool {
     let [unknown, closed] =
-        ["unknown", "closed"].map(|label| Target::all(&format!("{label}-{round}")));
+        ["unknown", "closed"].map(|kind| Target::all(&format!("{kind}-{round}")));
     let clients = connect_all(nodes, node);
     proxies.cut(node);
     let count = count_unknown(&unknown, clients);
@@ -326,9 +319,7 @@ fn check_partition(nodes: &Nodes, proxies: &Proxies, node: usize, round: usize) 
 fn writes_delayed_by_a_partition_do_not_overwrite_later_ones() {
     in_both_modes(|mode| {
         let proxies = Proxies::new(3).unwrap();
-        let server = ServerOptions::default().appendfsync("everysec");
-        let cluster = ClusterOptions::default().machines(proxies.machines());
-        let nodes = Nodes::start_with(mode, 3, server, cluster);
+        let nodes = Nodes::behind(&proxies, mode, ServerOptions::default());
         let mut rounds = 0..;
         for node in if is_long() { &[1, 0][..] } else { &[1] } {
             // On a busy machine, the node may notice the partition before the writes arrive.

@@ -1,14 +1,14 @@
 //! Recovery from the permanent loss of a majority of nodes, with the commands in docs/troubleshooting.md.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::process::Output;
 use std::time::Duration;
 
 use serde_json::Value;
 use trilith_redis::slot::{RANGE_COUNT, range_of_slot, slot_of};
 use trilith_tests::cluster::poll_for;
 use trilith_tests::{Cluster, ClusterOptions, Reply, ServerOptions};
+
+use crate::support::{ClientExt, TempCluster, TextExt, all_ok, output_text};
 
 const KEYS: usize = 2_000;
 
@@ -25,8 +25,7 @@ fn fill(cluster: &Cluster, node: usize) {
         .collect();
     poll_for("a write in every range", TIMEOUT, || {
         let replies = cluster.connect(node).ok()?.pipeline(&sets).ok()?;
-        let is_done = replies.iter().all(|reply| *reply == Reply::ok());
-        is_done.then_some(())
+        all_ok(&replies).then_some(())
     })
     .unwrap();
 }
@@ -52,10 +51,8 @@ fn await_convergence(cluster: &Cluster) {
         let leaders: BTreeMap<u64, &Value> = leaders
             .filter_map(|row| Some((row["range"].as_u64()?, row)))
             .collect();
-        let expected = leaders.values();
-        let expected: usize = expected
-            .map(|row| len(&row["voters"]) + len(&row["learners"]))
-            .sum();
+        let size = |row: &&Value| len(&row["voters"]) + len(&row["learners"]);
+        let expected: usize = leaders.values().map(size).sum();
         let is_caught_up = |row: &Value| {
             let leader = row["range"].as_u64().and_then(|range| leaders.get(&range));
             leader.is_some_and(|leader| leader["last"] == row["last"])
@@ -67,28 +64,17 @@ fn await_convergence(cluster: &Cluster) {
     .unwrap();
 }
 
-fn output_text(output: &Output) -> String {
-    let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    format!("{out}{err}")
-}
-
 /// Starts a cluster. With two nodes, the one with the lower id stores the cluster map; `map_on_first` selects whether that
 /// is node 0.
-fn start(directory: &Path, nodes: usize, map_on_first: bool) -> Cluster {
-    for attempt in 0.. {
-        let directory = directory.join(attempt.to_string());
-        std::fs::create_dir(&directory).unwrap();
-        let cluster = ClusterOptions::default()
-            .nodes(nodes)
-            .concurrent_moves(64)
-            .server(ServerOptions::default().appendfsync("everysec"))
-            .start(&directory)
-            .unwrap();
+fn start(nodes: usize, map_on_first: bool) -> TempCluster {
+    let server = ServerOptions::default().appendfsync("everysec");
+    let options = ClusterOptions::default().nodes(nodes).server(server);
+    loop {
+        let cluster = TempCluster::start(options.clone().concurrent_moves(64));
         if nodes > 2 || (cluster.id(0) < cluster.id(1)) == map_on_first {
             return cluster;
         }
     }
-    unreachable!("ids are random")
 }
 
 /// Permanently kills the `lost` nodes, and follows the documented recovery procedure. Returns the output of `recover all`
@@ -97,16 +83,10 @@ fn lose_and_recover(cluster: &mut Cluster, lost: &[usize]) -> String {
     let nodes = cluster.running();
     fill(cluster, 0);
     await_convergence(cluster);
-    let survivors: Vec<usize> = nodes
-        .iter()
-        .copied()
-        .filter(|node| !lost.contains(node))
-        .collect();
+    let mut survivors = nodes.clone();
+    survivors.retain(|node| !lost.contains(node));
     let surviving_ranges = ranges_on(cluster, &survivors);
-    let ids: Vec<String> = lost
-        .iter()
-        .map(|&node| cluster.id(node).to_owned())
-        .collect();
+    let ids = Vec::from_iter(lost.iter().map(|&node| cluster.id(node).to_owned()));
     for &node in lost {
         cluster.kill(node).unwrap();
     }
@@ -119,21 +99,16 @@ fn lose_and_recover(cluster: &mut Cluster, lost: &[usize]) -> String {
     })
     .unwrap();
 
-    let preview = cluster.trilith(survivor, &["recover", "all"]).unwrap();
-    assert_eq!(preview.status.code(), Some(2), "{}", output_text(&preview));
-    let recovered = cluster
-        .trilith(survivor, &["recover", "all", "--yes"])
-        .unwrap();
-    assert!(recovered.status.success(), "{}", output_text(&recovered));
+    let run = |args: &[&str]| cluster.trilith(survivor, args).unwrap();
+    let preview = run(&["recover", "all"]);
+    assert_eq!(preview.status.code(), Some(2), "{preview:?}");
+    let recovered = run(&["recover", "all", "--yes"]);
+    assert!(recovered.status.success(), "{recovered:?}");
     for id in &ids {
         let remove = ["remove", id, "--yes", "--no-wait"];
-        assert!(
-            output_text(&recovered).contains(&remove.join(" ")),
-            "{}",
-            output_text(&recovered)
-        );
-        let removed = cluster.trilith(survivor, &remove).unwrap();
-        assert!(removed.status.success(), "{}", output_text(&removed));
+        output_text(&recovered).assert_contains(&[&remove.join(" ")]);
+        let removed = run(&remove);
+        assert!(removed.status.success(), "{removed:?}");
     }
     for _ in lost {
         cluster.add().unwrap();
@@ -159,74 +134,50 @@ fn lose_and_recover(cluster: &mut Cluster, lost: &[usize]) -> String {
 
 #[test]
 fn a_two_node_cluster_recovers_from_losing_the_cluster_map() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 2, true);
-    let output = lose_and_recover(&mut cluster, &[0]);
-    assert!(
-        output.contains("No replica of the meta range is available"),
-        "{output}"
-    );
+    let output = lose_and_recover(&mut start(2, true), &[0]);
+    output.assert_contains(&["No replica of the meta range is available"]);
 }
 
 #[test]
 fn a_two_node_cluster_recovers_from_losing_the_leader_of_all_ranges() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 2, false);
-    lose_and_recover(&mut cluster, &[0]);
+    lose_and_recover(&mut start(2, false), &[0]);
 }
 
 #[test]
 fn removing_a_node_before_recovery_suggests_the_recover_command() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 2, true);
+    let mut cluster = start(2, true);
     let lost = cluster.id(0).to_owned();
     cluster.kill(0).unwrap();
     let output = poll_for("a rejection", TIMEOUT, || {
         let removed = cluster.trilith(1, &["remove", &lost, "--yes"]).ok()?;
-        let output = output_text(&removed);
-        output
-            .contains("which stores the cluster map")
-            .then_some(output)
+        Some(output_text(&removed)).filter(|text| text.contains("which stores the cluster map"))
     })
     .unwrap();
-    assert!(output.contains("trilith cluster recover all"), "{output}");
+    output.assert_contains(&["trilith cluster recover all"]);
     let status = output_text(&cluster.trilith(1, &["status"]).unwrap());
-    assert!(status.contains("trilith cluster recover all"), "{status}");
+    status.assert_contains(&["trilith cluster recover all"]);
 }
 
 #[test]
 fn an_unrelated_server_at_a_lost_nodes_address_is_not_mistaken_for_it() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 2, false);
+    let mut cluster = start(2, false);
     // The second node is a learner, and cluster startup does not wait for learners to receive their replicas.
     await_convergence(&cluster);
     cluster.kill(0).unwrap();
     let options = ServerOptions::default().port(cluster.address(0).port());
-    let unrelated = options.start(&directory.path().join("stranger")).unwrap();
-    assert_eq!(
-        unrelated
-            .connect()
-            .unwrap()
-            .call(&["SET", "k", "v"])
-            .unwrap(),
-        Reply::ok()
-    );
+    let unrelated = options.start(&cluster.path().join("stranger")).unwrap();
+    unrelated.connect().unwrap().assert_ok("SET k v");
     let output = cluster.trilith(1, &["recover", "all"]).unwrap();
     assert_eq!(output.status.code(), Some(2), "{}", output_text(&output));
 }
 
 #[test]
 fn a_three_node_cluster_recovers_from_one_survivor() {
-    let directory = tempfile::tempdir().unwrap();
-    lose_and_recover(&mut start(directory.path(), 3, true), &[0, 1]);
+    lose_and_recover(&mut start(3, true), &[0, 1]);
 }
 
 #[test]
 fn a_five_node_cluster_recovers_from_two_survivors_and_reports_lost_ranges() {
-    let directory = tempfile::tempdir().unwrap();
-    let output = lose_and_recover(&mut start(directory.path(), 5, true), &[0, 1, 2]);
-    assert!(
-        output.contains("DATA LOSS: no replica is available for "),
-        "{output}"
-    );
+    let output = lose_and_recover(&mut start(5, true), &[0, 1, 2]);
+    output.assert_contains(&["DATA LOSS: no replica is available for "]);
 }

@@ -20,16 +20,14 @@ use std::time::Duration;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply};
 
+use crate::support::{is_long, wait_until};
+
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Standalone,
     Cluster,
-}
-
-fn is_long() -> bool {
-    std::env::var_os("TRILITH_LONG").is_some()
 }
 
 /// Runs a scenario in both modes at once, since it mostly waits.
@@ -51,8 +49,8 @@ fn in_standalone_or_both(scenario: impl Fn(Mode) + Sync) {
 }
 
 #[track_caller]
-fn wait_for(description: &str, mut condition: impl FnMut() -> bool) {
-    poll_for(description, TIMEOUT, || condition().then_some(())).unwrap();
+fn wait_for(description: &str, condition: impl FnMut() -> bool) {
+    wait_until(description, TIMEOUT, condition);
 }
 
 /// Asserts that the condition holds throughout the period.
@@ -60,15 +58,6 @@ fn wait_for(description: &str, mut condition: impl FnMut() -> bool) {
 fn assert_throughout(description: &str, period: Duration, mut condition: impl FnMut() -> bool) {
     let violation = poll_for(description, period, || (!condition()).then_some(()));
     assert!(violation.is_err(), "it does not hold that {description}");
-}
-
-fn split_args(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
-
-#[track_caller]
-fn call(client: &mut Client, line: &str) -> Reply {
-    client.call(&split_args(line)).unwrap()
 }
 
 #[track_caller]

@@ -12,6 +12,7 @@ use super::fixture::Nodes;
 use super::load::Load;
 use super::*;
 use crate::cluster_faults::proxies::Proxies;
+use crate::support::TextExt;
 
 fn start(mode: Mode, count: usize, server: ServerOptions) -> Nodes {
     let server = server.arguments(["--stall-timeout", "2"]);
@@ -21,7 +22,7 @@ fn start(mode: Mode, count: usize, server: ServerOptions) -> Nodes {
 #[track_caller]
 fn await_stall(nodes: &Nodes, node: usize, action: &str) {
     let body = nodes.await_readiness(node, "disk stalled");
-    assert!(body.contains(action), "{body}");
+    body.assert_contains(&[action]);
     nodes.await_log(node, "disk has stalled");
     let metrics = ["disk_stalled", "ready"].map(|name| nodes.metric(node, name));
     assert_eq!(metrics, [1, 0]);
@@ -38,10 +39,9 @@ fn await_recovery(nodes: &Nodes, node: usize) {
 fn check_stall(nodes: &Nodes, load: &Load, disks: &Disks, (node, call): (usize, Syscall)) {
     let others = Vec::from_iter((0..3).filter(|&other| other != node));
     disks.hang(nodes.pid(node), call);
-    let action = if call == Syscall::Sync {
-        "sync"
-    } else {
-        "writing"
+    let action = match call {
+        Syscall::Sync => "sync",
+        _ => "writing",
     };
     await_stall(nodes, node, action);
     for &other in &others {
@@ -50,12 +50,7 @@ fn check_stall(nodes: &Nodes, load: &Load, disks: &Disks, (node, call): (usize, 
     }
     // By default replies do not wait for fsync, so successful writes do not prove that leadership has moved.
     let ranges = nodes.replicas(others[0]).len();
-    let led_count = || {
-        others
-            .iter()
-            .map(|&peer| nodes.led_by(peer).len())
-            .sum::<usize>()
-    };
+    let led_count = || nodes.led_by(others[0]).len() + nodes.led_by(others[1]).len();
     wait_for("the handover", || led_count() == ranges);
     load.await_progress(&others);
     load.verify(nodes, others[0]);
@@ -66,10 +61,7 @@ fn check_stall(nodes: &Nodes, load: &Load, disks: &Disks, (node, call): (usize, 
 }
 
 /// Runs `check_stall` on node 0, which leads in standalone mode, and in that mode also on the follower, node 1.
-fn check_stall_in_both_modes(
-    server: impl Fn(ServerOptions) -> ServerOptions + Sync,
-    call: Syscall,
-) {
+fn check_both_modes(server: impl Fn(ServerOptions) -> ServerOptions + Sync, call: Syscall) {
     let Some(disks) = Disks::new() else { return };
     in_both_modes(|mode| {
         let nodes = start(mode, 3, server(disks.server_options()));
@@ -83,25 +75,20 @@ fn check_stall_in_both_modes(
 
 #[test]
 fn writes_continue_while_a_node_hangs_in_a_sync() {
-    check_stall_in_both_modes(|server| server.appendfsync("everysec"), Syscall::Sync);
+    check_both_modes(|server| server.appendfsync("everysec"), Syscall::Sync);
     if is_long() {
-        check_stall_in_both_modes(|server| server.appendfsync("always"), Syscall::Sync);
+        check_both_modes(|server| server.appendfsync("always"), Syscall::Sync);
     }
 }
 
 /// The threads that serve clients also write the WAL, and a small machine has only one of them.
 #[test]
 fn writes_continue_while_a_node_hangs_in_a_write() {
-    for threads in if is_long() {
-        &["1", "2", "4"][..]
-    } else {
-        &["1"]
-    } {
-        let with_threads = |server: ServerOptions| server.arguments(["--threads", threads]);
-        check_stall_in_both_modes(
-            |server| with_threads(server).appendfsync("everysec"),
-            Syscall::Write,
-        );
+    let counts: &[&str] = if is_long() { &["1", "2", "4"] } else { &["1"] };
+    for threads in counts {
+        let args = ["--threads", threads];
+        let server = |server: ServerOptions| server.arguments(args).appendfsync("everysec");
+        check_both_modes(server, Syscall::Write);
     }
 }
 
@@ -110,10 +97,8 @@ fn writes_continue_while_a_node_hangs_in_a_write() {
 fn a_stalled_leader_hands_over_although_it_reaches_only_one_follower() {
     let Some(disks) = Disks::new() else { return };
     let proxies = Proxies::new(3).unwrap();
-    let server = disks.server_options().appendfsync("everysec");
-    let server = server.arguments(["--stall-timeout", "2"]);
-    let cluster = ClusterOptions::default().machines(proxies.machines());
-    let nodes = Nodes::start_with(Mode::Standalone, 3, server, cluster);
+    let server = disks.server_options().arguments(["--stall-timeout", "2"]);
+    let nodes = Nodes::behind(&proxies, Mode::Standalone, server);
     let load = Load::start(&nodes);
     proxies.cut_link(0, 1);
     disks.hang(nodes.pid(0), Syscall::Sync);

@@ -11,6 +11,7 @@ use trilith_tests::{Client, Reply};
 
 use super::fixture::Nodes;
 use super::{TIMEOUT, wait_for};
+use crate::support::is_error;
 
 /// The pause between a client's writes, because several clusters share a small machine.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
@@ -58,7 +59,6 @@ impl Load {
             let gets = Vec::from_iter(keys.iter().map(|key| vec!["GET", key]));
             let read = || {
                 let mut client = nodes.connect(node).ok()?;
-                let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
                 (client.pipeline(&gets).ok()).filter(|replies| !replies.iter().any(is_error))
             };
             let values = poll_for("reads", TIMEOUT, read).unwrap();
@@ -76,10 +76,8 @@ impl State {
             sleep(WRITE_INTERVAL);
             client = client.or_else(|| Client::connect(address).ok());
             let key = format!("load-{node}-{number}");
-            match client
-                .as_mut()
-                .map(|connection| connection.call(&["SET", &key, &key]))
-            {
+            let set = ["SET", &key, &key];
+            match client.as_mut().map(|client| client.call(&set)) {
                 Some(Ok(reply)) if reply == Reply::ok() => {
                     self.acknowledged[node].lock().unwrap().push(key);
                 }

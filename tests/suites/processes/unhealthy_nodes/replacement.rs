@@ -11,6 +11,7 @@ use super::fixture::Nodes;
 use super::lineage::await_failure;
 use super::load::Load;
 use super::*;
+use crate::support::TextExt;
 
 /// Kills a node and moves its data directory away. Returns its ID and the directory's new path.
 fn lose_node(nodes: &mut Nodes, node: usize) -> (String, PathBuf) {
@@ -41,7 +42,7 @@ fn a_new_node_at_a_dead_members_address_suggests_the_remove_command() {
         nodes.configure(1).replace(1).unwrap();
         let body = nodes.await_readiness(1, "replacing");
         let command = format!("`trilith cluster remove {dead} --yes`");
-        assert!(body.contains(&command), "{body}");
+        body.assert_contains(&[&command]);
         nodes.await_log(1, &command);
         assert_eq!(nodes.metric(1, "replacing"), 1);
         let period = Duration::from_secs(if is_long() { 15 } else { 2 });
@@ -81,7 +82,7 @@ fn all_nodes_are_replaced_in_turn_by_empty_ones_under_load() {
         let (id, path) = &lost[2];
         let output = await_failure(nodes.options.clone().in_cluster().start(path));
         let cause = format!("belongs to node {id}, which was replaced");
-        assert!(output.contains(&cause), "{output}");
+        output.assert_contains(&[&cause]);
         assert_eq!(recover_first_key(&mut nodes, path), Reply::bulk("value"));
     });
 }

@@ -9,8 +9,9 @@ use trilith_tests::cluster::poll_for;
 use trilith_tests::ports::cluster_port;
 use trilith_tests::{Client, Cluster, ClusterOptions, Reply, ServerOptions};
 
-use super::{Mode, TIMEOUT, call, split_args, wait_for};
-use crate::connections::fixture::scrape;
+use super::{Mode, TIMEOUT, wait_for};
+use crate::cluster_faults::proxies::Proxies;
+use crate::support::{ClientExt, all_ok, scrape, split_args};
 
 /// Writes to enough keys that every node leads many of them in cluster mode.
 static PROBES: LazyLock<Vec<Vec<String>>> = LazyLock::new(|| {
@@ -47,6 +48,12 @@ impl Nodes {
     pub fn start(mode: Mode, count: usize) -> Self {
         let server = ServerOptions::default().appendfsync("everysec");
         Self::start_with(mode, count, server, ClusterOptions::default())
+    }
+
+    /// Starts three nodes behind proxies that can cut the links between them.
+    pub fn behind(proxies: &Proxies, mode: Mode, server: ServerOptions) -> Self {
+        let cluster = ClusterOptions::default().machines(proxies.machines());
+        Self::start_with(mode, 3, server.appendfsync("everysec"), cluster)
     }
 
     /// Starts nodes, and waits until the cluster has converged and all nodes are ready.
@@ -93,7 +100,7 @@ impl Nodes {
 
     #[track_caller]
     pub fn call(&self, node: usize, line: &str) -> Reply {
-        call(&mut self.connect(node).unwrap(), line)
+        self.connect(node).unwrap().execute(line)
     }
 
     /// Repeats an idempotent command until it succeeds.
@@ -107,7 +114,7 @@ impl Nodes {
     pub fn sentinel(&self, node: usize, subcommand: &str) -> Reply {
         let address = ([127, 0, 0, 1], self.sentinel_ports[node]).into();
         let line = format!("SENTINEL {subcommand} mymaster");
-        call(&mut Client::connect(address).unwrap(), &line)
+        Client::connect(address).unwrap().execute(&line)
     }
 
     /// The value of a metric, whose name is given without the prefix.
@@ -150,7 +157,7 @@ impl Nodes {
     pub fn await_writable(&self, node: usize) {
         wait_for(&format!("writes at node {node}"), || {
             let replies = (self.connect(node)).and_then(|mut client| client.pipeline(&PROBES));
-            replies.is_ok_and(|replies| replies.iter().all(|reply| *reply == Reply::ok()))
+            replies.is_ok_and(|replies| all_ok(&replies))
         });
     }
 
