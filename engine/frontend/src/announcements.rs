@@ -10,10 +10,9 @@ use trilith_cluster::ring::{Mode, NodeId};
 use trilith_redis::command::Reply;
 use trilith_session::pubsub::Announcement;
 
-use super::broadcast::Broadcast;
-use super::shared::Shared;
-use crate::Host;
+use crate::broadcast::Broadcast;
 use crate::wait::unless;
+use crate::{Host, Shared};
 
 const MAX_ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -9,7 +9,6 @@ use trilith_session::Precheck;
 use trilith_session::access::{Identity, UserEdit};
 use trilith_store::sorted::sort_cold;
 
-use crate::Host;
 use crate::archive::{self, ArchiveCommand, SavePoints};
 use crate::broadcast::Broadcast;
 use crate::consistency::catch_up_briefly;
@@ -17,9 +16,8 @@ use crate::live_settings::{
     ALIASES, IGNORED, IgnoredSetting, OUTPUT_LIMITS, OutputLimits, PASSWORD, PERCENTILES,
     Percentiles, SAVE, Setting, TABLE, canonical,
 };
-use crate::shared::Shared;
 use crate::units::format_size;
-use crate::{access, eviction, info};
+use crate::{Host, Shared, access, eviction, info};
 
 /// The placeholder that CONFIG GET returns for a password.
 const HIDDEN_PASSWORD: &str = "(hidden)";
@@ -32,7 +30,7 @@ pub async fn execute<H: Host>(
     host: &H,
 ) -> Reply {
     let spec = match subcommand(args) {
-        Ok(row) => row,
+        Ok(spec) => spec,
         Err(reply) => return reply,
     };
     match spec.name {
@@ -52,11 +50,8 @@ pub async fn execute<H: Host>(
 }
 
 fn get<H: Host>(patterns: &[Bytes], shared: &Shared<H>, host: &H) -> Reply {
-    let password = if shared.hub.access.is_open() {
-        ""
-    } else {
-        HIDDEN_PASSWORD
-    };
+    let is_open = shared.hub.access.is_open();
+    let password = if is_open { "" } else { HIDDEN_PASSWORD };
     let mut settings = host.fixed_settings(shared);
     for (name, value) in shared.settings.entries() {
         let alias = ALIASES.iter().find(|(_, canonical)| *canonical == name);
@@ -72,18 +67,13 @@ fn get<H: Host>(patterns: &[Bytes], shared: &Shared<H>, host: &H) -> Reply {
         let mut patterns = patterns.iter();
         patterns.any(|pattern| pattern::matches(pattern, name.as_bytes()))
     });
-    let pairs = settings.into_iter();
-    Reply::Map(
-        pairs
-            .map(|(name, value)| (Reply::fixed(name), Reply::text(value)))
-            .collect(),
-    )
+    let pair = |(name, value)| (Reply::fixed(name), Reply::text(value));
+    Reply::Map(settings.into_iter().map(pair).collect())
 }
 
 fn set_error(name: &str, reason: &str) -> Reply {
-    Reply::Error(
-        format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}").into(),
-    )
+    let text = format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}");
+    Reply::Error(text.into())
 }
 
 /// Accepts an immutable setting only with its current value, because programs write back all settings that they have read.
@@ -96,9 +86,8 @@ fn check_immutable<H: Host>(
     let value = String::from_utf8_lossy(value);
     let mut settings = host.fixed_settings(shared).into_iter();
     let Some((_, current)) = settings.find(|(known, _)| *known == name) else {
-        return Err(Reply::Error(
-            format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'").into(),
-        ));
+        let text = format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'");
+        return Err(Reply::Error(text.into()));
     };
     match value.eq_ignore_ascii_case(&current) {
         true => Ok(()),
@@ -196,10 +185,8 @@ async fn set<H: Host>(
         H::record_password(shared, password);
     }
     if let Some(text) = changes.output_limits {
-        shared
-            .settings
-            .set_output_limits(&text)
-            .map_err(|reason| set_error(OUTPUT_LIMITS, reason))?;
+        let result = shared.settings.set_output_limits(&text);
+        result.map_err(|reason| set_error(OUTPUT_LIMITS, reason))?;
     }
     if let Some(percentiles) = changes.percentiles {
         shared.settings.set_percentiles(percentiles);
@@ -248,24 +235,20 @@ pub async fn set_keyspace_events<H: Host>(bits: i64, shared: &Shared<H>, host: &
 
 /// Propagates the settings to the components that keep their own copies of them.
 pub fn apply_settings<H: Host>(shared: &Shared<H>) {
-    let guard = shared.settings.update_lock.lock();
-    shared.hub.configure(shared.settings.for_sessions());
-    let limits = shared.settings.output_limits();
-    shared
-        .hub
-        .clients
-        .set_output_limits(limits.normal, limits.pubsub);
-    shared
-        .hub
-        .clients
-        .set_memory_limit(shared.settings.clients_memory());
-    (shared.hub.tracked_keys).set_max_keys(shared.settings.size(Setting::TrackingTableMaxKeys));
-    shared.hub.evict_tracked_keys();
-    (shared.command_stats).track_latency(shared.settings.get(Setting::LatencyTracking) != 0);
+    let Shared { settings, hub, .. } = shared;
+    let guard = settings.update_lock.lock();
+    hub.configure(settings.for_sessions());
+    let limits = settings.output_limits();
+    hub.clients.set_output_limits(limits.normal, limits.pubsub);
+    hub.clients.set_memory_limit(settings.clients_memory());
+    let max_keys = settings.size(Setting::TrackingTableMaxKeys);
+    hub.tracked_keys.set_max_keys(max_keys);
+    hub.evict_tracked_keys();
+    (shared.command_stats).track_latency(settings.get(Setting::LatencyTracking) != 0);
     H::apply_settings(shared);
     drop(guard);
-    let logs_all = shared.settings.get(Setting::SlowLogLogSlowerThan) == 0;
-    shared.hub.prechecks.set(Precheck::SlowLog, logs_all);
+    let logs_all = settings.get(Setting::SlowLogLogSlowerThan) == 0;
+    hub.prechecks.set(Precheck::SlowLog, logs_all);
 }
 
 /// Changes the memory budget at run time. Resizing the hash table, or growing memtables beyond their startup size,

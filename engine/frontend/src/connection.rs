@@ -34,10 +34,9 @@ use super::fence::FENCED;
 use super::live_settings::Setting;
 use super::replicas::Handshake;
 use super::scripting::{Caller, Invocation};
-use super::shared::Shared;
-use crate::Host;
 use crate::consistency::Quorums;
 use crate::wait::unless;
+use crate::{Host, Shared};
 
 use exec::PendingExec;
 use socket::BufferedSocket;
@@ -90,7 +89,6 @@ pub struct Connection<H: Host> {
 /// A batch that exceeded the threshold of the slow log or the latency monitor.
 struct SlowBatch {
     elapsed: Duration,
-    /// The number of commands in the batch.
     commands: usize,
     /// The pipeline index of the batch's first request.
     first_request: usize,
@@ -242,9 +240,8 @@ impl<H: Host> Connection<H> {
             && !requests.is_empty()
             && !self.batch.begins_with_write()
         {
-            let next =
-                self.request_index..self.request_index + PREFETCH_KEYS.min(1 + requests.len());
-            let keys = next
+            let count = PREFETCH_KEYS.min(1 + requests.len());
+            let keys = (self.request_index..self.request_index + count)
                 .filter_map(|request| requests.first_two_args(request))
                 .filter_map(|[name, key]| Some((find(name)?, key)))
                 .take_while(|(spec, _)| !spec.has_flag(Flag::Write))
@@ -264,10 +261,9 @@ impl<H: Host> Connection<H> {
             is_unauthenticated,
         };
         // Parse one request at a time until authentication, because the size limits rise after it.
-        let limit = if is_unauthenticated {
-            1
-        } else {
-            MAX_BATCH_COMMANDS
+        let limit = match is_unauthenticated {
+            true => 1,
+            false => MAX_BATCH_COMMANDS,
         };
         self.reader.read(&self.socket.input, limit);
         limit
@@ -288,10 +284,8 @@ impl<H: Host> Connection<H> {
                 false => socket.receive(needed_bytes).await,
             }
         };
-        let woken = or(
-            self.client.entry.outbox.woken(),
-            H::expire_idle(&mut self.cluster_session),
-        );
+        let expired = H::expire_idle(&mut self.cluster_session);
+        let woken = or(self.client.entry.outbox.woken(), expired);
         unless(woken, received).await.unwrap_or(Ok(()))
     }
 
@@ -336,11 +330,8 @@ impl<H: Host> Connection<H> {
     /// Records the keys that the commands read, if client tracking is enabled.
     #[cold]
     fn track(&mut self, commands: &[Command]) {
-        let is_current = |range| {
-            self.shared
-                .stale_ranges
-                .is_current(range, &self.host, &self.shared.hub)
-        };
+        let (stale_ranges, hub) = (&self.shared.stale_ranges, &self.shared.hub);
+        let is_current = |range| stale_ranges.is_current(range, &self.host, hub);
         self.client.track(commands, is_current);
     }
 

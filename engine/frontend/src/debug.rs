@@ -15,7 +15,7 @@ const MIN_CHUNK_BYTES: usize = 64;
 /// Executes DEBUG. `args` includes the command name.
 pub async fn execute<H: Host>(args: &[Bytes], host: &H) -> Reply {
     let spec = match subcommand(args) {
-        Ok(row) => row,
+        Ok(spec) => spec,
         Err(reply) => return reply,
     };
     match (spec.name, &args[2..]) {
@@ -38,7 +38,7 @@ pub async fn execute<H: Host>(args: &[Bytes], host: &H) -> Reply {
             _ => Reply::SYNTAX,
         },
         ("sleep", [seconds]) => {
-            let seconds = std::str::from_utf8(seconds)
+            let seconds = str::from_utf8(seconds)
                 .ok()
                 .and_then(|text| text.parse().ok());
             let time = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());

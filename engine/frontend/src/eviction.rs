@@ -14,14 +14,12 @@ pub const OOM: Reply = Reply::error(
 
 /// Parses the name of a policy, case-insensitively.
 pub fn parse_policy(text: &str) -> Result<EvictionPolicy, String> {
-    let mut all = EvictionPolicy::ALL.into_iter();
-    all.find(|policy| policy.name().eq_ignore_ascii_case(text))
-        .ok_or_else(|| {
-            format!(
-                "argument(s) must be one of the following: {}",
-                EvictionPolicy::NAMES.join(", ")
-            )
-        })
+    let is_named = |policy: &EvictionPolicy| policy.name().eq_ignore_ascii_case(text);
+    let policy = EvictionPolicy::ALL.into_iter().find(is_named);
+    policy.ok_or_else(|| {
+        let names = EvictionPolicy::NAMES.join(", ");
+        format!("argument(s) must be one of the following: {names}")
+    })
 }
 
 /// Builds the driver's data limit. Logs a warning if the policy has no effect, or if the archive would outgrow the cache.

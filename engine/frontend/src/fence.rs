@@ -36,7 +36,6 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// Whether writes are rejected.
     pub fn is_up(&self) -> bool {
         self.is_up.load(SeqCst)
     }
@@ -58,14 +57,9 @@ impl Fence {
     }
 }
 
-/// Executes RING FENCE. `arguments` excludes the command and subcommand names.
-pub async fn execute<H: Platform>(
-    arguments: &[Bytes],
-    fence: &Fence,
-    hub: &Hub,
-    host: &H,
-) -> Reply {
-    let target = match arguments {
+/// Executes RING FENCE. `args` excludes the command and subcommand names.
+pub async fn execute<H: Platform>(args: &[Bytes], fence: &Fence, hub: &Hub, host: &H) -> Reply {
+    let target = match args {
         [] => None,
         [arg] if arg.eq_ignore_ascii_case(b"on") => Some(true),
         [arg] if arg.eq_ignore_ascii_case(b"off") => Some(false),

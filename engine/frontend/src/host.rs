@@ -116,7 +116,7 @@ pub trait Host: Platform {
     }
 
     /// Sends a message to the subscribers on other nodes.
-    fn relay(&self, _published: &PubSubMessage) -> Backpressure {
+    fn relay(&self, _message: &PubSubMessage) -> Backpressure {
         None
     }
 

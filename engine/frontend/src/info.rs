@@ -7,12 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use trilith_cluster::ring::Mode;
-use trilith_session::pubsub::SubscriptionKind;
+use trilith_session::pubsub::SubscriptionKind::{Channel, Pattern, ShardChannel};
 
-use crate::Host;
 use crate::live_settings::Setting;
 use crate::stats::{self, Samples, Stats};
-use crate::{Shared, replication};
+use crate::{Host, Shared, replication};
 
 pub use crate::stats::{ClusterInfo, InfoFields, Process};
 pub use crate::units::format_size;
@@ -35,10 +34,7 @@ pub async fn render<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -
     };
     let scripts = format_lines(scripts(shared, host).await);
     let (cluster, process) = (host.cluster_info(), &H::process(shared));
-    let samples = &shared
-        .samples
-        .lock()
-        .record_memory(stats.memory_bytes, &shared.hub);
+    let samples = &(shared.samples.lock()).record_memory(stats.memory_bytes, &shared.hub);
     let since_reset = |lines| format_lines(shared.baseline.subtract(lines));
     let totals = since_reset(numbers(counters::totals(shared, stats)));
     let all: [(&str, String); 14] = [
@@ -118,17 +114,13 @@ fn join_sections<const N: usize>(sections: &[Bytes], all: [(&str, String); N]) -
 }
 
 fn format_lines(lines: InfoFields) -> String {
-    let lines = lines.into_iter();
-    lines
-        .map(|(field, value)| format!("{field}:{value}\r\n"))
-        .collect()
+    let line = |(field, value)| format!("{field}:{value}\r\n");
+    lines.into_iter().map(line).collect()
 }
 
 fn numbers<N: ToString>(fields: impl IntoIterator<Item = (&'static str, N)>) -> InfoFields {
-    let fields = fields.into_iter();
-    fields
-        .map(|(name, value)| (name, value.to_string()))
-        .collect()
+    let format = |(name, value): (_, N)| (name, value.to_string());
+    fields.into_iter().map(format).collect()
 }
 
 /// Sections with a line for each command, which are included only by name or with `all` or `everything`.
@@ -193,6 +185,8 @@ fn memory<H: Host>(
     let percent = used as f64 * 100.0 / peak.max(1) as f64;
     let excess = i128::from(resident) - i128::from(used);
     let system = process.system_bytes;
+    let clients = shared.hub.clients.memory_bytes();
+    let aof_buffer = stats.archive.aof.waiting_bytes;
     vec![
         ("used_memory", used.to_string()),
         ("used_memory_human", format_size(used)),
@@ -205,14 +199,8 @@ fn memory<H: Host>(
         ("used_memory_dataset", used.to_string()),
         ("total_system_memory", system.to_string()),
         ("total_system_memory_human", format_size(system)),
-        (
-            "mem_clients_normal",
-            shared.hub.clients.memory_bytes().to_string(),
-        ),
-        (
-            "mem_aof_buffer",
-            stats.archive.aof.waiting_bytes.to_string(),
-        ),
+        ("mem_clients_normal", clients.to_string()),
+        ("mem_aof_buffer", aof_buffer.to_string()),
         ("mem_fragmentation_ratio", format!("{ratio:.2}")),
         ("mem_fragmentation_bytes", excess.to_string()),
         ("mem_allocator", process.allocator.into()),
@@ -243,13 +231,11 @@ async fn scripts<H: Host>(shared: &Shared<H>, host: &H) -> InfoFields {
         ("number_of_functions", functions),
         ("number_of_libraries", libraries),
     ]);
+    let human = |bytes: usize| format_size(bytes as u64);
     lines.extend([
-        ("used_memory_lua_human", format_size(lua_bytes as u64)),
-        ("used_memory_vm_total_human", format_size(lua_bytes as u64)),
-        (
-            "used_memory_scripts_human",
-            format_size(cached_bytes as u64),
-        ),
+        ("used_memory_lua_human", human(lua_bytes)),
+        ("used_memory_vm_total_human", human(lua_bytes)),
+        ("used_memory_scripts_human", human(cached_bytes)),
     ]);
     lines
 }
@@ -258,12 +244,11 @@ fn persistence(settings: InfoFields, stats: &Stats) -> InfoFields {
     let fsync = settings
         .into_iter()
         .find(|(name, _)| *name == "appendfsync");
+    let failures = stats.archive.rdb.saves.failures;
+    let read_only_reason = stats.read_only.clone().unwrap_or_default();
     let mut lines = stats::persistence(&stats.archive);
     lines.extend([
-        (
-            "rdb_saves_consecutive_failures",
-            stats.archive.rdb.saves.failures.to_string(),
-        ),
+        ("rdb_saves_consecutive_failures", failures.to_string()),
         // A node starts from its store, not from an RDB file.
         ("rdb_last_load_keys_expired", "0".into()),
         ("rdb_last_load_keys_loaded", "0".into()),
@@ -274,10 +259,7 @@ fn persistence(settings: InfoFields, stats: &Stats) -> InfoFields {
         ("disk_archived_bytes", stats.space.archived.to_string()),
         ("disk_full", u8::from(stats.disk_full).to_string()),
         ("read_only", u8::from(stats.read_only.is_some()).to_string()),
-        (
-            "read_only_reason",
-            stats.read_only.clone().unwrap_or_default(),
-        ),
+        ("read_only_reason", read_only_reason),
         ("corruption", stats.corruption.clone().unwrap_or_default()),
     ]);
     lines
@@ -287,7 +269,7 @@ fn persistence(settings: InfoFields, stats: &Stats) -> InfoFields {
 fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> InfoFields {
     let (channels, tracked) = (&shared.hub.channels, &shared.hub.tracked_keys);
     let commands = shared.counters.commands_per_second.load(Relaxed);
-    let [input, output, to_replicas] = samples.bytes_per_second.map(|bytes| bytes / 1024.0);
+    let [input, output, replicas] = samples.bytes_per_second.map(|bytes| bytes / 1024.0);
     let slow = shared.slow_log.totals();
     let [longest_ms, sum_ms] = [slow.longest, slow.sum].map(|time| time.as_secs_f64() * 1e3);
     let mut lines = vec![
@@ -295,21 +277,15 @@ fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> InfoFields {
         ("instantaneous_input_kbps", format!("{input:.2}")),
         ("instantaneous_output_kbps", format!("{output:.2}")),
         ("instantaneous_input_repl_kbps", "0.00".into()),
-        (
-            "instantaneous_output_repl_kbps",
-            format!("{to_replicas:.2}"),
-        ),
+        ("instantaneous_output_repl_kbps", format!("{replicas:.2}")),
         ("slowlog_commands_count", slow.count.to_string()),
         ("slowlog_commands_time_ms_max", format!("{longest_ms:.2}")),
         ("slowlog_commands_time_ms_sum", format!("{sum_ms:.2}")),
     ];
     lines.extend(numbers([
-        ("pubsub_channels", channels.count(SubscriptionKind::Channel)),
-        ("pubsub_patterns", channels.count(SubscriptionKind::Pattern)),
-        (
-            "pubsubshard_channels",
-            channels.count(SubscriptionKind::ShardChannel),
-        ),
+        ("pubsub_channels", channels.count(Channel)),
+        ("pubsub_patterns", channels.count(Pattern)),
+        ("pubsubshard_channels", channels.count(ShardChannel)),
         ("tracking_total_keys", tracked.keys()),
         ("tracking_total_items", tracked.items()),
         ("tracking_total_prefixes", tracked.prefixes()),
@@ -327,20 +303,15 @@ fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> InfoFields {
 }
 
 fn membership(cluster: InfoFields, mode: Mode) -> InfoFields {
-    let mut lines = vec![(
-        "cluster_enabled",
-        u8::from(mode == Mode::Cluster).to_string(),
-    )];
+    let is_enabled = u8::from(mode == Mode::Cluster);
+    let mut lines = vec![("cluster_enabled", is_enabled.to_string())];
     lines.extend(cluster);
     lines
 }
 
 fn store(stats: &Stats) -> InfoFields {
-    stats
-        .metrics
-        .iter()
-        .map(|metric| (metric.name, metric.value.to_string()))
-        .collect()
+    let field = |metric: &stats::Metric| (metric.name, metric.value.to_string());
+    stats.metrics.iter().map(field).collect()
 }
 
 fn keyspace(keyspace: &stats::Keyspace) -> String {

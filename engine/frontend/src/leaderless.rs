@@ -9,9 +9,8 @@ use std::time::Duration;
 use trilith_cluster::ring::driver::View;
 use trilith_cluster::ring::{Mode, NodeId};
 
-use super::shared::Shared;
-use crate::Host;
 use crate::stats::may_miss_changes;
+use crate::{Host, Shared};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

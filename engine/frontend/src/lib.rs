@@ -40,6 +40,8 @@ pub mod stats;
 pub mod units;
 mod wait;
 
+use trilith_redis::command::Reply;
+
 #[doc(hidden)]
 pub use replicas::{Handshake, acknowledged_offset};
 
@@ -47,3 +49,8 @@ pub use connection::Connection;
 pub use host::{Backpressure, Host, Stream};
 pub use platform::Platform;
 pub use shared::{Registration, Shared};
+
+/// Returns an error reply with the code `ERR`.
+fn error_reply(text: impl std::fmt::Display) -> Reply {
+    Reply::Error(format!("ERR {text}").into())
+}

@@ -41,21 +41,18 @@ pub async fn maintain<H: Host>(host: H, shared: Arc<Shared<H>>) {
 
 /// Each second, updates the command rate and closes connections that are idle or stalled.
 async fn tick<H: Host>(host: &H, shared: &Shared<H>) {
+    let Shared { counters, hub, .. } = shared;
     let mut before = 0;
     while shared.sleep(host, Duration::from_secs(1)).await {
-        let total = shared.counters.commands.load(Relaxed);
-        shared
-            .counters
-            .commands_per_second
-            .store(total.saturating_sub(before), Relaxed);
+        let total = counters.commands.load(Relaxed);
+        let rate = total.saturating_sub(before);
+        counters.commands_per_second.store(rate, Relaxed);
         before = total;
         let limit_s = |setting| u64::try_from(shared.settings.get(setting)).unwrap_or(0);
         let (idle_s, stalled_s) = (limit_s(Setting::Timeout), limit_s(Setting::WriteTimeout));
-        shared
-            .hub
-            .clients
-            .tick(shared.uptime().as_secs(), idle_s, stalled_s);
-        shared.hub.evict_tracked_keys();
+        let now_s = shared.uptime().as_secs();
+        hub.clients.tick(now_s, idle_s, stalled_s);
+        hub.evict_tracked_keys();
     }
 }
 
@@ -66,7 +63,6 @@ async fn sample<H: Host>(host: &H, shared: &Shared<H>) {
         &shared.counters.bytes_out,
         &shared.replicas.sent_bytes,
     ];
-
     loop {
         let (start, before) = (shared.now(), counters.map(|bytes| bytes.load(Relaxed)));
         if !shared.sleep(host, SAMPLE_INTERVAL).await {
@@ -86,11 +82,8 @@ async fn sample<H: Host>(host: &H, shared: &Shared<H>) {
 pub async fn monitor_stale_ranges<H: Host>(host: H, shared: Arc<Shared<H>>) {
     while shared.sleep(&host, STALE_CHECK_INTERVAL).await {
         if shared.hub.tracked_keys.clients() > 0 {
-            for range in host
-                .mode()
-                .ranges()
-                .filter(|&range| host.has_replica(range))
-            {
+            let ranges = host.mode().ranges();
+            for range in ranges.filter(|&range| host.has_replica(range)) {
                 shared.stale_ranges.check(range, &host, &shared.hub);
             }
         }

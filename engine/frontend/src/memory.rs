@@ -6,10 +6,9 @@ use bytes::Bytes;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::{Reply, memory_usage, parse_integer, subcommand};
 
-use crate::Host;
-use crate::Shared;
 use crate::info::collect_stats;
 use crate::stats::Stats;
+use crate::{Host, Shared};
 
 /// The memory that a record uses besides its key and value: its header, and its entries in the hash table and the memtable.
 const RECORD_OVERHEAD_BYTES: i64 = 64;
@@ -17,7 +16,7 @@ const RECORD_OVERHEAD_BYTES: i64 = 64;
 /// Executes MEMORY. `args` includes the command name.
 pub async fn execute<H: Host>(args: &[Bytes], database: u8, shared: &Shared<H>, host: &H) -> Reply {
     let spec = match subcommand(args) {
-        Ok(row) => row,
+        Ok(spec) => spec,
         Err(reply) => return reply,
     };
     match (spec.name, &args[2..]) {
@@ -51,47 +50,35 @@ async fn usage<H: Host>(key: &Bytes, database: u8, host: &H) -> Reply {
 /// Builds the reply to MEMORY USAGE by adding the key and the record overhead to the value's `size`.
 pub fn with_overhead(key: &[u8], size: Reply) -> Reply {
     let key_bytes = i64::try_from(key.len()).unwrap_or(i64::MAX);
+    let overhead = key_bytes.saturating_add(RECORD_OVERHEAD_BYTES);
     match size {
-        Reply::Int(bytes) => Reply::Int(
-            bytes
-                .saturating_add(key_bytes)
-                .saturating_add(RECORD_OVERHEAD_BYTES),
-        ),
+        Reply::Int(bytes) => Reply::Int(bytes.saturating_add(overhead)),
         absent_or_error => absent_or_error,
     }
 }
 
 fn stats<H: Host>(stats: &Stats, shared: &Shared<H>) -> Reply {
-    let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let resident = H::process(shared).resident_bytes;
     let clients = shared.hub.clients.memory_bytes() as u64;
-    let pairs = [
-        ("total.allocated", number(stats.memory_bytes + clients)),
-        ("clients.normal", number(clients)),
-        ("keys.count", number(stats.keys)),
-        (
-            "keys.bytes-per-key",
-            number(stats.memory_bytes / stats.keys.max(1)),
-        ),
-        ("dataset.bytes", number(stats.memory_bytes)),
-        ("allocator.resident", number(resident)),
-        ("maxmemory", number(shared.settings.memory())),
-        ("disk.bytes", number(stats.disk_bytes)),
+    let fields = [
+        ("total.allocated", stats.memory_bytes + clients),
+        ("clients.normal", clients),
+        ("keys.count", stats.keys),
+        ("keys.bytes-per-key", stats.memory_bytes / stats.keys.max(1)),
+        ("dataset.bytes", stats.memory_bytes),
+        ("allocator.resident", resident),
+        ("maxmemory", shared.settings.memory()),
+        ("disk.bytes", stats.disk_bytes),
     ];
-    Reply::Map(
-        pairs
-            .map(|(name, value)| (Reply::fixed(name), value))
-            .into(),
-    )
+    let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
+    let pairs = fields.map(|(name, value)| (Reply::fixed(name), number(value)));
+    Reply::Map(pairs.into())
 }
 
 fn diagnosis(stats: &Stats, budget: u64, commands: u64) -> String {
-    let cold_reads = stats
-        .metrics
-        .iter()
-        .find(|metric| metric.name == "cold_reads");
+    let mut metrics = stats.metrics.iter();
+    let cold_reads = metrics.find(|metric| metric.name == "cold_reads");
     let cold_reads = cold_reads.map_or(0, |metric| metric.value);
-
     // Writes also look keys up, to maintain the key count.
     let lookups = (stats.hits + stats.misses).max(commands);
     if is_miss_rate_high(cold_reads, lookups) {
@@ -135,19 +122,15 @@ mod tests {
     #[test]
     fn disk_lookups_by_writes_are_not_reported_as_a_share_of_reads() {
         let report = diagnose(8_637, 0);
-        assert!(
-            report.starts_with("8637 key lookups by reads and writes went to disk"),
-            "{report}"
-        );
+        let expected = "8637 key lookups by reads and writes went to disk";
+        assert!(report.starts_with(expected), "{report}");
     }
 
     #[test]
     fn few_disk_lookups_are_not_reported_as_a_problem() {
         for (cold_reads, hits) in [(900, 0), (8_637, 1_000_000)] {
-            assert!(
-                diagnose(cold_reads, hits).contains("are in use"),
-                "{cold_reads} {hits}"
-            );
+            let report = diagnose(cold_reads, hits);
+            assert!(report.contains("are in use"), "{cold_reads} {hits}");
         }
     }
 }

@@ -5,8 +5,7 @@ use trilith_redis::command::{Reply, Session};
 use trilith_session::Hub;
 use trilith_session::pubsub::PubSubMessage;
 
-use crate::Backpressure;
-use crate::Host;
+use crate::{Backpressure, Host};
 
 /// Executes PUBLISH and SPUBLISH, and waits out any backpressure from the other nodes.
 pub async fn execute_publish<H: Host>(
@@ -16,7 +15,7 @@ pub async fn execute_publish<H: Host>(
     host: &H,
 ) -> Reply {
     let (receivers, backpressure) = match PubSubMessage::parse(session, args) {
-        Ok(published) => publish(&published, hub, host),
+        Ok(message) => publish(&message, hub, host),
         Err(reply) => return reply,
     };
     if let Some(backpressure) = backpressure {
@@ -26,7 +25,7 @@ pub async fn execute_publish<H: Host>(
 }
 
 /// Sends a message to the subscribers on all nodes. Returns the number of local receivers, and the backpressure to await.
-pub fn publish<H: Host>(published: &PubSubMessage, hub: &Hub, host: &H) -> (usize, Backpressure) {
-    let backpressure = host.relay(published);
-    (hub.publish(published), backpressure)
+pub fn publish<H: Host>(message: &PubSubMessage, hub: &Hub, host: &H) -> (usize, Backpressure) {
+    let backpressure = host.relay(message);
+    (hub.publish(message), backpressure)
 }

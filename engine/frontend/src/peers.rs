@@ -11,12 +11,8 @@ pub async fn handle<H: Host>(broadcast: Broadcast, shared: &Shared<H>, host: &H)
     match broadcast {
         Broadcast::Kill(kind) => return shared.scripts.running.kill(kind),
         Broadcast::LoadScript(body) => {
-            if let Err(reply) = shared
-                .scripts
-                .cache
-                .load::<H>(&body, CacheOrigin::Load)
-                .await
-            {
+            let cache = &shared.scripts.cache;
+            if let Err(reply) = cache.load::<H>(&body, CacheOrigin::Load).await {
                 return reply;
             }
         }

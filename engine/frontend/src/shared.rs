@@ -116,11 +116,9 @@ impl<H: Platform> Shared<H> {
             hub: Hub::new(clocks, default_rules, settings.for_sessions()),
             settings,
             key_events: OnceLock::new(),
-
             stale_ranges: StaleRanges::default(),
             announcing: FifoLock::default(),
             scripts: Scripts::default(),
-
             replicas: Replicas::default(),
             fence: Fence::default(),
             slow_log: SlowLog::default(),
@@ -171,7 +169,6 @@ impl<H: Platform> Shared<H> {
     /// Resets the counters, for CONFIG RESETSTAT.
     pub fn reset_counts(&self) {
         self.counters.reset();
-
         self.command_stats.reset();
         self.errors.reset();
         self.slow_log.reset_totals();

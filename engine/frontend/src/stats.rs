@@ -80,11 +80,8 @@ impl Metric {
             true => ("counter", "_total"),
             false => ("gauge", ""),
         };
-        let (name, help, value) = (
-            format!("trilith_{}{suffix}", self.name),
-            self.help,
-            self.value,
-        );
+        let name = format!("trilith_{}{suffix}", self.name);
+        let Self { help, value, .. } = self;
         format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
     }
 }

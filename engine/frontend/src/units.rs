@@ -127,8 +127,8 @@ fn split(text: &str) -> (&str, &str) {
 fn find_unit(text: &str, units: &[Unit]) -> Option<u128> {
     let text = text.to_lowercase();
     let mut units = units.iter();
-    let found = units.find(|(names, _)| names.contains(&text.as_str()));
-    found.map(|(_, unit)| *unit)
+    let (_, unit) = units.find(|(names, _)| names.contains(&text.as_str()))?;
+    Some(*unit)
 }
 
 /// Multiplies a decimal number by `unit`, rounding down. `None` if `number` is malformed.
@@ -161,14 +161,13 @@ pub fn parse_rdb_version(text: &str) -> Result<u16, String> {
 
 /// Formats a size as Redis does in `INFO`, for example `512.00M`.
 pub fn format_size(bytes: u64) -> String {
-    let mut value = bytes as f64;
-    for unit in ["B", "K", "M", "G"] {
+    if bytes < 1024 {
+        return format!("{bytes}B");
+    }
+    let mut value = bytes as f64 / 1024.0;
+    for unit in ["K", "M", "G"] {
         if value < 1024.0 {
-            return if unit == "B" {
-                format!("{bytes}B")
-            } else {
-                format!("{value:.2}{unit}")
-            };
+            return format!("{value:.2}{unit}");
         }
         value /= 1024.0;
     }

@@ -32,8 +32,8 @@ pub async fn timeout<T>(
     unless(sleep(host, limit), Box::pin(work)).await
 }
 
-/// The period in which a change of the cluster map may be retried. A later attempt could undo what its client has done at
-/// another node after giving up. A proposal in flight includes the value that it replaces, and fails if that has changed.
+/// The period in which a change of the cluster map may be retried. A later attempt could undo a change that the client,
+/// having timed out, made through another node. A proposal in flight is safe: it fails if the value it replaces has changed.
 pub struct RetryWindow {
     end: Duration,
 }

@@ -4,21 +4,15 @@ use super::stack::{Exit, Kind, Stack};
 
 impl Stack<'_> {
     pub(super) fn bad_argument(&self, index: i32, reason: &str) -> Exit {
-        let (name, is_method) = self
-            .frame(0)
-            .map(|frame| (frame.name, frame.is_method))
-            .unwrap_or_default();
-        Exit::Message(format!(
-            "bad argument #{} to '{name}' ({reason})",
-            index - i32::from(is_method)
-        ))
+        let frame = self.frame(0).map(|frame| (frame.name, frame.is_method));
+        let (name, is_method) = frame.unwrap_or_default();
+        let number = index - i32::from(is_method);
+        Exit::Message(format!("bad argument #{number} to '{name}' ({reason})"))
     }
 
     pub(super) fn wrong_type(&self, index: i32, expected: &str) -> Exit {
-        self.bad_argument(
-            index,
-            &format!("{expected} expected, got {}", self.type_name(index)),
-        )
+        let reason = format!("{expected} expected, got {}", self.type_name(index));
+        self.bad_argument(index, &reason)
     }
 
     pub(super) fn string_argument(&self, index: i32) -> Result<&[u8], Exit> {

@@ -51,9 +51,7 @@ impl<'a> Buffer<'a> {
 
 impl Drop for Buffer<'_> {
     fn drop(&mut self) {
-        self.stack
-            .shared
-            .budget
-            .record_resize(self.bytes.capacity(), 0);
+        let budget = &self.stack.shared.budget;
+        budget.record_resize(self.bytes.capacity(), 0);
     }
 }

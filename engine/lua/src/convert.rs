@@ -63,20 +63,13 @@ pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -
         }
         (Reply::Verbatim(text), _) => push_verbatim(stack, b"txt", text.as_bytes(), protocol)?,
         (Reply::Formatted(text), _) => {
-            push_verbatim(
-                stack,
-                text.get(..3).unwrap_or_default(),
-                text.get(4..).unwrap_or_default(),
-                protocol,
-            )?;
+            let format = text.get(..3).unwrap_or_default();
+            push_verbatim(stack, format, text.get(4..).unwrap_or_default(), protocol)?;
         }
         (Reply::Array(items), _) | (Reply::Set(items), Resp2) => push_list(stack, items, push)?,
         (Reply::Map(pairs) | Reply::Pairs(pairs), Resp2) => {
-            push_list(
-                stack,
-                pairs.iter().flat_map(|(first, second)| [first, second]),
-                push,
-            )?;
+            let items = pairs.iter().flat_map(|(first, second)| [first, second]);
+            push_list(stack, items, push)?;
         }
         (Reply::Pairs(pairs), Resp3) | (Reply::Keyed(pairs), Resp2) => {
             push_list(stack, pairs, |(first, second)| {
@@ -84,17 +77,13 @@ pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -
             })?;
         }
         (Reply::Map(pairs) | Reply::Keyed(pairs), Resp3) => {
-            push_map(
-                stack,
-                "map",
-                &mut pairs.iter().map(|(key, value)| (key, value)),
-            )?;
+            let mut pairs = pairs.iter().map(|(key, value)| (key, value));
+            push_map(stack, "map", &mut pairs)?;
         }
-        (Reply::Set(items), Resp3) => push_map(
-            stack,
-            "set",
-            &mut items.iter().map(|item| (item, &Reply::Bool(true))),
-        )?,
+        (Reply::Set(items), Resp3) => {
+            let mut pairs = items.iter().map(|item| (item, &Reply::Bool(true)));
+            push_map(stack, "set", &mut pairs)?;
+        }
         (Reply::Long(_) | Reply::Paged(_) | Reply::Encoded(..), _) => {
             return Err("internal error: unexpected paged reply".into());
         }
@@ -156,15 +145,12 @@ pub(super) fn check_text_memory(
     bytes: &[u8],
     extra_bytes: usize,
 ) -> Result<(), StopReason> {
-    let invalid = bytes
-        .utf8_chunks()
-        .filter(|chunk| !chunk.invalid().is_empty());
-    let peak_bytes = (bytes.len() + 2 * invalid.count()).saturating_mul(TEXT_COPIES);
+    let chunks = bytes.utf8_chunks();
+    let invalid = chunks.filter(|chunk| !chunk.invalid().is_empty()).count();
+    let peak_bytes = (bytes.len() + 2 * invalid).saturating_mul(TEXT_COPIES);
     stack.shared.charge_work(bytes.len())?;
-    stack
-        .shared
-        .budget
-        .check_memory(peak_bytes.saturating_add(extra_bytes))
+    let budget = &stack.shared.budget;
+    budget.check_memory(peak_bytes.saturating_add(extra_bytes))
 }
 
 /// Decodes a status or error string, truncating it at the first NUL as Redis does. See [`check_text_memory`].
@@ -247,12 +233,8 @@ impl<'a> ReplyBuilder<'a> {
     fn read_scalar(&mut self, table: i32) -> Result<Option<Reply>, Exit> {
         let stack = self.stack;
         Ok(Some(if self.has_field(table, "err", Kind::String) {
-            Reply::Error(
-                self.read_status_text()?
-                    .trim_end_matches(['\r', '\n'])
-                    .to_owned()
-                    .into(),
-            )
+            let text = self.read_status_text()?;
+            Reply::Error(text.trim_end_matches(['\r', '\n']).to_owned().into())
         } else if self.has_field(table, "ok", Kind::String) {
             Reply::Simple(self.read_status_text()?.into())
         } else if self.has_field(table, "double", Kind::Number) {

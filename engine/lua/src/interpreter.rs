@@ -154,15 +154,16 @@ unsafe extern "C" fn allocate(
     let shared = unsafe { &*data.cast::<Shared>() };
     let budget = &shared.budget;
     let is_largest = budget.record_block(new_size);
-    let is_stopped = new_size > old_size
+    let growth = new_size.saturating_sub(old_size);
+    let is_stopped = growth > 0
         && shared
-            .charge_work(new_size - old_size)
-            .and(budget.check_memory(new_size - old_size))
+            .charge_work(growth)
+            .and(budget.check_memory(growth))
             .is_err();
     if is_stopped || is_largest {
         shared.arm_hook();
     }
-    if is_stopped && shared.is_in_lua.get() && new_size - old_size > old_size + GRACE_BYTES {
+    if is_stopped && shared.is_in_lua.get() && growth > old_size + GRACE_BYTES {
         return ptr::null_mut();
     }
     budget.record_resize(old_size, new_size);

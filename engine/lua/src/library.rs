@@ -100,13 +100,11 @@ impl Library {
         limits: &Limits<'_>,
     ) -> Result<Reply, StopReason> {
         let (Ok(reply) | Err(reply)) = vm::enter(Some(host), limits, |stack| {
-            let name = &self
-                .functions
-                .get(function)
-                .ok_or_else(|| error_reply("Function not found"))?
-                .name;
-            self.id
-                .push(stack, || register_all(stack, &self.code).map(drop))?;
+            let function = self.functions.get(function);
+            let Function { name, .. } =
+                function.ok_or_else(|| error_reply("Function not found"))?;
+            let load = || register_all(stack, &self.code).map(drop);
+            self.id.push(stack, load)?;
             stack.get_field(-1, name);
             push_strings(stack, keys);
             push_strings(stack, arguments);
@@ -135,10 +133,8 @@ fn register_all(stack: &Stack<'_>, code: &[u8]) -> Result<Vec<Function>, Reply> 
     let registrations = registrations.unwrap_or_default();
     stack.shared.budget.record_resize(registrations.bytes, 0);
     outcome.map_err(|exit| {
-        error_reply(format!(
-            "Error registering functions: {}",
-            vm::error_text(stack, exit)
-        ))
+        let text = vm::error_text(stack, exit);
+        error_reply(format!("Error registering functions: {text}"))
     })?;
     RegistrySlot::Callbacks.push(stack);
     Ok(registrations.functions)
@@ -168,10 +164,8 @@ pub(super) fn register_function(stack: &Stack<'_>) -> Result<i32, Exit> {
         _ => return fail("wrong number of arguments to redis.register_function"),
     };
     shebang::check_name(&function.name).map_err(|text| raise(stack, text))?;
-    if !registrations
-        .names
-        .insert(function.name.to_ascii_lowercase())
-    {
+    let lower_name = function.name.to_ascii_lowercase();
+    if !registrations.names.insert(lower_name) {
         return fail("Function already exists in the library");
     }
     // Charge double, because the function list and the name set may be only half full.
@@ -193,11 +187,10 @@ fn decode_function_name(stack: &Stack<'_>, name: &[u8]) -> Result<String, Exit> 
 
 /// Parses the table of named arguments at stack index 1, and stores the callback at index 2.
 fn read_named_arguments(stack: &Stack<'_>) -> Result<Function, Exit> {
+    let fail = |text| raise(stack, text);
     let type_error = |name, kind| {
-        raise(
-            stack,
-            &format!("{name} argument given to redis.register_function must be a {kind}"),
-        )
+        let text = format!("{name} argument given to redis.register_function must be a {kind}");
+        raise(stack, &text)
     };
     let string = |name| stack.bytes(-1).ok_or_else(|| type_error(name, "string"));
     let (mut name, mut description, mut flags) = (None, None, Flags::default());
@@ -214,26 +207,14 @@ fn read_named_arguments(stack: &Stack<'_>) -> Result<Function, Exit> {
             b"callback" if stack.kind(-1) == Kind::Function => stack.replace(2),
             b"callback" => return Err(type_error("callback", "function")),
             b"flags" => flags = read_flags(stack).map_err(|text| raise(stack, text))?,
-            _ => {
-                return Err(raise(
-                    stack,
-                    "unknown argument given to redis.register_function",
-                ));
-            }
+            _ => return Err(fail("unknown argument given to redis.register_function")),
         }
         Ok(())
     })?;
-    let name = name.ok_or_else(|| {
-        raise(
-            stack,
-            "redis.register_function must get a function name argument",
-        )
-    })?;
+    let name =
+        name.ok_or_else(|| fail("redis.register_function must get a function name argument"))?;
     if stack.kind(2) == Kind::Nil {
-        return Err(raise(
-            stack,
-            "redis.register_function must get a callback argument",
-        ));
+        return Err(fail("redis.register_function must get a callback argument"));
     }
     Ok(Function {
         name,

@@ -48,10 +48,9 @@ impl Limits<'_> {
 
     /// Creates limits based on CPU time, so that load on the machine does not make a script fail.
     pub fn new(cpu_time: Duration, memory_bytes: usize) -> Self {
+        let time = cpu_time.saturating_mul(ELAPSED_TIME_FACTOR);
         Self {
-            time: cpu_time
-                .saturating_mul(ELAPSED_TIME_FACTOR)
-                .max(MIN_ELAPSED_TIME),
+            time: time.max(MIN_ELAPSED_TIME),
             cpu_time: Some(cpu_time),
             memory_bytes,
             kill: None,
@@ -95,18 +94,14 @@ pub(super) struct Budget {
 
 impl Budget {
     pub(super) fn begin(&self, limits: &Limits<'_>) {
-        self.max_bytes.set(
-            self.used_bytes()
-                .checked_add(limits.memory_bytes.min(MAX_RUN_BYTES)),
-        );
+        let run_bytes = limits.memory_bytes.min(MAX_RUN_BYTES);
+        self.max_bytes.set(self.used_bytes().checked_add(run_bytes));
         let time = limits.time.min(limits.cpu_time.unwrap_or(Duration::MAX));
         let now = clock::now();
         self.deadline.set(now.checked_add(limits.time));
-        self.cpu_deadline.set(
-            limits
-                .cpu_time
-                .and_then(|time| thread_time()?.checked_add(time)),
-        );
+        let cpu_deadline = |time| thread_time()?.checked_add(time);
+        self.cpu_deadline
+            .set(limits.cpu_time.and_then(cpu_deadline));
         self.next_deadline_check.set(now.checked_add(time));
         self.tolerance_ns
             .set(time.min(Duration::from_secs(1)).as_nanos() as u64);
@@ -177,18 +172,14 @@ impl Budget {
 
     /// Stops the run. Only the first reason is kept.
     pub(super) fn stop(&self, reason: StopReason) {
-        self.stop_reason
-            .set(self.stop_reason.get().or(Some(reason)));
+        self.stop_reason.update(|first| first.or(Some(reason)));
     }
 
     /// Checks that `bytes` more would fit in the memory limit, and stops the run if not.
     #[inline]
     pub(super) fn check_memory(&self, bytes: usize) -> Result<(), StopReason> {
-        if self
-            .max_bytes
-            .get()
-            .is_some_and(|limit| self.used_bytes().saturating_add(bytes) > limit)
-        {
+        let is_exceeded = |limit| self.used_bytes().saturating_add(bytes) > limit;
+        if self.max_bytes.get().is_some_and(is_exceeded) {
             self.stop(StopReason::Memory);
         }
         self.status()

@@ -11,12 +11,9 @@ use super::{Flags, Host, Limits, StopReason, error_reply, shebang};
 
 /// Returns the SHA-1 digest of `bytes` in lower-case hexadecimal, which identifies a script.
 pub fn sha1_hex(bytes: &[u8]) -> String {
-    let digits = Sha1::digest(bytes)
-        .into_iter()
-        .flat_map(|byte| [byte >> 4, byte & 15]);
-    digits
-        .map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]))
-        .collect()
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    let digits = |byte: u8| [digit(byte >> 4), digit(byte & 15)];
+    Sha1::digest(bytes).into_iter().flat_map(digits).collect()
 }
 
 /// A script that has compiled successfully.
@@ -95,12 +92,8 @@ impl Program {
 
     fn push(&self, stack: &Stack<'_>) -> Result<(), Reply> {
         self.id.push(stack, || {
-            vm::compile(
-                stack,
-                shebang::source(&self.body),
-                "@user_script",
-                "script (new function)",
-            )
+            let source = shebang::source(&self.body);
+            vm::compile(stack, source, "@user_script", "script (new function)")
         })
     }
 }

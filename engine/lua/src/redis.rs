@@ -40,9 +40,7 @@ pub(super) fn raise(stack: &Stack<'_>, text: &str) -> Exit {
 
 /// Copies the Lua arguments into `session.args`.
 fn read_args(stack: &Stack<'_>, session: &mut Session) -> Result<(), Exit> {
-    let Session {
-        args, arg_buffer, ..
-    } = session;
+    let (args, buffer) = (&mut session.args, &mut session.arg_buffer);
     args.clear();
     let (mut digits, mut total) = (Vec::new(), 0);
     for at in 1..=stack.top() {
@@ -55,25 +53,21 @@ fn read_args(stack: &Stack<'_>, session: &mut Session) -> Result<(), Exit> {
                 &digits
             }
             _ => {
-                return Err(raise(
-                    stack,
-                    "Lua redis lib command arguments must be strings or integers",
-                ));
+                let text = "Lua redis lib command arguments must be strings or integers";
+                return Err(raise(stack, text));
             }
         };
         total += arg.len();
         stack.shared.budget.check_memory(total)?;
-        if arg_buffer.capacity() < arg.len() {
-            *arg_buffer = bytes::BytesMut::with_capacity(arg.len().max(ARG_BUFFER_BYTES));
+        if buffer.capacity() < arg.len() {
+            *buffer = bytes::BytesMut::with_capacity(arg.len().max(ARG_BUFFER_BYTES));
         }
-        arg_buffer.extend_from_slice(arg);
-        args.push(arg_buffer.split().freeze());
+        buffer.extend_from_slice(arg);
+        args.push(buffer.split().freeze());
     }
     if args.is_empty() {
-        return Err(raise(
-            stack,
-            "Please specify at least one argument for this redis lib call",
-        ));
+        let text = "Please specify at least one argument for this redis lib call";
+        return Err(raise(stack, text));
     }
     Ok(())
 }
@@ -84,10 +78,8 @@ fn call(stack: &Stack<'_>, raises_errors: bool) -> Result<i32, Exit> {
         let reply = read_args(stack, session).and_then(|()| {
             // A command can take arbitrarily long, so the hook's instruction count does not bound the time here.
             stack.shared.check_limits()?;
-            Ok(stack
-                .shared
-                .with_host(|host| host.call(&mut session.args))
-                .ok_or(StopReason::Host)??)
+            let reply = stack.shared.with_host(|host| host.call(&mut session.args));
+            Ok(reply.ok_or(StopReason::Host)??)
         });
         session.args.clear();
         (reply, session.protocol)
@@ -110,14 +102,11 @@ fn acl_check_cmd(stack: &Stack<'_>) -> Result<i32, Exit> {
     let result = read_args(stack, session);
     let args = std::mem::take(&mut session.args);
     result?;
-    let is_allowed = stack
-        .shared
-        .with_host(|host| host.may_call(&args))
-        .flatten();
-    stack.push_bool(
-        is_allowed
-            .ok_or_else(|| raise(stack, "Invalid command passed to redis.acl_check_cmd()"))?,
-    );
+    let Some(Some(is_allowed)) = stack.shared.with_host(|host| host.may_call(&args)) else {
+        let text = "Invalid command passed to redis.acl_check_cmd()";
+        return Err(raise(stack, text));
+    };
+    stack.push_bool(is_allowed);
     Ok(1)
 }
 
@@ -133,11 +122,8 @@ fn error_reply(stack: &Stack<'_>) -> Result<i32, Exit> {
     };
     let text = text.strip_prefix('-').unwrap_or(&text);
     let (code, message) = text.split_once(' ').unwrap_or(("ERR", text));
-    push_wrapped(
-        stack,
-        "err",
-        format!("{code} {}", message.trim_matches(['\r', '\n'])),
-    );
+    let message = message.trim_matches(['\r', '\n']);
+    push_wrapped(stack, "err", format!("{code} {message}"));
     Ok(1)
 }
 

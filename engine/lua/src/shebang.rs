@@ -35,18 +35,14 @@ impl Flags {
 
     /// Returns the names of the flags that are set.
     pub fn names(mut self) -> impl Iterator<Item = &'static str> {
-        self.by_name()
-            .map(|(name, is_set)| is_set.then_some(name))
-            .into_iter()
-            .flatten()
+        let names = self.by_name().map(|(name, is_set)| is_set.then_some(name));
+        names.into_iter().flatten()
     }
 
     /// Sets a flag by name. Returns `None` for an unknown name.
     pub(super) fn set(&mut self, name: &[u8]) -> Option<()> {
-        let (_, flag) = self
-            .by_name()
-            .into_iter()
-            .find(|(known, _)| known.as_bytes() == name)?;
+        let mut flags = self.by_name().into_iter();
+        let (_, flag) = flags.find(|(known, _)| known.as_bytes() == name)?;
         *flag = true;
         Some(())
     }
@@ -58,11 +54,8 @@ pub(super) fn source(code: &[u8]) -> &[u8] {
 }
 
 fn shebang_line(code: &[u8]) -> Option<&[u8]> {
-    let len = code
-        .strip_prefix(b"#!")?
-        .iter()
-        .take(MAX_LINE_BYTES)
-        .position(|&byte| byte == b'\n')?;
+    let mut line = code.strip_prefix(b"#!")?.iter().take(MAX_LINE_BYTES);
+    let len = line.position(|&byte| byte == b'\n')?;
     Some(&code[..2 + len])
 }
 
@@ -70,15 +63,12 @@ fn shebang_line(code: &[u8]) -> Option<&[u8]> {
 fn parse(code: &[u8]) -> Option<(String, Vec<String>)> {
     let line = String::from_utf8_lossy(shebang_line(code)?);
     let quotes = ['"', '\''];
-    if quotes
-        .iter()
-        .any(|&quote| line.matches(quote).count() % 2 == 1)
-    {
+    let is_unterminated = |&quote: &char| line.matches(quote).count() % 2 == 1;
+    if quotes.iter().any(is_unterminated) {
         return None;
     }
-    let mut words = line
-        .split_ascii_whitespace()
-        .map(|word| word.replace(quotes, ""));
+    let unquote = |word: &str| word.replace(quotes, "");
+    let mut words = line.split_ascii_whitespace().map(unquote);
     Some((words.next()?.split_off(2), words.collect()))
 }
 
@@ -92,9 +82,8 @@ pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, Reply> {
     }
     let (engine, options) = parse(body).ok_or_else(|| error_reply("Invalid script shebang"))?;
     if engine != "lua" {
-        return Err(error_reply(format!(
-            "Unexpected engine in script shebang: #!{engine}"
-        )));
+        let text = format!("Unexpected engine in script shebang: #!{engine}");
+        return Err(error_reply(text));
     }
     let mut flags = Flags::default();
     for option in options {
@@ -102,9 +91,8 @@ pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, Reply> {
             return Err(error_reply(format!("Unknown lua shebang option: {option}")));
         };
         for name in names.split(',').filter(|_| !names.is_empty()) {
-            flags
-                .set(name.as_bytes())
-                .ok_or_else(|| error_reply(format!("Unexpected flag in script shebang: {name}")))?;
+            let unknown = || error_reply(format!("Unexpected flag in script shebang: {name}"));
+            flags.set(name.as_bytes()).ok_or_else(unknown)?;
         }
     }
     Ok(Some(flags))
@@ -117,13 +105,10 @@ pub(super) fn library_name(code: &[u8]) -> Result<String, Reply> {
     let (engine, options) = parse(code).ok_or_else(|| error_reply("Invalid library metadata"))?;
     let mut name = None;
     for option in &options {
-        let Some((_, value)) = option
-            .split_once('=')
-            .filter(|(key, _)| key.eq_ignore_ascii_case("name"))
-        else {
-            return Err(error_reply(format!(
-                "Invalid metadata value given: {option}"
-            )));
+        let pair = option.split_once('=');
+        let Some((_, value)) = pair.filter(|(key, _)| key.eq_ignore_ascii_case("name")) else {
+            let text = format!("Invalid metadata value given: {option}");
+            return Err(error_reply(text));
         };
         if name.replace(value).is_some() {
             return Err(error_reply(
@@ -141,11 +126,8 @@ pub(super) fn library_name(code: &[u8]) -> Result<String, Reply> {
 
 /// Validates a library or function name. Redis uses the same error message for both.
 pub(super) fn check_name(name: &str) -> Result<(), &'static str> {
-    if name.is_empty()
-        || !name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-    {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    if name.is_empty() || !name.bytes().all(is_valid) {
         return Err(
             "Library names can only contain letters, numbers, or underscores(_) \
                     and must be at least one character long",

@@ -6,12 +6,12 @@
  * Lua 5.1 samples at most 32 bytes, so long strings that differ only elsewhere share one chain of the string table,
  * and creating n of them takes quadratic time. luaS_newlstr computes its stride, `step`, on line 78 of lstring.c and
  * uses it on line 80. These macros replace it with 1, or skip the loop for a string that hash_words has hashed. If the
- * source changes, it no longer compiles.
+ * lines in lstring.c move, the build fails.
  */
 
 #ifdef lstring_c
 
-/* The hash decides the order of `pairs`, so strings that are likely to be table keys keep the one that Redis has. */
+/* The hash determines the order of `pairs`, so short strings, which are likely table keys, keep Redis's hash. */
 #define MAX_BYTEWISE_LEN 256
 
 static unsigned long long mix_word(unsigned long long hash, const char *bytes) {

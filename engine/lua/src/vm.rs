@@ -205,19 +205,14 @@ pub(super) fn call(stack: &Stack<'_>, arg_count: i32, name: &str) -> Reply {
     let handler = stack.top() - arg_count;
     RegistrySlot::ErrorHandler.push(stack);
     stack.insert(handler);
-    let outcome = stack
-        .call(arg_count, 1, handler)
-        .and_then(|()| convert::pop_reply(stack));
+    let called = stack.call(arg_count, 1, handler);
+    let outcome = called.and_then(|()| convert::pop_reply(stack));
     outcome.unwrap_or_else(|exit| {
-        let text = error_text(stack, exit);
-        Reply::Error(
-            match stack.shared.session.borrow_mut().error_location.take() {
-                Some((source, line)) => {
-                    format!("{text} script: {name}, on @{source}:{line}.").into()
-                }
-                None => text.into(),
-            },
-        )
+        let mut text = error_text(stack, exit);
+        if let Some((source, line)) = stack.shared.session.borrow_mut().error_location.take() {
+            text = format!("{text} script: {name}, on @{source}:{line}.");
+        }
+        Reply::Error(text.into())
     })
 }
 
@@ -238,11 +233,8 @@ pub(super) fn error_text(stack: &Stack<'_>, exit: Exit) -> String {
         Exit::Message(text) => return format!("ERR {text}"),
         Exit::Stopped(_) | Exit::CallOriginal => return "ERR script was aborted".to_owned(),
     }
-    let code = if stack.kind(-1) == Kind::Table {
-        ""
-    } else {
-        "ERR "
-    };
+    let is_reply = stack.kind(-1) == Kind::Table;
+    let code = if is_reply { "" } else { "ERR " };
     stdlib::unwrap_error(stack);
     match (stack.bytes(-1), stack.kind(-1)) {
         (Some(text), _) => match convert::status_text(stack, text, 0) {
@@ -262,13 +254,10 @@ pub(super) fn compile(
     chunk_name: &str,
     description: &str,
 ) -> Result<(), Reply> {
-    stack
-        .compile(source, chunk_name.as_bytes())
-        .map_err(|exit| {
-            let text = error_text(stack, exit);
-            error_reply(format_args!(
-                "Error compiling {description}: {}",
-                text.trim_start_matches("ERR ")
-            ))
-        })
+    let compiled = stack.compile(source, chunk_name.as_bytes());
+    compiled.map_err(|exit| {
+        let text = error_text(stack, exit);
+        let text = text.trim_start_matches("ERR ");
+        error_reply(format_args!("Error compiling {description}: {text}"))
+    })
 }

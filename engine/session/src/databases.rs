@@ -10,10 +10,8 @@ const NOT_SUPPORTED: Reply = Reply::error(
 
 /// Converts SWAPDB's arguments to a store command. Returns `None` if [`swap`] provides the reply instead.
 pub fn swap_command(args: &[Bytes], mode: Mode) -> Option<Command> {
-    let pair = [
-        parse_database(&args[1]).ok()?,
-        parse_database(&args[2]).ok()?,
-    ];
+    let database = |at: usize| parse_database(&args[at]).ok();
+    let pair = [database(1)?, database(2)?];
     (mode == Mode::Standalone && pair[0] != pair[1]).then_some(Command::SwapDatabases(pair))
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use trilith_redis::Mode;
 use trilith_redis::command::Reply;
 
-use crate::access::AccessControl;
+use crate::access::{AccessControl, DEFAULT_USER};
 use crate::clients::{ClientEntry, Clients, Origin, Pauses};
 use crate::hash::Secret;
 use crate::pubsub::{Channels, EventClasses};
@@ -103,8 +103,7 @@ impl Hub {
 
     /// Registers a connection. `descriptor` is its file descriptor for CLIENT LIST, or -1.
     pub fn connect(&self, origin: Origin, descriptor: i32) -> Arc<ClientEntry> {
-        self.clients
-            .add(origin, descriptor, crate::access::DEFAULT_USER)
+        self.clients.add(origin, descriptor, DEFAULT_USER)
     }
 
     /// Unregisters a connection.

@@ -33,8 +33,15 @@ mod tests;
 mod tracking;
 pub mod transaction;
 
+use trilith_redis::command::Reply;
+
 pub use client::{Client, HostAction, ReplyMode, waits_for_replies};
 pub use command_id::CommandId;
 pub use hub::{Host, Hub, Settings};
 pub use prechecks::{Precheck, Prechecks};
 pub use tracking::{PendingReads, TrackedKeys};
+
+fn map_reply(fields: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
+    let pair = |(name, value)| (Reply::fixed(name), value);
+    Reply::Map(fields.into_iter().map(pair).collect())
+}

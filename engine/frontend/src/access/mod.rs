@@ -14,9 +14,8 @@ use trilith_store::sorted::SortedMap;
 pub use crate::protection::{DENIED, STARTING};
 pub use upgrade::find_unsupported_rule;
 
-use crate::Host;
-use crate::shared::Shared;
 use crate::wait::{RetryWindow, sleep};
+use crate::{Host, Shared, error_reply};
 
 /// The attempt limit for a change that conflicts with concurrent changes.
 const MAX_ATTEMPTS: u32 = 20;
@@ -25,10 +24,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 const NO_ACL_FILE: Reply = Reply::error(
     "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store users in the Redis configuration.",
 );
-
-fn error_reply(text: impl std::fmt::Display) -> Reply {
-    Reply::Error(format!("ERR {text}").into())
-}
 
 /// Reads the ACL file, for ACL LOAD.
 pub fn load<H: Host>(shared: &Shared<H>) -> Result<UserEdit, Reply> {
@@ -79,8 +74,8 @@ pub async fn change_all<H: Host>(
         let mut after = before.clone();
         let reply = edit.apply(&mut after)?;
         let view = host.view();
-        let map_users = view.map.as_ref().map(|map| &map.users);
-        let changes = diff_users(map_users, &before, &after);
+        let map = view.map.as_ref();
+        let changes = diff_users(map.map(|map| &map.users), &before, &after);
         if changes.is_empty() && (is_confirmed || in_doubt.is_some()) {
             return Ok(in_doubt.unwrap_or(reply));
         }
@@ -94,9 +89,7 @@ pub async fn change_all<H: Host>(
                 "users were not changed: cannot reach a majority of nodes; check RING STATUS and retry",
             ));
         }
-        if let Some(rule) =
-            (view.map.as_ref()).and_then(|map| upgrade::find_unsupported_rule(&changes, map))
-        {
+        if let Some(rule) = map.and_then(|map| find_unsupported_rule(&changes, map)) {
             return Err(error_reply(format!(
                 "ACL rule '{rule}' is not supported by older nodes in the cluster; upgrade all nodes first"
             )));
@@ -143,9 +136,8 @@ fn diff_users(
     before: &SortedMap<String, String>,
     after: &SortedMap<String, String>,
 ) -> Vec<UserChange> {
-    let names = before
-        .keys()
-        .chain(after.keys().filter(|name| !before.contains_key(*name)));
+    let added = after.keys().filter(|name| !before.contains_key(*name));
+    let names = before.keys().chain(added);
     names
         .filter(|name| before.get(*name) != after.get(*name))
         .map(|name| UserChange {

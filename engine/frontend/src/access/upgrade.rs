@@ -22,9 +22,7 @@ const NEW_COMMANDS: &[&str] = &[
 ];
 
 fn is_new(target: &str) -> bool {
-    let command = target
-        .split_once('|')
-        .map_or(target, |(command, _)| command);
+    let command = target.split('|').next().unwrap_or(target);
     is_unimplemented(target)
         || find(command.as_bytes()).is_some_and(|spec| spec.semantics >= SINCE_SEMANTICS)
         || NEW_COMMANDS.contains(&command)
@@ -53,26 +51,20 @@ mod tests {
     fn rules_that_older_members_cannot_read_wait_for_the_upgrade() {
         let mut map =
             ClusterMap::single_node(NodeId(1), "127.0.0.1:1".into(), "a".into(), Quorum::SINGLE);
-        let change = |rules: &str| {
-            [UserChange {
+        let mut unsupported = |semantics, rules: &str| {
+            map.semantics = semantics;
+            let changes = [UserChange {
                 name: "app".to_owned(),
                 before: None,
                 after: Some(rules.to_owned()),
-            }]
+            }];
+            find_unsupported_rule(&changes, &map).map(str::to_owned)
         };
-        let newer = change("on -@all +get (~a -@all +hexpire)");
-        map.semantics = SINCE_SEMANTICS - 1;
-        assert_eq!(find_unsupported_rule(&newer, &map), Some("+hexpire"));
-        let sentinel = change("on +sentinel|masters");
-        assert_eq!(
-            find_unsupported_rule(&sentinel, &map),
-            Some("+sentinel|masters")
-        );
-        assert_eq!(
-            find_unsupported_rule(&change("on ~json.a -@all +get"), &map),
-            None
-        );
-        map.semantics = SINCE_SEMANTICS;
-        assert_eq!(find_unsupported_rule(&newer, &map), None);
+        let (old, rules) = (SINCE_SEMANTICS - 1, "on -@all +get (~a -@all +hexpire)");
+        assert_eq!(unsupported(old, rules).unwrap(), "+hexpire");
+        let rule = unsupported(old, "on +sentinel|masters");
+        assert_eq!(rule.unwrap(), "+sentinel|masters");
+        assert_eq!(unsupported(old, "on ~json.a -@all +get"), None);
+        assert_eq!(unsupported(SINCE_SEMANTICS, rules), None);
     }
 }

@@ -43,14 +43,19 @@ struct CommandCounters {
     histogram: Histogram,
 }
 
+/// Sums one counter over all stripes.
+fn sum(counters: &Striped<CommandCounters>, field: fn(&CommandCounters) -> &AtomicU64) -> u64 {
+    let stripes = counters.stripes();
+    stripes.map(|stripe| field(stripe).load(Relaxed)).sum()
+}
+
 /// The increments to one command's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// The number of executions.
     pub calls: u32,
-    /// The number of rejections before execution.
+    /// Commands rejected before execution.
     pub rejected: u32,
-    /// The number of executions that returned an error.
+    /// Calls that returned an error.
     pub failed: u32,
 }
 
@@ -89,14 +94,13 @@ impl CommandStats {
         if counts.calls > 0 {
             let calls = u64::from(counts.calls);
             let latency_ns = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
+            let total_ns = latency_ns.saturating_mul(calls);
             counters.calls.fetch_add(calls, Relaxed);
-            counters
-                .total_ns
-                .fetch_add(latency_ns.saturating_mul(calls), Relaxed);
+            counters.total_ns.fetch_add(total_ns, Relaxed);
             if self.tracks_latency.load(Relaxed) {
                 counters.histogram.add(latency_ns, calls);
             } else {
-                (counters.untracked_ns).fetch_add(latency_ns.saturating_mul(calls), Relaxed);
+                counters.untracked_ns.fetch_add(total_ns, Relaxed);
             }
         }
         if counts.rejected + counts.failed > 0 {
@@ -129,45 +133,33 @@ impl CommandStats {
 
     /// Returns the totals of each command that has been called.
     pub fn totals(&self) -> impl Iterator<Item = (&str, Totals)> {
-        let used = self
-            .rows
-            .iter()
-            .filter_map(|row| Some((row, row.counters.get()?)));
-        used.map(|(row, counters)| {
-            let sum = |field: fn(&CommandCounters) -> &AtomicU64| -> u64 {
-                counters
-                    .stripes()
-                    .map(|counters| field(counters).load(Relaxed))
-                    .sum()
-            };
-            let (cumulative_counts, samples) = Histogram::cumulative_counts(
-                counters.stripes().map(|stripe| &stripe.histogram),
-                BOUNDS,
-            );
+        self.rows.iter().filter_map(|row| {
+            let counters = row.counters.get()?;
+            let histograms = counters.stripes().map(|stripe| &stripe.histogram);
+            let (cumulative_counts, samples) = Histogram::cumulative_counts(histograms, BOUNDS);
             let totals = Totals {
-                calls: sum(|stripe| &stripe.calls),
-                rejected: sum(|stripe| &stripe.rejected),
-                failed: sum(|stripe| &stripe.failed),
-                total_ns: sum(|stripe| &stripe.total_ns)
-                    .saturating_sub(sum(|stripe| &stripe.untracked_ns)),
+                calls: sum(counters, |stripe| &stripe.calls),
+                rejected: sum(counters, |stripe| &stripe.rejected),
+                failed: sum(counters, |stripe| &stripe.failed),
+                total_ns: sum(counters, |stripe| &stripe.total_ns)
+                    .saturating_sub(sum(counters, |stripe| &stripe.untracked_ns)),
                 cumulative_counts,
                 samples,
             };
-            (row.name.as_str(), totals)
+            Some((row.name.as_str(), totals))
         })
     }
 
     /// Renders the `Commandstats` section of INFO: a line for each command that has been called.
     pub fn commandstats(&self) -> String {
         self.lines(|name, counters, text| {
-            let sum = |field: fn(&CommandCounters) -> &AtomicU64| -> u64 {
-                counters.stripes().map(|counters| field(counters).load(Relaxed)).sum()
-            };
-            let (calls, rejected) = (sum(|stripe| &stripe.calls), sum(|stripe| &stripe.rejected));
+            let calls = sum(counters, |stripe| &stripe.calls);
+            let rejected = sum(counters, |stripe| &stripe.rejected);
             if calls + rejected == 0 {
                 return Ok(());
             }
-            let (total_us, failed) = (sum(|stripe| &stripe.total_ns) / 1_000, sum(|stripe| &stripe.failed));
+            let total_us = sum(counters, |stripe| &stripe.total_ns) / 1_000;
+            let failed = sum(counters, |stripe| &stripe.failed);
             let mean_us = total_us as f64 / calls.max(1) as f64;
             write!(
                 text,
@@ -183,20 +175,14 @@ impl CommandStats {
         }
         let fractions: Vec<_> = percentiles.iter().map(|percent| percent / 100.0).collect();
         self.lines(|name, counters, text| {
-            let Some(quantiles_ns) = Histogram::quantiles(
-                counters.stripes().map(|stripe| &stripe.histogram),
-                &fractions,
-            ) else {
+            let histograms = counters.stripes().map(|stripe| &stripe.histogram);
+            let Some(quantiles_ns) = Histogram::quantiles(histograms, &fractions) else {
                 return Ok(());
             };
-            let percentiles = (percentiles.iter().zip(quantiles_ns))
-                .map(|(percent, ns)| format!("p{percent}={:.3}", ns as f64 / 1e3))
-                .collect::<Vec<_>>();
-            write!(
-                text,
-                "latency_percentiles_usec_{name}:{}\r\n",
-                percentiles.join(",")
-            )
+            let values = (percentiles.iter().zip(quantiles_ns))
+                .map(|(percent, ns)| format!("p{percent}={:.3}", ns as f64 / 1e3));
+            let values = Vec::from_iter(values).join(",");
+            write!(text, "latency_percentiles_usec_{name}:{values}\r\n")
         })
     }
 
@@ -216,15 +202,11 @@ impl CommandStats {
             let stripes = row.counters.get()?.stripes();
             let buckets = Histogram::redis_buckets(stripes.map(|counters| &counters.histogram));
             let (_, calls) = *buckets.last()?;
-            let buckets = buckets
-                .into_iter()
-                .map(|(us, count)| (number(us), number(count)));
+            let pair = |(us, count)| (number(us), number(count));
+            let buckets = Reply::Map(buckets.into_iter().map(pair).collect());
             let pairs = vec![
                 (Reply::fixed("calls"), number(calls)),
-                (
-                    Reply::fixed("histogram_usec"),
-                    Reply::Map(buckets.collect()),
-                ),
+                (Reply::fixed("histogram_usec"), buckets),
             ];
             Some((Reply::text(row.name.as_str()), Reply::Map(pairs)))
         };
@@ -250,14 +232,12 @@ impl CommandStats {
 #[cfg(test)]
 mod tests {
     use trilith_redis::command::table::find;
+    use trilith_redis::command::testing::split_args;
 
     use super::*;
 
     fn command_id(line: &str) -> CommandId {
-        let args: Vec<Bytes> = line
-            .split(' ')
-            .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
-            .collect();
+        let args = split_args(line);
         CommandId::new(find(&args[0]).unwrap(), &args)
     }
 
@@ -300,10 +280,8 @@ mod tests {
         assert!(text.contains("[(Int(8), Int(3))]"), "{text}");
         assert_eq!(stats.histograms(&["get".into()]), Reply::Map(Vec::new()));
         stats.reset();
-        assert_eq!(
-            stats.commandstats() + &stats.latencystats(&Percentiles::default()),
-            ""
-        );
+        assert_eq!(stats.commandstats(), "");
+        assert_eq!(stats.latencystats(&Percentiles::default()), "");
         assert_eq!(stats.histograms(&[]), Reply::Map(Vec::new()));
     }
 }

@@ -26,9 +26,7 @@ impl ErrorStats {
     /// Renders the `Errorstats` section of INFO.
     pub fn errorstats(&self) -> String {
         let counts = self.0.lock();
-        let lines = counts.iter();
-        lines
-            .map(|(kind, count)| format!("errorstat_{kind}:count={count}\r\n"))
-            .collect()
+        let line = |(kind, count)| format!("errorstat_{kind}:count={count}\r\n");
+        counts.iter().map(line).collect()
     }
 }

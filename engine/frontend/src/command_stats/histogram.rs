@@ -54,7 +54,6 @@ impl Histogram {
         counts
     }
 
-    /// Clears all buckets.
     pub fn reset(&self) {
         for count in &self.0 {
             count.store(0, Relaxed);
@@ -97,9 +96,7 @@ impl Histogram {
     }
 
     /// Merges `histograms`, and returns the latency in nanoseconds at each quantile in `fractions`, which are in ascending
-    /// order.
-    ///
-    /// `None` if the histograms are empty.
+    /// order. `None` if the histograms are empty.
     pub fn quantiles<'a>(
         histograms: impl Iterator<Item = &'a Self>,
         fractions: &[f64],
@@ -154,13 +151,8 @@ mod tests {
         let buckets = Histogram::redis_buckets([&one, &other].into_iter());
         assert_eq!(buckets, [(1, 2), (33, 3), (2113, 7)]);
         one.add(u64::MAX, 1);
-        assert_eq!(
-            Histogram::redis_buckets([&one].into_iter())
-                .last()
-                .unwrap()
-                .1,
-            4
-        );
+        let buckets = Histogram::redis_buckets([&one].into_iter());
+        assert_eq!(buckets.last().unwrap().1, 4);
         assert_eq!(Histogram::redis_buckets([].into_iter()), []);
     }
 }

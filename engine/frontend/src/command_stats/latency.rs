@@ -42,7 +42,7 @@ impl LatencyMonitor {
     /// Executes LATENCY. `args` includes the command name, and `threshold_ms` is `latency-monitor-threshold`.
     pub fn execute(&self, args: &[Bytes], threshold_ms: i64) -> Reply {
         let spec = match subcommand(args) {
-            Ok(row) => row,
+            Ok(spec) => spec,
             Err(reply) => return reply,
         };
         let mut events = self.0.lock();
@@ -50,22 +50,17 @@ impl LatencyMonitor {
             ("latest", _) => {
                 let latest = events.iter().filter_map(|(name, samples)| {
                     let &(at_s, latency_ms) = samples.history.back()?;
-                    let numbers = [at_s, latency_ms, samples.longest_ms].map(Reply::Int);
-                    Some(Reply::Array(
-                        [vec![Reply::fixed(name)], numbers.into()].concat(),
-                    ))
+                    let mut fields = vec![Reply::fixed(name)];
+                    fields.extend([at_s, latency_ms, samples.longest_ms].map(Reply::Int));
+                    Some(Reply::Array(fields))
                 });
                 Reply::Array(latest.collect())
             }
             ("history", [event]) => {
-                let samples = events.iter().find(|(name, _)| event == name.as_bytes());
-                let samples = samples
-                    .into_iter()
-                    .flat_map(|(_, samples)| &samples.history);
-                let pair = |&(at_s, latency_ms): &(i64, i64)| {
-                    Reply::Array(vec![Reply::Int(at_s), Reply::Int(latency_ms)])
-                };
-                Reply::Array(samples.map(pair).collect())
+                let found = events.iter().find(|(name, _)| event == name.as_bytes());
+                let history = found.into_iter().flat_map(|(_, samples)| &samples.history);
+                let pair = |&(at_s, ms): &(i64, i64)| [at_s, ms].map(Reply::Int).into();
+                Reply::Array(history.map(pair).map(Reply::Array).collect())
             }
             ("reset", names) => {
                 let before = events.len();

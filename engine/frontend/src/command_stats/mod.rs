@@ -2,17 +2,15 @@
 
 mod counters;
 mod errors;
-mod prometheus;
-
 mod histogram;
 mod latency;
 mod pipeline;
+mod prometheus;
 mod slow_log;
 mod stopwatch;
 
 pub use counters::CommandStats;
 pub use errors::ErrorStats;
-
 pub use latency::LatencyMonitor;
 pub use pipeline::PipelineStats;
 pub use slow_log::{SlowLog, SlowLogLimits};

@@ -48,7 +48,7 @@ impl PipelineStats {
         self.current.map(|index| self.rows[index].0)
     }
 
-    /// Uncounts the current command, which is queued or rejected instead of executed, and returns its ID.
+    /// Removes the current command from the call count, because it is queued or rejected. Returns its ID.
     pub fn uncount(&mut self) -> Option<CommandId> {
         let index = self.current.take()?;
         let (id, counts) = &mut self.rows[index];
@@ -96,10 +96,8 @@ impl PipelineStats {
             return;
         };
         let count: u32 = self.rows.iter().map(|(_, counts)| counts.calls).sum();
-        let latency = now
-            .saturating_sub(start)
-            .checked_div(count)
-            .unwrap_or(Duration::ZERO);
+        let elapsed = now.saturating_sub(start);
+        let latency = elapsed.checked_div(count).unwrap_or_default();
         for (id, counts) in self.rows.drain(..) {
             if counts != Counts::default() {
                 shared.add(id, counts, latency);
@@ -137,16 +135,11 @@ mod tests {
         let text = shared.commandstats();
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 4, "{text}");
+        let has_counts = |index: usize, counts| lines[index].ends_with(counts);
         assert!(lines[0].starts_with("cmdstat_del:calls=0,"), "{text}");
-        assert!(
-            lines[0].ends_with("rejected_calls=1,failed_calls=0"),
-            "{text}"
-        );
+        assert!(has_counts(0, "rejected_calls=1,failed_calls=0"), "{text}");
         assert!(lines[1].starts_with("cmdstat_get:calls=1,"), "{text}");
-        assert!(
-            lines[2].ends_with("rejected_calls=0,failed_calls=1"),
-            "{text}"
-        );
+        assert!(has_counts(2, "rejected_calls=0,failed_calls=1"), "{text}");
         assert!(lines[3].starts_with("cmdstat_set:calls=3,"), "{text}");
         pipeline.end(&shared, Duration::ZERO);
         assert!(shared.commandstats().contains("cmdstat_info:calls=1,"));

@@ -26,7 +26,7 @@ const COUNTERS: [Counter; 3] = [
     ),
 ];
 
-const DURATION_METRIC: &str = "trilith_command_duration_seconds";
+const DURATION: &str = "trilith_command_duration_seconds";
 
 impl CommandStats {
     /// Renders the counters and the latency histogram in Prometheus's text format.
@@ -43,27 +43,18 @@ impl CommandStats {
         }
         let _ = writeln!(
             page,
-            "# HELP {DURATION_METRIC} Command latency, by command.\n# TYPE {DURATION_METRIC} histogram"
+            "# HELP {DURATION} Command latency, by command.\n# TYPE {DURATION} histogram"
         );
         for (command, totals) in all.iter().filter(|(_, totals)| totals.calls > 0) {
+            let label = format!("command=\"{command}\"");
+            let (count, sum_s) = (totals.samples, totals.total_ns as f64 / 1e9);
             let bounds = BOUNDS.map(|bits| ((1_u64 << bits) as f64 / 1e9).to_string());
-            let bounds = bounds.into_iter().zip(totals.cumulative_counts);
-            for (bound, count) in bounds.chain([("+Inf".to_owned(), totals.samples)]) {
-                let _ = writeln!(
-                    page,
-                    "{DURATION_METRIC}_bucket{{command=\"{command}\",le=\"{bound}\"}} {count}"
-                );
+            let buckets = bounds.into_iter().zip(totals.cumulative_counts);
+            for (bound, count) in buckets.chain([("+Inf".to_owned(), count)]) {
+                let _ = writeln!(page, "{DURATION}_bucket{{{label},le=\"{bound}\"}} {count}");
             }
-            let total_s = totals.total_ns as f64 / 1e9;
-            let _ = writeln!(
-                page,
-                "{DURATION_METRIC}_sum{{command=\"{command}\"}} {total_s}"
-            );
-            let _ = writeln!(
-                page,
-                "{DURATION_METRIC}_count{{command=\"{command}\"}} {}",
-                totals.samples
-            );
+            let _ = writeln!(page, "{DURATION}_sum{{{label}}} {sum_s}");
+            let _ = writeln!(page, "{DURATION}_count{{{label}}} {count}");
         }
         page
     }

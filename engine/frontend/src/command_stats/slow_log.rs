@@ -52,12 +52,11 @@ struct SlowLogEntry {
 }
 
 impl SlowLog {
-    /// Records a command that ran in one batch with `other_commands` more of its pipeline. `client` is an address and a
-    /// name.
+    /// Records a command that ran in one batch with `others` commands of its pipeline. `client` is an address and a name.
     pub fn record(
         &self,
         args: &[Bytes],
-        other_commands: usize,
+        others: usize,
         elapsed: Duration,
         client: (String, Bytes),
         limits: SlowLogLimits,
@@ -72,9 +71,8 @@ impl SlowLog {
             logged.truncate(limits.arguments - 1);
             logged.push(format!("... ({omitted} more arguments)").into());
         }
-        if other_commands > 0 {
-            logged
-                .push(format!("... ({other_commands} more commands of the same pipeline)").into());
+        if others > 0 {
+            logged.push(format!("... ({others} more commands of the same pipeline)").into());
         }
         let mut entries = self.0.lock();
         let entry = SlowLogEntry {
@@ -107,7 +105,7 @@ impl SlowLog {
     /// Executes SLOWLOG. `args` includes the command name.
     pub fn execute(&self, args: &[Bytes]) -> Reply {
         let spec = match subcommand(args) {
-            Ok(row) => row,
+            Ok(spec) => spec,
             Err(reply) => return reply,
         };
         let mut entries = self.0.lock();
@@ -116,10 +114,9 @@ impl SlowLog {
             ("get", []) => entries.newest(10),
             ("get", [count]) => match parse_integer(count) {
                 Some(-1) => entries.newest(len),
-                Some(count) => match usize::try_from(count) {
-                    Ok(count) => entries.newest(count),
-                    Err(_) => BAD_COUNT,
-                },
+                Some(count) => {
+                    usize::try_from(count).map_or(BAD_COUNT, |count| entries.newest(count))
+                }
                 None => BAD_COUNT,
             },
             ("len", _) => Reply::Int(i64::try_from(len).unwrap_or(i64::MAX)),
@@ -161,34 +158,28 @@ fn truncate(arg: &[u8], max_bytes: usize) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use trilith_redis::command::testing::split_args;
+
     use super::*;
 
     fn execute(log: &SlowLog, line: &str) -> Reply {
-        let args: Vec<Bytes> = line
-            .split(' ')
-            .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
-            .collect();
-        log.execute(&args)
+        log.execute(&split_args(line))
     }
 
     #[test]
     fn newest_entries_are_kept_and_long_arguments_truncated() {
         let log = SlowLog::default();
+        let limits = SlowLogLimits {
+            entries: 3,
+            arguments: 32,
+            argument_bytes: 128,
+        };
         for number in 0..5 {
             let mut args = vec![Bytes::from("DEL"), Bytes::from(vec![b'k'; 200])];
             args.resize(40, Bytes::from(number.to_string()));
-            log.record(
-                &args,
-                0,
-                Duration::from_millis(number),
-                (String::new(), Bytes::new()),
-                SlowLogLimits {
-                    entries: 3,
-                    arguments: 32,
-                    argument_bytes: 128,
-                },
-                Duration::ZERO,
-            );
+            let elapsed = Duration::from_millis(number);
+            let client = (String::new(), Bytes::new());
+            log.record(&args, 0, elapsed, client, limits, Duration::ZERO);
         }
         assert_eq!(execute(&log, "SLOWLOG LEN"), Reply::Int(3));
         let Reply::Array(entries) = execute(&log, "SLOWLOG GET 1") else {

@@ -12,20 +12,18 @@ use trilith_redis::resp::Requests;
 use trilith_session::Precheck;
 
 use super::{Connection, SlowBatch};
-use crate::Host;
 use crate::command_stats::SlowLogLimits;
 use crate::live_settings::Setting;
 use crate::scripting::declared_flags;
-use crate::shared::Shared;
 use crate::wait::sleep;
+use crate::{Host, Shared};
 
 impl<H: Host> Connection<H> {
     /// Returns whether a command may run, after waiting out any pause. If not, it has been rejected, or the connection is
     /// closing.
     #[cold]
     pub(super) async fn admit(&mut self, args: &[Bytes]) -> io::Result<bool> {
-        let attention = &self.shared.hub.prechecks;
-        if attention.contains(Precheck::Access) && !self.is_allowed(args) {
+        if self.shared.hub.prechecks.contains(Precheck::Access) && !self.is_allowed(args) {
             return Ok(false);
         }
         if self.shared.hub.prechecks.contains(Precheck::Script) && self.reject_if_busy(args) {
@@ -43,11 +41,8 @@ impl<H: Host> Connection<H> {
         }
         if self.shared.hub.prechecks.contains(Precheck::Monitor) && is_valid_command(args) {
             let (hub, client) = (&self.shared.hub, &self.client);
-            hub.feed_monitors(&hub.monitor_line(
-                args,
-                client.database(),
-                Some(&client.entry.origin),
-            ));
+            let line = hub.monitor_line(args, client.database(), Some(&client.entry.origin));
+            hub.feed_monitors(&line);
         }
         Ok(true)
     }
@@ -59,12 +54,8 @@ impl<H: Host> Connection<H> {
             return false;
         };
         let flags = subcommand(args).map_or(spec.flags, |spec| spec.flags);
-        match self
-            .shared
-            .scripts
-            .running
-            .busy_error(&self.shared.settings, &self.shared.hub)
-        {
+        let Shared { settings, hub, .. } = &*self.shared;
+        match self.shared.scripts.running.busy_error(settings, hub) {
             Some(busy) if !flags.contains(&Flag::AllowBusy) => self.reject(busy),
             _ => return false,
         }
@@ -121,12 +112,9 @@ impl<H: Host> Connection<H> {
         self.slow_batches.clear();
         // A command queued by MULTI has not run yet; its time is logged with EXEC.
         if is_valid && !(was_in_multi && self.client.is_in_multi()) {
+            let elapsed = self.shared.now().saturating_sub(start);
             self.slow_batches.push(SlowBatch {
-                elapsed: self
-                    .shared
-                    .now()
-                    .saturating_sub(start)
-                    .saturating_sub(self.blocked_time),
+                elapsed: elapsed.saturating_sub(self.blocked_time),
                 commands: 1,
                 first_request: self.request_index,
             });
@@ -141,8 +129,7 @@ impl<H: Host> Connection<H> {
             if requests.args_into(slow.first_request, &mut args) {
                 let entry = &self.client.entry;
                 let client = (entry.origin.to_string(), entry.attributes().name);
-                self.shared
-                    .record_slow(&args, slow.commands, slow.elapsed, client);
+                self.shared.record_slow(&args, &slow, client);
             }
         }
     }
@@ -168,13 +155,8 @@ impl<H: Host> Shared<H> {
         }
     }
 
-    fn record_slow(
-        &self,
-        args: &[Bytes],
-        commands: usize,
-        elapsed: Duration,
-        client: (String, Bytes),
-    ) {
+    fn record_slow(&self, args: &[Bytes], slow: &SlowBatch, client: (String, Bytes)) {
+        let elapsed = slow.elapsed;
         let (settings, now) = (&self.settings, self.hub.host().unix_time());
         let slow_log_us = settings.get(Setting::SlowLogLogSlowerThan);
         if u64::try_from(slow_log_us).is_ok_and(|us| elapsed >= Duration::from_micros(us)) {
@@ -183,9 +165,9 @@ impl<H: Host> Shared<H> {
                 arguments: settings.size(Setting::SlowLogEntryMaxArgc),
                 argument_bytes: settings.size(Setting::SlowLogEntryMaxStringLen),
             };
-            let other_commands = commands.saturating_sub(1);
+            let others = slow.commands.saturating_sub(1);
             self.slow_log
-                .record(args, other_commands, elapsed, client, limits, now);
+                .record(args, others, elapsed, client, limits, now);
         }
         let monitor_ms = settings.get(Setting::LatencyMonitorThreshold);
         let monitor = u64::try_from(monitor_ms).ok().filter(|ms| *ms > 0);

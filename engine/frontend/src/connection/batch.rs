@@ -211,6 +211,5 @@ async fn send_paged<H: Host>(
         // With cached pages and a fast client, this loop would starve the thread's other connections.
         H::yield_now().await;
     }
-
     Ok(())
 }

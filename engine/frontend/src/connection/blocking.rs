@@ -16,11 +16,10 @@ use trilith_redis::command::{Command, Reply};
 use trilith_session::access::{Identity, Rejection};
 
 use super::Connection;
-use crate::Host;
 use crate::access::refresh_users;
 use crate::fence::FENCED;
 use crate::live_settings::Setting;
-use crate::shared::Shared;
+use crate::{Host, Shared};
 
 /// Cancels the wait of a closing connection. This reply is never sent: clients reconnect and block again.
 const CLOSED: Reply = Reply::error("UNBLOCKED the connection is closed");
@@ -40,10 +39,8 @@ impl<H: Host> BlockedPermit<H> {
         // A change made through another node is acknowledged once this node has the cluster map, which is before the next
         // poll.
         refresh_users(&self.host, &self.shared);
-        self.shared
-            .hub
-            .access
-            .check_request(&mut self.identity.clone(), &self.args)
+        let access = &self.shared.hub.access;
+        access.check_request(&mut self.identity.clone(), &self.args)
     }
 }
 
@@ -127,11 +124,9 @@ impl<H: Host> Connection<H> {
         let (deny, denied) = oneshot::channel();
         let (is_running, finished) = oneshot::channel::<()>();
         let cancel = async {
-            or(async { entry.block().await.ok() }, async {
-                denied.await.ok()
-            })
-            .await
-            .unwrap_or(CLOSED)
+            let unblocked = async { entry.block().await.ok() };
+            let reply = or(unblocked, async { denied.await.ok() }).await;
+            reply.unwrap_or(CLOSED)
         };
         let running = async {
             let permit = Arc::<BlockedPermit<H>>::clone(permit);

@@ -29,13 +29,13 @@ impl<H: Host> Connection<H> {
         if self.client.reply_mode == ReplyMode::SkipNext {
             self.client.reply_mode = ReplyMode::Skip;
         }
-        let is_mute = !is_confirmed_by_push(args);
-        self.socket.is_muted = is_mute;
+        let is_muted = !is_confirmed_by_push(args);
+        self.socket.is_muted = is_muted;
         self.dispatch_command(args).await?;
         self.finish_batch().await?;
         self.socket.is_muted = false;
         // CLIENT REPLY ON itself gets a reply.
-        if is_mute && self.client.reply_mode != ReplyMode::On {
+        if is_muted && self.client.reply_mode != ReplyMode::On {
             self.socket.out.clear();
         }
         if self.client.reply_mode == ReplyMode::Skip {

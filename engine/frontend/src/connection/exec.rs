@@ -106,10 +106,8 @@ impl<H: Host> Connection<H> {
     /// committed effects.
     pub(super) async fn release_effects(&mut self, replies: &mut [Reply]) {
         let mut slots = std::mem::take(&mut self.slots);
-        let batch_slots = slots
-            .iter_mut()
-            .filter(|slot| !matches!(slot, ReplySlot::Ready(_)));
-        for (slot, reply) in batch_slots.zip(replies) {
+        let is_in_batch = |slot: &&mut _| !matches!(slot, ReplySlot::Ready(_));
+        for (slot, reply) in slots.iter_mut().filter(is_in_batch).zip(replies) {
             match slot {
                 ReplySlot::Script(_, invocation) => invocation.finish(reply, &self.host).await,
                 ReplySlot::Transaction(pending) => {
@@ -124,11 +122,9 @@ impl<H: Host> Connection<H> {
 
     /// Builds the reply to EXEC from the store's reply. Only an array means that the transaction has committed.
     async fn finish_exec(&mut self, pending: PendingExec<H>, store_reply: Reply) -> Reply {
-        let changes_settings = pending.transaction.changes_settings();
-        let outcomes = match pending
-            .transaction
-            .into_outcomes(store_reply, &mut self.client)
-        {
+        let transaction = pending.transaction;
+        let changes_settings = transaction.changes_settings();
+        let outcomes = match transaction.into_outcomes(store_reply, &mut self.client) {
             Ok(outcomes) => outcomes,
             Err(reply) => {
                 if changes_settings {

@@ -25,8 +25,8 @@ impl<H: Host> Connection<H> {
             return self.reject(error);
         }
         match PubSubMessage::parse(session, args) {
-            Ok(published) => {
-                let command = self.shared.hub.channels.publish_command(published);
+            Ok(message) => {
+                let command = self.shared.hub.channels.publish_command(message);
                 self.push(command, ReplySlot::Batch(self.last_command));
             }
             Err(reply) => self.reply(reply),

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-
 use futures_lite::future::or;
 use trilith_redis::archive::rdb::EncodeOptions;
 use trilith_redis::archiver;
@@ -52,14 +51,13 @@ impl Transfer {
 
 impl<H: Host> Connection<H> {
     /// Executes REPLCONF. Returns `None` for options that have no reply.
-    pub(super) async fn replconf(&mut self, arguments: &[Bytes]) -> Option<Reply> {
-        match arguments {
-            [arg] if arg.eq_ignore_ascii_case(b"position") => Some(
-                exact_position(&self.shared, &self.host)
-                    .await
-                    .unwrap_or_else(|error| error),
-            ),
-            _ => self.handshake.get_or_insert_default().configure(arguments),
+    pub(super) async fn replconf(&mut self, args: &[Bytes]) -> Option<Reply> {
+        match args {
+            [arg] if arg.eq_ignore_ascii_case(b"position") => {
+                let position = exact_position(&self.shared, &self.host).await;
+                Some(position.unwrap_or_else(|error| error))
+            }
+            _ => self.handshake.get_or_insert_default().configure(args),
         }
     }
 
@@ -88,13 +86,8 @@ impl<H: Host> Connection<H> {
                 None => Ok(()),
             }
         };
-        let supervising = supervise(
-            &transfer.replica,
-            backlog.as_deref(),
-            &entry,
-            &shared,
-            &host,
-        );
+        let replica = &transfer.replica;
+        let supervising = supervise(replica, backlog.as_deref(), &entry, &shared, &host);
         let sent = or(async { Err(io::Error::other(supervising.await)) }, sending).await;
         if let Err(reason) = &sent {
             tracing::warn!(replica = %entry.origin, %reason, "replica disconnected");
@@ -127,13 +120,11 @@ impl<H: Host> Connection<H> {
         let start = subscription.start().await?;
         replicas.full_syncs.fetch_add(1, Relaxed);
         if let Some(requested_id) = args.get(1) {
-            replicas
-                .denied_partial_syncs
-                .fetch_add((requested_id != "?").into(), Relaxed);
+            let is_partial = u64::from(requested_id != "?");
+            replicas.denied_partial_syncs.fetch_add(is_partial, Relaxed);
             let id = replication_id(&self.shared, start);
-            self.socket
-                .out
-                .extend(format!("+FULLRESYNC {id} {}\r\n", start.offset).bytes());
+            let line = format!("+FULLRESYNC {id} {}\r\n", start.offset);
+            self.socket.out.extend(line.bytes());
         }
         let subscription = (!handshake.is_snapshot_only).then_some(subscription);
         let transfer = Transfer {
@@ -182,9 +173,8 @@ impl<H: Host> Connection<H> {
             }
             self.send_part(transfer).await?;
         }
-        self.socket
-            .out
-            .extend(delimiter.unwrap_or_default().bytes());
+        let trailer = delimiter.unwrap_or_default();
+        self.socket.out.extend(trailer.bytes());
         self.send_part(transfer).await
     }
 
@@ -250,10 +240,8 @@ impl<H: Host> Connection<H> {
     async fn send_part(&mut self, transfer: &Transfer) -> io::Result<()> {
         self.check_replica(transfer)?;
         self.socket.send().await?;
-        self.shared
-            .replicas
-            .sent_bytes
-            .fetch_add(self.socket.bytes_out, Relaxed);
+        let sent_bytes = &self.shared.replicas.sent_bytes;
+        sent_bytes.fetch_add(self.socket.bytes_out, Relaxed);
         self.flush_counters(0);
         if !(transfer.is_psync() && transfer.replica.is_online.load(Relaxed)) {
             transfer.replica.idle_s.store(0, Relaxed);

@@ -27,13 +27,8 @@ impl<H: Host> Connection<H> {
         args: &mut [Bytes],
         staged: Option<&Arc<LoadedLibraries>>,
     ) -> Result<(Command, Arc<Invocation<H>>), Reply> {
-        let new = || {
-            Arc::new(Caller::new(
-                &self.shared,
-                Some(&self.client.entry),
-                self.host.clone(),
-            ))
-        };
+        let entry = Some(&self.client.entry);
+        let new = || Arc::new(Caller::new(&self.shared, entry, self.host.clone()));
         let caller = Arc::clone(self.caller.get_or_insert_with(new));
         let invocation =
             Arc::new(Invocation::new(args, staged, &mut self.client, caller, &self.host).await?);

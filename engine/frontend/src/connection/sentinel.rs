@@ -10,8 +10,7 @@ use trilith_session::Precheck;
 use trilith_session::clients::ClientEntry;
 
 use super::Connection;
-use crate::Host;
-use crate::shared::Shared;
+use crate::{Host, Shared};
 
 /// The subcommands of CLIENT that concern only the connection itself.
 const ALLOWED_CLIENT_SUBCOMMANDS: [&str; 5] = ["getname", "id", "info", "setinfo", "setname"];
@@ -41,10 +40,9 @@ impl<H: Host> Connection<H> {
         if self.shared.hub.prechecks.contains(Precheck::Access) && !self.is_allowed(args) {
             return Ok(());
         }
-        let is_sentinel_specific =
-            matches!(session, Session::Info | Session::Role | Session::Sentinel);
-        // In subscribed mode, these commands get the usual error.
-        if !is_sentinel_specific || self.client.is_in_subscribed_mode() {
+        let is_specific = matches!(session, Session::Info | Session::Role | Session::Sentinel);
+        // In subscribed mode, the Sentinel-specific commands get the usual error.
+        if !is_specific || self.client.is_in_subscribed_mode() {
             return self.run_session_command(session, args).await;
         }
         let reply = self

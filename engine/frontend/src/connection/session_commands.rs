@@ -165,13 +165,8 @@ impl<H: Host> Connection<H> {
                 Box::pin(fence::execute(&args[2..], &shared.fence, &shared.hub, host)).await
             }
             Session::Config => {
-                Box::pin(config::execute(
-                    args,
-                    &mut self.client.identity,
-                    shared,
-                    host,
-                ))
-                .await
+                let identity = &mut self.client.identity;
+                Box::pin(config::execute(args, identity, shared, host)).await
             }
             Session::Memory => memory::execute(args, self.client.database(), shared, host).await,
             Session::Function => Box::pin(scripting::execute_function(args, shared, host))
@@ -201,13 +196,8 @@ impl<H: Host> Connection<H> {
             Session::LastSave => archive::execute(host, ArchiveCommand::LastSave).await,
             Session::Wait => self.wait_in_transaction(&args[1..]),
             Session::Consistency | Session::WaitAof => {
-                Box::pin(consistency::execute(
-                    session,
-                    &args[1..],
-                    &mut self.quorums,
-                    host,
-                ))
-                .await
+                let quorums = &mut self.quorums;
+                Box::pin(consistency::execute(session, &args[1..], quorums, host)).await
             }
             Session::Asking | Session::Cluster | Session::ReadOnly | Session::ReadWrite
                 if host.mode() == Mode::Standalone =>

@@ -2,22 +2,18 @@
 
 use std::future::poll_fn;
 use std::io;
-
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::BytesMut;
-
 use trilith_redis::command::{Encoder, Protocol};
 use trilith_session::clients::{ClientEntry, UNCOUNTED_BYTES};
 use trilith_store::Runtime;
 
-use crate::Host;
-use crate::Stream as _;
-use crate::shared::Shared;
 use crate::wait::{timeout, unless};
+use crate::{Host, Shared, Stream as _};
 
 /// The minimum capacity of the input buffer for a read.
 const READ_BYTES: usize = 16 * 1024;
@@ -110,11 +106,8 @@ impl<H: Host> BufferedSocket<H> {
             self.input = BytesMut::new();
         }
         // Capacity grows with the bytes received, so that a declared length alone reserves no memory.
-        self.input.reserve(
-            expected_bytes
-                .min(self.input.len().max(4 * READ_BYTES))
-                .max(READ_BYTES / 4),
-        );
+        let growth = expected_bytes.min(self.input.len().max(4 * READ_BYTES));
+        self.input.reserve(growth.max(READ_BYTES / 4));
         if self.input.capacity() < READ_BYTES {
             self.input.reserve(READ_BYTES);
         }
@@ -218,12 +211,9 @@ impl<H: Host> BufferedSocket<H> {
         self.sending_bytes = bytes.len();
         while !bytes.is_empty() {
             let stream = &mut self.stream;
-            let written = poll_fn(|context| {
-                let written = stream.poll_send(context, bytes);
-                Poll::Ready(match written {
-                    Poll::Ready(written) => Some(written),
-                    Poll::Pending => None,
-                })
+            let written = poll_fn(|context| match stream.poll_send(context, bytes) {
+                Poll::Ready(written) => Poll::Ready(Some(written)),
+                Poll::Pending => Poll::Ready(None),
             });
             let count = match written.await {
                 Some(count) => count?,

@@ -22,10 +22,8 @@ impl<H: Host> Connection<H> {
             )
         };
         let memory_bytes = self.shared.settings.memory();
-        match self
-            .client
-            .enqueue(self.last_command, args, memory_bytes, redirect)
-        {
+        let id = self.last_command;
+        match self.client.enqueue(id, args, memory_bytes, redirect) {
             EnqueueResult::Queued(reply) => {
                 self.stats.uncount();
                 self.reply(reply);

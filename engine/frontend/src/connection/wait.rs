@@ -17,8 +17,8 @@ use crate::wait::timeout;
 
 impl<H: Host> Connection<H> {
     /// Replies to a WAIT outside a transaction, which may block.
-    pub(super) async fn run_wait(&mut self, arguments: &[Bytes]) -> io::Result<()> {
-        let reply = match WaitRequest::parse(arguments) {
+    pub(super) async fn run_wait(&mut self, args: &[Bytes]) -> io::Result<()> {
+        let reply = match WaitRequest::parse(args) {
             Ok(_) if self.shared.replicas.is_empty() => self.count_replicas_at(None),
             Ok(request) => self.wait_for_replicas(request).await?,
             Err(error) => error,
@@ -28,8 +28,8 @@ impl<H: Host> Connection<H> {
     }
 
     /// The reply to a WAIT in a transaction. It does not block, so no Redis replica can have the transaction's writes.
-    pub(super) fn wait_in_transaction(&self, arguments: &[Bytes]) -> Reply {
-        WaitRequest::parse(arguments).map_or_else(|error| error, |_| self.count_replicas_at(None))
+    pub(super) fn wait_in_transaction(&self, args: &[Bytes]) -> Reply {
+        WaitRequest::parse(args).map_or_else(|error| error, |_| self.count_replicas_at(None))
     }
 
     async fn wait_for_replicas(&mut self, request: WaitRequest) -> io::Result<Reply> {

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use futures_lite::future::zip;
 use trilith_redis::command::{Reply, parse_integer};
 
-use super::Quorums;
-use super::{effective_w, parse_timeout_ms};
+use super::{Quorums, effective_w, parse_timeout_ms};
 use crate::Host;
 use crate::broadcast::Broadcast;
 use crate::wait::timeout;
@@ -18,19 +17,19 @@ use crate::wait::timeout;
 /// Executes WAITAOF. The reply has two counts: 1 if some replica has fsynced the connection's writes, and the number of
 /// further ones.
 pub async fn wait_aof<H: Host>(
-    arguments: &[Bytes],
+    args: &[Bytes],
     quorums: &Quorums,
     host: &H,
 ) -> Result<Reply, Reply> {
-    if !(0..=1).contains(&parse_integer(&arguments[0]).ok_or(Reply::NOT_AN_INTEGER)?) {
+    if !(0..=1).contains(&parse_integer(&args[0]).ok_or(Reply::NOT_AN_INTEGER)?) {
         return Err(Reply::error(
             "ERR value is out of range, value must between 0 and 1",
         ));
     }
-    if parse_integer(&arguments[1]).is_none_or(|replicas| replicas < 0) {
+    if parse_integer(&args[1]).is_none_or(|replicas| replicas < 0) {
         return Err(Reply::error("ERR value is out of range, must be positive"));
     }
-    let limit = match parse_timeout_ms(&arguments[2])? {
+    let limit = match parse_timeout_ms(&args[2])? {
         0 => Duration::MAX,
         ms => Duration::from_millis(ms),
     };
@@ -44,22 +43,15 @@ pub async fn wait_aof<H: Host>(
     .await;
     let replies = local.into_iter().chain(others.unwrap_or_default());
     let confirmed = replies.filter(|reply| *reply == Reply::OK).count();
-    let members = view
-        .map
-        .as_ref()
-        .map_or(usize::MAX, |map| map.members.len());
+    let map = view.map.as_ref();
+    let members = map.map_or(usize::MAX, |map| map.members.len());
     let synced = stored.saturating_sub(members.saturating_sub(confirmed));
-    let counts = [synced.min(1), synced.saturating_sub(1)];
-    Ok(Reply::Array(
-        counts.map(|count| Reply::Int(count as i64)).into(),
-    ))
+    let counts = [synced.min(1), synced.saturating_sub(1)].map(|count| Reply::Int(count as i64));
+    Ok(Reply::Array(counts.into()))
 }
 
 /// Fsyncs this node's WAL.
 pub async fn fsync_local<H: Host>(host: &H) -> Reply {
-    host.store()
-        .db()
-        .sync()
-        .await
-        .map_or_else(Reply::from, |()| Reply::OK)
+    let synced = host.store().db().sync().await;
+    synced.map_or_else(Reply::from, |()| Reply::OK)
 }

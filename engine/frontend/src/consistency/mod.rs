@@ -34,13 +34,13 @@ impl Quorums {
 /// Executes CONSISTENCY and WAITAOF.
 pub(crate) async fn execute<H: Host>(
     session: Session,
-    arguments: &[Bytes],
+    args: &[Bytes],
     quorums: &mut Quorums,
     host: &H,
 ) -> Reply {
     match session {
-        Session::Consistency => consistency(arguments, quorums, &host.view()),
-        _ => fsync::wait_aof(arguments, quorums, host)
+        Session::Consistency => consistency(args, quorums, &host.view()),
+        _ => fsync::wait_aof(args, quorums, host)
             .await
             .unwrap_or_else(|error| error),
     }
@@ -59,22 +59,22 @@ pub fn consistency(mut args: &[Bytes], quorums: &mut Quorums, view: &View) -> Re
         quorums.consistency = requested;
         return Reply::OK;
     }
+    let parse = |name, count, min| parse_quorum(name, count, min, quorum.replicas());
     loop {
         args = match args {
             [] => break,
             [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"w") => {
-                requested.w =
-                    match parse_quorum("W", count, quorum.acknowledge(), quorum.replicas()) {
-                        Ok(w) => w,
-                        Err(reply) => return reply,
-                    };
+                match parse("W", count, quorum.acknowledge()) {
+                    Ok(w) => requested.w = w,
+                    Err(reply) => return reply,
+                }
                 rest
             }
             [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"r") => {
-                requested.r = match parse_quorum("R", count, quorum.read(), quorum.replicas()) {
-                    Ok(r) => r,
+                match parse("R", count, quorum.read()) {
+                    Ok(r) => requested.r = r,
                     Err(reply) => return reply,
-                };
+                }
                 rest
             }
             [name, rest @ ..] if name.eq_ignore_ascii_case(b"weak") => {
@@ -107,14 +107,11 @@ fn parse_quorum(name: &str, arg: &[u8], min: u8, max: u8) -> Result<u8, Reply> {
 }
 
 fn consistency_reply(consistency: Consistency, quorum: Quorum) -> Reply {
-    let number = |number: u8| Reply::Int(number.into());
+    let field = |name, value: u8| (Reply::fixed(name), Reply::Int(value.into()));
     Reply::Map(vec![
-        (
-            Reply::fixed("w"),
-            number(consistency.w.max(quorum.acknowledge())),
-        ),
-        (Reply::fixed("r"), number(consistency.r.max(quorum.read()))),
-        (Reply::fixed("weak"), number(consistency.weak.into())),
+        field("w", consistency.w.max(quorum.acknowledge())),
+        field("r", consistency.r.max(quorum.read())),
+        field("weak", consistency.weak.into()),
     ])
 }
 
@@ -145,9 +142,8 @@ pub fn followers(quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> usiz
 }
 
 pub(super) fn parse_timeout_ms(arg: &[u8]) -> Result<u64, Reply> {
-    let timeout = parse_integer(arg).ok_or(Reply::error(
-        "ERR timeout is not an integer or out of range",
-    ))?;
+    const INVALID: Reply = Reply::error("ERR timeout is not an integer or out of range");
+    let timeout = parse_integer(arg).ok_or(INVALID)?;
     u64::try_from(timeout).map_err(|_| Reply::error("ERR timeout is negative"))
 }
 

@@ -1,14 +1,14 @@
 //! The counters of INFO, and CONFIG RESETSTAT.
 //!
 //! A reset records the value of each counter, and INFO subtracts it. The counters themselves therefore need no reset, and
-//! the exported metrics stay monotonic. A new counter is a row of [`totals`] or a `counter` in [`Stats::metrics`].
+//! the exported metrics stay monotonic, except those that [`Shared::reset_counts`] zeroes. A new counter is a row of
+//! [`totals`] or a `counter` in [`Stats::metrics`].
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::collect_stats;
-use crate::Host;
-use crate::shared::Shared;
 use crate::stats::Stats;
+use crate::{Host, Shared};
 
 /// The counters of the Stats section.
 pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'static str, u64)> {
@@ -42,11 +42,8 @@ pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'stati
         ("acl_access_denied_channel", hub.denial_count("channel")),
     ]);
     all.extend(shared.replicas.stats());
-    all.extend(
-        shared
-            .disconnections()
-            .map(|counter| (counter.name, counter.value)),
-    );
+    let disconnections = shared.disconnections();
+    all.extend(disconnections.map(|counter| (counter.name, counter.value)));
     all
 }
 

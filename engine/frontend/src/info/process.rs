@@ -11,11 +11,9 @@ const LRU_CLOCK_MASK: u64 = (1 << 24) - 1;
 pub(super) fn server<H: Host>(shared: &Shared<H>, mode: &str, process: &Process) -> InfoFields {
     let uptime_s = shared.uptime().as_secs();
     let now = shared.hub.host().unix_time();
-    let supervisor = if process.is_supervised {
-        "systemd"
-    } else {
-        "no"
-    };
+    let is_supervised = process.is_supervised;
+    let supervisor = if is_supervised { "systemd" } else { "no" };
+    let is_threaded = u8::from(process.is_threaded);
     let mut lines = vec![
         ("redis_version", REDIS_VERSION.into()),
         ("trilith_version", env!("CARGO_PKG_VERSION").into()),
@@ -32,10 +30,7 @@ pub(super) fn server<H: Host>(shared: &Shared<H>, mode: &str, process: &Process)
         ("server_time_usec", now.as_micros().to_string()),
         ("uptime_in_seconds", uptime_s.to_string()),
         ("uptime_in_days", (uptime_s / 86_400).to_string()),
-        (
-            "io_threads_active",
-            u8::from(process.is_threaded).to_string(),
-        ),
+        ("io_threads_active", is_threaded.to_string()),
         ("lru_clock", (now.as_secs() & LRU_CLOCK_MASK).to_string()),
         ("executable", process.executable.clone()),
         ("config_file", process.config_file.clone()),

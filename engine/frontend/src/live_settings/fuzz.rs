@@ -18,10 +18,8 @@ pub fn check_value(text: &str) -> bool {
         is_accepted = true;
     }
     if let Ok(percentiles) = Percentiles::parse(text) {
-        assert_eq!(
-            Percentiles::parse(&percentiles.to_string()),
-            Ok(percentiles)
-        );
+        let formatted = percentiles.to_string();
+        assert_eq!(Percentiles::parse(&formatted), Ok(percentiles));
         is_accepted = true;
     }
     is_accepted

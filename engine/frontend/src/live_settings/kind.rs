@@ -60,14 +60,11 @@ impl Kind {
         };
         match self {
             Self::Number(min, max) => {
-                let value = text
-                    .parse()
-                    .map_err(|_| "argument couldn't be parsed into an integer".to_owned())?;
-                check_range(value, min, max)
+                let invalid = "argument couldn't be parsed into an integer";
+                check_range(text.parse().map_err(|_| invalid)?, min, max)
             }
             Self::Size(min, max) => {
-                let bytes =
-                    parse_size(text).map_err(|_| "argument must be a memory value".to_owned())?;
+                let bytes = parse_size(text).map_err(|_| "argument must be a memory value")?;
                 check_range(i64::try_from(bytes).unwrap_or(i64::MAX), min, max)
             }
             Self::SizeOrPercent => parse_size_or_percent(text),
@@ -87,24 +84,19 @@ impl Kind {
 
 /// Parses a value of `repl-rdb-version`.
 pub fn parse_repl_rdb_version(text: &str) -> Result<u16, String> {
-    if text == "0" {
-        Ok(0)
-    } else {
-        parse_rdb_version(text)
+    match text {
+        "0" => Ok(0),
+        _ => parse_rdb_version(text),
     }
 }
 
 fn parse_choice(names: &[&str], text: &str) -> Result<i64, String> {
-    let position = names
-        .iter()
-        .position(|name| name.eq_ignore_ascii_case(text));
-    let unknown = || {
-        format!(
-            "argument(s) must be one of the following: {}",
-            names.join(", ")
-        )
-    };
-    Ok(position.ok_or_else(unknown)? as i64)
+    let is_named = |name: &&str| name.eq_ignore_ascii_case(text);
+    let position = names.iter().position(is_named).ok_or_else(|| {
+        let names = names.join(", ");
+        format!("argument(s) must be one of the following: {names}")
+    })?;
+    Ok(position as i64)
 }
 
 fn parse_log_level(text: &str) -> Result<i64, String> {

@@ -56,8 +56,10 @@ pub enum Setting {
 
 const COUNT: Kind = Kind::Number(0, i64::MAX);
 const SIZE: Kind = Kind::Size(0, i64::MAX);
+const LOG_LENGTH: Kind = Kind::Number(0, 1_000_000);
+const SECONDS: Kind = Kind::Number(0, i32::MAX as i64);
+const MILLIS: Kind = Kind::Number(0, u32::MAX as i64);
 
-const MAX_SECONDS: i64 = i32::MAX as i64;
 const MIN_REQUEST_LIMIT_BYTES: i64 = 1 << 20;
 
 /// The name of the RDB snapshot schedule. Like [`OUTPUT_LIMITS`], this setting is not numeric.
@@ -68,11 +70,7 @@ pub const PASSWORD: &str = "requirepass";
 
 /// The numeric settings, under Redis's names where Redis has them.
 pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
-    (
-        Setting::AclLogMaxLen,
-        "acllog-max-len",
-        Kind::Number(0, 1_000_000),
-    ),
+    (Setting::AclLogMaxLen, "acllog-max-len", LOG_LENGTH),
     (
         Setting::LatencyMonitorThreshold,
         "latency-monitor-threshold",
@@ -119,37 +117,17 @@ pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
         "slowlog-log-slower-than",
         Kind::Number(-1, i64::MAX),
     ),
-    (
-        Setting::SlowLogMaxLen,
-        "slowlog-max-len",
-        Kind::Number(0, 1_000_000),
-    ),
-    (
-        Setting::TcpKeepalive,
-        "tcp-keepalive",
-        Kind::Number(0, MAX_SECONDS),
-    ),
-    (Setting::Timeout, "timeout", Kind::Number(0, MAX_SECONDS)),
-    (
-        Setting::WriteTimeout,
-        "write-timeout",
-        Kind::Number(0, MAX_SECONDS),
-    ),
-    (
-        Setting::ScriptTimeLimit,
-        "script-time-limit",
-        Kind::Number(0, u32::MAX as i64),
-    ),
+    (Setting::SlowLogMaxLen, "slowlog-max-len", LOG_LENGTH),
+    (Setting::TcpKeepalive, "tcp-keepalive", SECONDS),
+    (Setting::Timeout, "timeout", SECONDS),
+    (Setting::WriteTimeout, "write-timeout", SECONDS),
+    (Setting::ScriptTimeLimit, "script-time-limit", MILLIS),
     (
         Setting::ScriptMemoryLimit,
         "script-memory-limit",
         Kind::Size(1 << 20, i64::MAX),
     ),
-    (
-        Setting::BusyReplyThreshold,
-        "busy-reply-threshold",
-        Kind::Number(0, u32::MAX as i64),
-    ),
+    (Setting::BusyReplyThreshold, "busy-reply-threshold", MILLIS),
     (Setting::LatencyTracking, "latency-tracking", Kind::Bool),
     (
         Setting::SlowLogEntryMaxArgc,
@@ -192,10 +170,7 @@ impl LiveSettings {
     ) -> Self {
         Self {
             values: TABLE.map(|(setting, ..)| AtomicI64::new(value(setting))),
-            ignored: IGNORED
-                .iter()
-                .map(|setting| setting.default.into())
-                .collect(),
+            ignored: IGNORED.iter().map(|row| row.default.into()).collect(),
             percentiles: Mutex::default(),
             save: Mutex::new(save),
             output_limits: Mutex::new(output_limits),
@@ -272,9 +247,7 @@ impl LiveSettings {
         let (numeric, ignored) = (TABLE.iter(), IGNORED.iter().zip(&self.ignored));
         numeric
             .map(|&(setting, name, kind)| (name, kind.format(self.get(setting))))
-            .chain(
-                ignored.map(|(setting, value)| (setting.name, setting.format(value.load(Relaxed)))),
-            )
+            .chain(ignored.map(|(row, value)| (row.name, row.format(value.load(Relaxed)))))
             .chain([(PERCENTILES, self.percentiles().to_string())])
             .chain([(SAVE, self.save.lock().to_string())])
             .chain([(OUTPUT_LIMITS, self.output_limits().to_string())])
@@ -307,10 +280,8 @@ pub fn canonical(name: &str) -> &str {
 pub fn is_quoted(name: &str) -> bool {
     let row = TABLE.iter().find(|(_, known, _)| *known == name);
     let ignored = || Some(IGNORED[IgnoredSetting::position(name)?].kind);
-    !matches!(
-        row.map(|(.., kind)| *kind).or_else(ignored),
-        Some(Kind::Number(..))
-    )
+    let kind = row.map(|(.., kind)| *kind).or_else(ignored);
+    !matches!(kind, Some(Kind::Number(..)))
 }
 
 #[cfg(test)]

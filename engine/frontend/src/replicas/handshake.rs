@@ -27,16 +27,16 @@ pub struct Handshake {
 
 impl Handshake {
     /// Applies the arguments of REPLCONF. Returns `None` for ACK and GETACK, which have no reply.
-    pub fn configure(&mut self, arguments: &[Bytes]) -> Option<Reply> {
-        if !arguments.len().is_multiple_of(2) {
+    pub fn configure(&mut self, args: &[Bytes]) -> Option<Reply> {
+        let (pairs, []) = args.as_chunks() else {
             return Some(Reply::SYNTAX);
-        }
-        for pair in arguments.chunks_exact(2) {
-            let name = pair[0].to_ascii_lowercase();
+        };
+        for [name, value] in pairs {
+            let name = name.to_ascii_lowercase();
             if matches!(&name[..], b"ack" | b"getack") {
                 return None;
             }
-            if let Err(error) = self.set(&name, &pair[1]) {
+            if let Err(error) = self.set(&name, value) {
                 return Some(error);
             }
         }
@@ -44,6 +44,7 @@ impl Handshake {
     }
 
     fn set(&mut self, name: &[u8], value: &[u8]) -> Result<(), Reply> {
+        let major_version = || parse_integer(value.split(|&byte| byte == b'.').next()?);
         match name {
             b"listening-port" => {
                 let port = parse_integer(value).and_then(|port| port.try_into().ok());
@@ -61,15 +62,7 @@ impl Handshake {
             }
             // Redis does not send its version, but has had this capability since 8.0.
             b"capa" if value == b"rdb-channel-repl" => self.rdb_version = Some(REDIS_8_VERSION),
-            b"version"
-                if value
-                    .split(|&byte| byte == b'.')
-                    .next()
-                    .and_then(parse_integer)
-                    >= Some(9) =>
-            {
-                self.rdb_version = Some(VALKEY_9_VERSION)
-            }
+            b"version" if major_version() >= Some(9) => self.rdb_version = Some(VALKEY_9_VERSION),
             b"capa" => self.accepts_delimiter |= value.eq_ignore_ascii_case(b"eof"),
             b"rdb-only" if matches!(value, b"0" | b"1") => self.is_snapshot_only = value == b"1",
             b"rdb-only" => return Err(Reply::NOT_AN_INTEGER),

@@ -93,10 +93,9 @@ impl Replicas {
         if connected.len() >= INFO_FIELDS.len() {
             return Err(TOO_MANY_REPLICAS);
         }
-        let peer = || {
-            origin
-                .ip()
-                .map_or("localhost".into(), |ip| ip.to_canonical().to_string())
+        let peer = || match origin.ip() {
+            Some(ip) => ip.to_canonical().to_string(),
+            None => "localhost".into(),
         };
         let replica = Arc::new(Replica {
             host: handshake.host.clone().unwrap_or_else(peer),
@@ -111,14 +110,10 @@ impl Replicas {
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Replica>> {
-        self.connected
-            .lock()
-            .iter()
-            .filter_map(Weak::upgrade)
-            .collect()
+        let connected = self.connected.lock();
+        connected.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Whether no replica is connected.
     pub fn is_empty(&self) -> bool {
         self.all().is_empty()
     }
@@ -138,21 +133,14 @@ impl Replicas {
 
     pub(crate) fn info_fields(&self) -> Vec<(&'static str, String)> {
         let describe = |replica: Arc<Replica>| {
-            let state = if replica.is_online.load(Relaxed) {
-                "online"
-            } else {
-                "send_bulk"
-            };
+            let Replica { host, port, .. } = &*replica;
+            let is_online = replica.is_online.load(Relaxed);
+            let state = if is_online { "online" } else { "send_bulk" };
             let (offset, lag) = (replica.offset.load(Relaxed), replica.idle_s.load(Relaxed));
-            format!(
-                "ip={},port={},state={state},offset={offset},lag={lag}",
-                replica.host, replica.port
-            )
+            format!("ip={host},port={port},state={state},offset={offset},lag={lag}")
         };
-        INFO_FIELDS
-            .into_iter()
-            .zip(self.all().into_iter().map(describe))
-            .collect()
+        let descriptions = self.all().into_iter().map(describe);
+        INFO_FIELDS.into_iter().zip(descriptions).collect()
     }
 
     pub(crate) fn role_entries(&self) -> Vec<Reply> {

@@ -1,7 +1,6 @@
 //! The part of WAIT that concerns Redis replicas: which of them have acknowledged a connection's writes.
 
-use crate::Host;
-use crate::shared::Shared;
+use crate::{Host, Shared};
 
 /// Returns a stream offset that includes every write acknowledged so far. `None` if it is unknown, because this node is not
 /// receiving writes.

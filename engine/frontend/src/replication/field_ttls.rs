@@ -12,7 +12,6 @@ use crate::replicas::Handshake;
 pub struct FieldTtlWarning(Option<Finder<'static>>);
 
 impl FieldTtlWarning {
-    /// Creates the scanner for the replica that sent `handshake`.
     pub fn new(handshake: &Handshake) -> Self {
         // Only Redis 8 and Valkey 9 reveal a version, and both support TTLs on fields.
         let is_needed = handshake.rdb_version.is_none() && !handshake.is_snapshot_only;

@@ -12,11 +12,10 @@ use trilith_cluster::ring::Mode;
 use trilith_redis::archiver::StreamPosition;
 use trilith_redis::command::Reply;
 
-use super::leaderless::misses_messages;
-use super::shared::Shared;
-use crate::Host;
 use crate::access::confirm_map;
+use crate::leaderless::misses_messages;
 use crate::stats::InfoFields;
+use crate::{Host, Shared};
 
 pub use acknowledge::{await_acknowledgements, offset_of_writes};
 pub use field_ttls::FieldTtlWarning;
@@ -66,34 +65,25 @@ pub fn replication_id<H: Host>(shared: &Shared<H>, position: StreamPosition) -> 
 pub async fn exact_position<H: Host>(shared: &Shared<H>, host: &H) -> Result<Reply, Reply> {
     await_current(host).await?;
     let position = host.store().archiver().exact_stream_position().await?;
-    Ok(Reply::text(format!(
-        "master_replid:{}\r\nmaster_repl_offset:{}\r\n",
-        replication_id(shared, position),
-        position.offset
-    )))
+    let (id, offset) = (replication_id(shared, position), position.offset);
+    let text = format!("master_replid:{id}\r\nmaster_repl_offset:{offset}\r\n");
+    Ok(Reply::text(text))
 }
 
 /// The reply to ROLE. Every node accepts writes, so each is a `master`.
 pub fn role<H: Host>(shared: &Shared<H>, host: &H) -> Reply {
+    let position = host.store().archiver().stream_position();
     Reply::Array(vec![
         Reply::fixed("master"),
-        Reply::Int(
-            host.store()
-                .archiver()
-                .stream_position()
-                .offset
-                .cast_signed(),
-        ),
+        Reply::Int(position.offset.cast_signed()),
         Reply::Array(shared.replicas.role_entries()),
     ])
 }
 
 /// The Replication section of INFO.
 pub fn info<H: Host>(shared: &Shared<H>, host: &H, cluster: InfoFields) -> InfoFields {
-    let (replicas, position) = (
-        shared.replicas.info_fields(),
-        host.store().archiver().stream_position(),
-    );
+    let replicas = shared.replicas.info_fields();
+    let position = host.store().archiver().stream_position();
     let mut lines = vec![
         ("role", "master".into()),
         ("connected_slaves", replicas.len().to_string()),

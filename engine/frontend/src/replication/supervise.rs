@@ -8,10 +8,9 @@ use trilith_redis::archiver::{Backlog, EndReason};
 use trilith_session::clients::{ClientEntry, MessageLoss};
 
 use super::check_source;
-use crate::Host;
 use crate::replicas::Replica;
-use crate::shared::Shared;
 use crate::wait::{sleep, timeout, unless};
+use crate::{Host, Shared};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Redis's default for `repl-timeout`.
@@ -41,13 +40,8 @@ pub async fn supervise<H: Host>(
 ) -> &'static str {
     let ended = async {
         match backlog {
-            Some(backlog) => {
-                if backlog.ended().await == EndReason::Overflow {
-                    TOO_SLOW
-                } else {
-                    GAP
-                }
-            }
+            Some(backlog) if backlog.ended().await == EndReason::Overflow => TOO_SLOW,
+            Some(_) => GAP,
             None => std::future::pending().await,
         }
     };

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use trilith_lua::Program;
 use trilith_redis::command::Reply;
-
-use trilith_lua::{self as script, Program};
 
 use crate::Platform;
 
@@ -59,7 +58,7 @@ impl Cache {
         let program = if body.len() > MAX_INLINE_BYTES {
             let body = body.clone();
             H::off_thread(move || Program::compile(&body)).await?
-        } else if let Some(cached) = self.get(script::sha1_hex(body).as_bytes()) {
+        } else if let Some(cached) = self.get(trilith_lua::sha1_hex(body).as_bytes()) {
             return Ok(cached);
         } else {
             Program::compile(body)?
@@ -67,7 +66,6 @@ impl Cache {
         Ok(self.0.write().insert(program, origin, MAX_CACHE_BYTES))
     }
 
-    /// Removes all scripts.
     pub fn flush(&self) {
         let mut programs = self.0.write();
         *programs = Programs {
@@ -75,10 +73,9 @@ impl Cache {
             ..Programs::default()
         };
         drop(programs);
-        script::flush();
+        trilith_lua::flush();
     }
 
-    /// The number of scripts that were evicted.
     pub fn evicted(&self) -> u64 {
         self.0.read().evicted
     }
@@ -121,19 +118,14 @@ mod tests {
         let cache = Cache::default();
         let insert = |number: usize, origin| {
             let program = Program::compile(format!("return {number}").as_bytes()).unwrap();
-            cache
-                .0
-                .write()
-                .insert(program, origin, 4 * SCRIPT_OVERHEAD_BYTES)
-                .sha()
-                .to_uppercase()
+            let max_bytes = 4 * SCRIPT_OVERHEAD_BYTES;
+            let program = cache.0.write().insert(program, origin, max_bytes);
+            program.sha().to_uppercase()
         };
         let mut digests = vec![insert(0, CacheOrigin::Load)];
         digests.extend((1..5).map(|number| insert(number, CacheOrigin::Eval)));
-        let is_cached: Vec<_> = digests
-            .iter()
-            .map(|digest| cache.get(digest.as_bytes()).is_some())
-            .collect();
+        let is_cached = |digest: &String| cache.get(digest.as_bytes()).is_some();
+        let is_cached: Vec<_> = digests.iter().map(is_cached).collect();
         assert_eq!(is_cached, [true, false, false, true, true]);
         cache.flush();
         assert_eq!(cache.evicted(), 2);

@@ -8,14 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use trilith_cluster::ring::meta::{LibraryChange, Proposal};
-use trilith_lua::Library;
+use trilith_lua::{Function, Library};
 use trilith_redis::command::Reply;
 use trilith_store::fifo_lock::FifoLock;
 use trilith_store::{ErrorKind, Runtime as _};
 
-use super::error_reply;
-use crate::Platform;
 use crate::wait::{RetryWindow, sleep};
+use crate::{Platform, error_reply};
 
 /// Limits the total code of all libraries, because every change writes and sends the whole cluster map.
 const MAX_CODE_BYTES: usize = 1 << 20;
@@ -71,9 +70,8 @@ impl Libraries {
         if version >= before.version && !before.is_current(version, now) {
             let start = now();
             let sources = map.libraries.clone().into_iter().collect();
-            if let Ok(loaded) =
-                H::off_thread(move || Ok(before.reload(version, sources, start))).await
-            {
+            let reload = move || Ok(before.reload(version, sources, start));
+            if let Ok(loaded) = H::off_thread(reload).await {
                 *self.loaded.write() = Arc::new(loaded);
             }
         }
@@ -147,14 +145,11 @@ impl LoadedLibraries {
             ..Self::default()
         };
         for (name, code) in &next.sources {
-            let unchanged = self
-                .by_name
-                .get(name)
-                .filter(|library| library.code() == code);
-            match unchanged
-                .cloned()
-                .map_or_else(|| Library::load(code).map(Arc::new), Ok)
-            {
+            let library = match self.by_name.get(name) {
+                Some(library) if library.code() == code => Ok(Arc::clone(library)),
+                _ => Library::load(code).map(Arc::new),
+            };
+            match library {
                 Ok(library) => {
                     for (index, function) in library.functions().iter().enumerate() {
                         let name = function.name.as_bytes().to_ascii_lowercase();
@@ -180,9 +175,8 @@ impl LoadedLibraries {
                 sources.retain(|name, _| added.iter().all(|new| new.name() != name))
             }
             Removal::One(name) => {
-                sources
-                    .remove(name)
-                    .ok_or_else(|| error_reply("Library not found"))?;
+                let removed = sources.remove(name);
+                removed.ok_or_else(|| error_reply("Library not found"))?;
             }
             Removal::All => sources.clear(),
         }
@@ -192,19 +186,13 @@ impl LoadedLibraries {
             .map(|function| function.name.to_ascii_lowercase())
             .collect();
         for library in added {
-            let name = library.name();
-            if sources
-                .insert(name.to_owned(), library.code().clone())
-                .is_some()
-            {
+            let (name, code) = (library.name(), library.code());
+            if sources.insert(name.to_owned(), code.clone()).is_some() {
                 return Err(error_reply(format!("Library '{name}' already exists")));
             }
-            for function in library.functions() {
-                if !function_names.insert(function.name.to_ascii_lowercase()) {
-                    return Err(error_reply(format!(
-                        "Function {} already exists",
-                        function.name
-                    )));
+            for Function { name, .. } in library.functions() {
+                if !function_names.insert(name.to_ascii_lowercase()) {
+                    return Err(error_reply(format!("Function {name} already exists")));
                 }
             }
         }

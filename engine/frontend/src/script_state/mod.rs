@@ -6,8 +6,6 @@ pub mod cache;
 pub mod libraries;
 pub mod running;
 
-use trilith_redis::command::Reply;
-
 pub use cache::CacheOrigin;
 pub use libraries::LoadedLibraries;
 pub use running::ScriptKind;
@@ -21,9 +19,4 @@ pub struct Scripts {
     pub libraries: libraries::Libraries,
     /// The slow scripts, which run on their own threads.
     pub running: running::SlowScripts,
-}
-
-/// An error reply with the code `ERR`.
-pub fn error_reply(message: impl std::fmt::Display) -> Reply {
-    Reply::Error(format!("ERR {message}").into())
 }

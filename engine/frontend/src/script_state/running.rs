@@ -99,8 +99,8 @@ impl Drop for SlowScriptGuard {
 /// How long a script runs before other clients get BUSY. `None` if never, which includes a threshold at or above the time
 /// limit.
 fn busy_after(settings: &LiveSettings) -> Option<Duration> {
-    Some(duration(settings, Setting::BusyReplyThreshold))
-        .filter(|after| *after < duration(settings, Setting::ScriptTimeLimit))
+    let threshold = duration(settings, Setting::BusyReplyThreshold);
+    (threshold < duration(settings, Setting::ScriptTimeLimit)).then_some(threshold)
 }
 
 /// Reads a setting in milliseconds, where 0 means unlimited.

@@ -7,14 +7,11 @@ use trilith_lua::{Flags, Library, Program};
 use trilith_redis::command::{Reply, parse_integer};
 
 use super::invocation::LEADING_ARGS;
-use crate::Host;
-use crate::script_state::cache::CacheOrigin;
-use crate::script_state::libraries::LoadedLibraries;
-use crate::script_state::running::ScriptKind;
-use crate::script_state::{Scripts, error_reply};
-use crate::shared::Shared;
+use crate::script_state::{CacheOrigin, LoadedLibraries, ScriptKind, Scripts};
+use crate::{Host, Shared, error_reply};
 
 pub(super) const FUNCTION_NOT_FOUND: Reply = Reply::error("ERR Function not found");
+const NO_SCRIPT: Reply = Reply::error("NOSCRIPT No matching script. Please use EVAL.");
 
 #[derive(Debug)]
 pub(super) enum Code {
@@ -35,9 +32,8 @@ impl Code {
         shared: &Shared<H>,
         host: &H,
     ) -> Result<(Self, usize), Reply> {
-        let is_named = |prefix| is_command(args, prefix);
         let scripts = &shared.scripts;
-        if is_named("fcall") {
+        if is_command(args, "fcall") {
             let function = match staged {
                 Some(staged) => Self::function_in(staged, &args[1], None)?,
                 None => {
@@ -49,13 +45,10 @@ impl Code {
             return Ok((function, keys));
         }
         let keys = key_count(args, Reply::NOT_AN_INTEGER)?;
-        let program = match is_named("evalsha") {
-            true => scripts.cache.get(&args[1]),
-            false => Some(scripts.cache.load::<H>(&args[1], CacheOrigin::Eval).await?),
+        let program = match is_command(args, "evalsha") {
+            true => scripts.cache.get(&args[1]).ok_or(NO_SCRIPT)?,
+            false => scripts.cache.load::<H>(&args[1], CacheOrigin::Eval).await?,
         };
-        let program = program.ok_or(Reply::error(
-            "NOSCRIPT No matching script. Please use EVAL.",
-        ))?;
         Ok((Self::Script(program), keys))
     }
 

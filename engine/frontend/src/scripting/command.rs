@@ -3,18 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith_lua::{Function, Library};
+use trilith_lua::Library;
 use trilith_redis::archive::rdb::{DumpError, dump_libraries, read_libraries};
 use trilith_redis::command::{Reply, Session, pattern, subcommand};
 use trilith_session::Hub;
 
-use crate::Host;
-use crate::Shared;
 use crate::broadcast::Broadcast;
-use crate::script_state::cache::CacheOrigin;
-use crate::script_state::libraries::{self, LoadedLibraries, Removal};
-use crate::script_state::running::{NOT_BUSY, ScriptKind};
-use crate::script_state::{Scripts, error_reply};
+use crate::script_state::libraries::{self, Removal};
+use crate::script_state::running::NOT_BUSY;
+use crate::script_state::{CacheOrigin, LoadedLibraries, ScriptKind, Scripts};
+use crate::{Host, Shared, error_reply};
 
 const ENGINE: &str = "LUA";
 
@@ -23,21 +21,17 @@ fn is_keyword(arg: &[u8], name: &str) -> bool {
 }
 
 fn is_flush_mode(args: &[Bytes]) -> bool {
-    args.len() <= 1
-        && args
-            .iter()
-            .all(|mode| is_keyword(mode, "sync") || is_keyword(mode, "async"))
+    let is_mode = |mode: &Bytes| is_keyword(mode, "sync") || is_keyword(mode, "async");
+    args.len() <= 1 && args.iter().all(is_mode)
 }
 
 fn map_reply(pairs: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
-    let pairs = pairs
-        .into_iter()
-        .map(|(name, value)| (Reply::fixed(name), value));
-    Reply::Map(pairs.collect())
+    let pair = |(name, value)| (Reply::fixed(name), value);
+    Reply::Map(pairs.into_iter().map(pair).collect())
 }
 
-fn int_reply(int_reply: impl TryInto<i64>) -> Reply {
-    Reply::Int(int_reply.try_into().unwrap_or(i64::MAX))
+fn int_reply(number: impl TryInto<i64>) -> Reply {
+    Reply::Int(number.try_into().unwrap_or(i64::MAX))
 }
 
 /// Executes SCRIPT. `args` includes the command name.
@@ -118,9 +112,9 @@ async fn kill<H: Host>(kind: ScriptKind, scripts: &Scripts, host: &H) -> Reply {
 /// Returns the libraries that a FUNCTION subcommand removes and adds; `None` if it changes nothing.
 async fn parse_change<'a, H: Host>(
     name: &str,
-    arguments: &'a [Bytes],
+    args: &'a [Bytes],
 ) -> Result<Option<(Removal<'a>, Vec<Library>)>, Reply> {
-    Ok(Some(match (name, arguments) {
+    Ok(Some(match (name, args) {
         ("load", [options @ .., code]) => {
             let removal = load_policy(options)?;
             (removal, libraries::load::<H>(vec![code.clone()]).await?)
@@ -214,73 +208,52 @@ fn list(options: &[Bytes], loaded: &LoadedLibraries) -> Result<Reply, Reply> {
         if is_keyword(option, "withcode") && !with_code {
             with_code = true;
         } else if is_keyword(option, "libraryname") && glob.is_none() {
-            let given = options
-                .next()
-                .ok_or_else(|| error_reply("library name argument was not given"))?;
-            glob = Some(given.to_ascii_lowercase());
+            let missing = || error_reply("library name argument was not given");
+            glob = Some(options.next().ok_or_else(missing)?.to_ascii_lowercase());
         } else {
-            return Err(error_reply(format!(
-                "Unknown argument {}",
-                option.escape_ascii()
-            )));
+            let option = option.escape_ascii();
+            return Err(error_reply(format!("Unknown argument {option}")));
         }
     }
     let glob = glob.as_deref().unwrap_or(b"*");
-    let matching = loaded
-        .by_name
-        .iter()
-        .filter(|(name, _)| pattern::matches(glob, name.to_ascii_lowercase().as_bytes()));
-    Ok(Reply::Array(
-        matching
-            .map(|(_, library)| describe(library, with_code))
-            .collect(),
-    ))
+    let libraries = (loaded.by_name.iter())
+        .filter(|(name, _)| pattern::matches(glob, name.to_ascii_lowercase().as_bytes()))
+        .map(|(_, library)| describe(library, with_code));
+    Ok(Reply::Array(libraries.collect()))
 }
 
 fn describe(library: &Library, with_code: bool) -> Reply {
-    let function = |function: &Function| {
+    let functions = library.functions().iter().map(|function| {
+        let description = function.description.clone();
         let flags = function
             .flags
             .names()
             .map(|name| Reply::Simple(name.into()));
         map_reply([
             ("name", Reply::text(function.name.clone())),
-            (
-                "description",
-                function
-                    .description
-                    .clone()
-                    .map_or(Reply::Null, Reply::Bulk),
-            ),
+            ("description", description.map_or(Reply::Null, Reply::Bulk)),
             ("flags", Reply::Set(flags.collect())),
         ])
-    };
+    });
     let common = [
         ("library_name", Reply::text(library.name())),
         ("engine", Reply::fixed(ENGINE)),
-        (
-            "functions",
-            Reply::Array(library.functions().iter().map(function).collect()),
-        ),
+        ("functions", Reply::Array(functions.collect())),
     ];
     let code = with_code.then(|| ("library_code", Reply::Bulk(library.code().clone())));
     map_reply(common.into_iter().chain(code))
 }
 
 fn stats(scripts: &Scripts, hub: &Hub, loaded: &LoadedLibraries) -> Reply {
-    let running = scripts
-        .running
-        .oldest(ScriptKind::Function)
-        .map_or(Reply::Null, |run| {
-            map_reply([
-                ("name", Reply::Bulk(run.args[1].clone())),
-                (
-                    "command",
-                    Reply::Array(run.args.iter().cloned().map(Reply::Bulk).collect()),
-                ),
-                ("duration_ms", int_reply(run.elapsed(hub).as_millis())),
-            ])
-        });
+    let oldest = scripts.running.oldest(ScriptKind::Function);
+    let running = oldest.map_or(Reply::Null, |run| {
+        let command = run.args.iter().cloned().map(Reply::Bulk);
+        map_reply([
+            ("name", Reply::Bulk(run.args[1].clone())),
+            ("command", Reply::Array(command.collect())),
+            ("duration_ms", int_reply(run.elapsed(hub).as_millis())),
+        ])
+    });
     let (libraries, functions) = loaded.counts();
     let counts = map_reply([
         ("libraries_count", int_reply(libraries)),

@@ -8,16 +8,14 @@ use trilith_session::pubsub::PubSubMessage;
 
 use super::Caller;
 use super::reads::ReadKeys;
-use crate::Backpressure;
-use crate::Host;
-use crate::messages;
+use crate::{Backpressure, Host, messages};
 
 /// The reasons that ACL LOG can record for a denial.
 const DENIAL_REASONS: [&str; 3] = ["command", "key", "channel"];
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Effect {
-    Publish(#[serde(with = "PublishedFields")] PubSubMessage),
+    Publish(#[serde(with = "MessageFields")] PubSubMessage),
     /// `redis.log`, with a level from 0, debug, to 3, warning.
     Log(u8, String),
     /// A line for MONITOR.
@@ -31,7 +29,7 @@ pub(super) enum Effect {
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "PubSubMessage")]
-struct PublishedFields {
+struct MessageFields {
     channel: Bytes,
     message: Bytes,
     is_shard: bool,
@@ -95,24 +93,22 @@ impl DeferredEffects {
         if reply.is_error() && self.script_error.as_ref() != Some(reply) {
             return backpressure;
         }
-        let Caller { shared, entry, .. } = caller;
+        let (hub, entry) = (&caller.shared.hub, &caller.entry);
         for effect in self.effects {
             match effect {
-                Effect::Publish(published) => {
-                    (_, backpressure) = messages::publish(&published, &shared.hub, host);
+                Effect::Publish(message) => {
+                    (_, backpressure) = messages::publish(&message, hub, host);
                 }
                 Effect::Log(0 | 1, text) => tracing::debug!(text, "script log"),
                 Effect::Log(2, text) => tracing::info!(text, "script log"),
                 Effect::Log(_, text) => tracing::warn!(text, "script log"),
-                Effect::Monitor(line) => shared.hub.feed_monitors(&line),
+                Effect::Monitor(line) => hub.feed_monitors(&line),
                 Effect::Denial { reason, object } => {
                     let reason = DENIAL_REASONS.into_iter().find(|known| *known == reason);
                     if let Some((reason, entry)) = reason.zip(entry.as_ref()) {
                         let user = &entry.attributes().user;
                         let command = String::from_utf8_lossy(command).to_ascii_lowercase();
-                        shared
-                            .hub
-                            .log_denial("lua", reason, object, user, entry, &command);
+                        hub.log_denial("lua", reason, object, user, entry, &command);
                     }
                 }
             }
@@ -135,10 +131,8 @@ mod tests {
         assert_eq!(at_old_node.effects.len(), 1);
         for (encoded, has_reads) in [(&old[..], false), (&new[..], true)] {
             let decoded = DeferredEffects::decode(encoded);
-            assert_eq!(
-                (decoded.effects.len(), decoded.reads.is_some()),
-                (1, has_reads)
-            );
+            assert_eq!(decoded.effects.len(), 1);
+            assert_eq!(decoded.reads.is_some(), has_reads);
         }
     }
 }

@@ -5,7 +5,7 @@ use trilith_lua::StopReason;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
     Command, Flag, Interrupt, Parsed, Reply, ScriptContext, Session, Spec, command_reply,
-    parse_database, subcommand,
+    memory_usage, parse_database, subcommand,
 };
 use trilith_redis::slot::slot_of;
 use trilith_session::access::Rejection;
@@ -14,10 +14,8 @@ use trilith_session::pubsub::{self, PubSubMessage};
 
 use super::Invocation;
 use super::deferred::{DeferredEffects, Effect};
-use crate::Host;
 use crate::eviction::OOM;
-use crate::script_state::error_reply;
-use crate::{info, memory};
+use crate::{Host, error_reply, info, memory};
 
 const UNKNOWN: Reply = Reply::error("ERR Unknown Redis command called from script");
 const WRONG_ARITY: Reply =
@@ -132,14 +130,9 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
     }
 
     fn denial(&self, spec: &'static Spec, args: &[Bytes]) -> Option<Rejection> {
-        let Invocation {
-            caller, context, ..
-        } = self.invocation;
-        caller
-            .shared
-            .hub
-            .access
-            .check_permissions(context.identity.as_ref()?, spec, args)
+        let identity = self.invocation.context.identity.as_ref()?;
+        let access = &self.invocation.caller.shared.hub.access;
+        access.check_permissions(identity, spec, args)
     }
 
     fn record(&mut self, effect: Effect) {
@@ -189,28 +182,25 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
                 Err(reply) => reply,
             },
             (Session::Publish | Session::SPublish, _) => {
-                let published = match PubSubMessage::parse(session, args) {
-                    Ok(published) => published,
+                let message = match PubSubMessage::parse(session, args) {
+                    Ok(message) => message,
                     Err(reply) => return Ok(reply),
                 };
                 // Counted twice, because the vector of effects doubles its capacity when it is full.
                 self.published_bytes += 2 * size_of::<Effect>() + bytes_of(args);
                 if self.calls.logs_messages() {
-                    return self.run(channels.publish_command(published));
+                    return self.run(channels.publish_command(message));
                 }
-                let receivers = channels.receivers(&published);
+                let receivers = channels.receivers(&message);
                 self.deferred
-                    .push(Effect::Publish(published), self.memory_bytes)?;
+                    .push(Effect::Publish(message), self.memory_bytes)?;
                 Reply::Int(i64::try_from(receivers).unwrap_or(i64::MAX))
             }
             (Session::Cluster, [name, key]) if name.eq_ignore_ascii_case(b"keyslot") => {
                 Reply::Int(slot_of(key).into())
             }
             (Session::Memory, [name, key, ..]) if name.eq_ignore_ascii_case(b"usage") => {
-                memory::with_overhead(
-                    key,
-                    self.run(trilith_redis::command::memory_usage(key.clone()))?,
-                )
+                memory::with_overhead(key, self.run(memory_usage(key.clone()))?)
             }
             (Session::Info, sections) if self.calls.has_own_thread() => {
                 H::block_on(info::render(sections, &caller.shared, &caller.host))

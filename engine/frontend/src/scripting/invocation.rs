@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-
 use trilith_cluster::ring::Mode;
 use trilith_lua::{Limits, StopReason};
 use trilith_redis::command::{Interrupt, Reply, Script, ScriptContext, Task};
@@ -23,15 +22,11 @@ use super::deferred::DeferredEffects;
 use super::host::ScriptHost;
 use super::reads::ReadKeys;
 use super::remote;
-use crate::Host;
-use crate::script_state::error_reply;
-use crate::script_state::libraries::LoadedLibraries;
-use crate::script_state::running::{SlowScript, SlowScriptGuard, duration};
-
 use crate::eviction::OOM;
-
 use crate::live_settings::Setting;
-use crate::shared::Shared;
+use crate::script_state::LoadedLibraries;
+use crate::script_state::running::{SlowScript, SlowScriptGuard, duration};
+use crate::{Host, Shared, error_reply};
 
 /// The time and memory limits of a script on a thread that serves clients.
 const MAX_INLINE_TIME: Duration = Duration::from_millis(5);
@@ -115,13 +110,13 @@ impl<H: Host> Invocation<H> {
     ) -> Result<Self, Reply> {
         let shared = &caller.shared;
         let (code, key_count) = Code::resolve(args, staged, shared, host).await?;
-        let (attention, pending_reads) = (&shared.hub.prechecks, client.begin_reads());
+        let (prechecks, pending_reads) = (&shared.hub.prechecks, client.begin_reads());
         let context = Context {
             database: client.database(),
-            identity: (attention.contains(Precheck::Access)).then(|| client.identity.clone()),
+            identity: (prechecks.contains(Precheck::Access)).then(|| client.identity.clone()),
             time_limit: duration(&shared.settings, Setting::ScriptTimeLimit),
             memory_bytes: shared.settings.size(Setting::ScriptMemoryLimit),
-            is_monitored: attention.contains(Precheck::Monitor),
+            is_monitored: prechecks.contains(Precheck::Monitor),
             is_full: host.is_full(),
             is_tracked: pending_reads.is_some(),
         };
@@ -148,9 +143,8 @@ impl<H: Host> Invocation<H> {
         context: Context,
         caller: Arc<Caller<H>>,
     ) -> Result<Self, Reply> {
-        let is_ro_command = args[0]
-            .last_chunk::<3>()
-            .is_some_and(|end| end.eq_ignore_ascii_case(b"_ro"));
+        let suffix = args[0].last_chunk::<3>();
+        let is_ro_command = suffix.is_some_and(|suffix| suffix.eq_ignore_ascii_case(b"_ro"));
         let is_read_only = (code.flags()).map_or(is_ro_command, |flags| flags.no_writes);
         if is_ro_command && !is_read_only {
             return Err(error_reply(
@@ -205,9 +199,7 @@ impl<H: Host> Invocation<H> {
         let Some(pending) = self.pending_reads.lock().take() else {
             return;
         };
-        let Shared {
-            stale_ranges, hub, ..
-        } = &*self.caller.shared;
+        let (stale_ranges, hub) = (&self.caller.shared.stale_ranges, &self.caller.shared.hub);
         let is_current = |key: &[u8]| stale_ranges.is_current(host.mode().range_of(key), host, hub);
         match reads.map(ReadKeys::keys) {
             Some(Some(keys)) => pending.track(keys.iter(), is_current),
@@ -242,8 +234,8 @@ impl<H: Host> Invocation<H> {
         };
         match (result, server.interrupt) {
             (_, Some(interrupt)) => Err(interrupt),
-            (Err(stopped), None) if server.calls.has_own_thread() => {
-                Err(Interrupt::Terminated(self.abort_error(stopped)))
+            (Err(reason), None) if server.calls.has_own_thread() => {
+                Err(Interrupt::Terminated(self.abort_error(reason)))
             }
             (Err(_), None) => Err(Interrupt::Slow),
             (Ok(reply), None) => {
@@ -254,8 +246,8 @@ impl<H: Host> Invocation<H> {
         }
     }
 
-    fn abort_error(&self, stopped: StopReason) -> Reply {
-        let limit = match stopped {
+    fn abort_error(&self, reason: StopReason) -> Reply {
+        let limit = match reason {
             StopReason::Time => "script-time-limit",
             StopReason::Memory => "script-memory-limit",
             StopReason::Killed | StopReason::Host => {
@@ -297,9 +289,8 @@ impl<H: Host> Script for Invocation<H> {
         let run = &guard.run;
         let mut limits = Limits::new(self.context.time_limit, memory_bytes);
         // Each cache miss restarts the script, so only a limit across all attempts guarantees that it ends.
-        limits.time = limits
-            .time
-            .saturating_sub(run.elapsed(&self.caller.shared.hub));
+        let elapsed = run.elapsed(&self.caller.shared.hub);
+        limits.time = limits.time.saturating_sub(elapsed);
         limits.kill = Some(&run.is_killed);
         self.run_within(&limits, calls)
     }

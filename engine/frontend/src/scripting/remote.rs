@@ -6,16 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use trilith_cluster::ring::driver::ImportResult;
-use trilith_redis::command::Reply;
+use trilith_redis::command::{DATABASES, Reply};
 
 use super::code::{Code, FUNCTION_NOT_FOUND};
 use super::invocation::{Context, LEADING_ARGS};
 use super::{Caller, Invocation};
-use crate::Host;
 use crate::live_settings::Setting;
-use crate::script_state::cache::CacheOrigin;
-use crate::script_state::libraries;
-use crate::shared::Shared;
+use crate::script_state::{CacheOrigin, libraries};
+use crate::{Host, Shared};
 
 /// A script up to this length is always sent with its source, which costs less than a round trip on a cache miss.
 const SHORT_SCRIPT_BYTES: usize = 256;
@@ -41,7 +39,7 @@ pub(super) struct ExportedCall {
     is_full: bool,
 }
 
-/// The source of the code for the leader.
+/// Where the leader finds the code.
 #[derive(Serialize, Deserialize)]
 enum Source {
     /// The leader's script cache.
@@ -105,9 +103,7 @@ async fn try_import<H: Host>(
     let (exported, rest): (ExportedCall, _) =
         postcard::take_from_bytes(exported).map_err(|_| MALFORMED)?;
     let arg_count = exported.args.len().checked_sub(LEADING_ARGS);
-    if arg_count < Some(exported.key_count)
-        || exported.database >= trilith_redis::command::DATABASES
-    {
+    if arg_count < Some(exported.key_count) || exported.database >= DATABASES {
         return Err(MALFORMED);
     }
     let Some(code) = find(exported.source, &exported.args[1], shared, host).await? else {
@@ -149,10 +145,8 @@ async fn find<H: Host>(
             }
         }
         (Source::Library(code), _) => {
-            let library = libraries::load::<H>(vec![code])
-                .await?
-                .pop()
-                .ok_or(MALFORMED)?;
+            let mut loaded = libraries::load::<H>(vec![code]).await?;
+            let library = loaded.pop().ok_or(MALFORMED)?;
             let mut functions = library.functions().iter();
             let index =
                 functions.position(|function| function.name.as_bytes().eq_ignore_ascii_case(name));

@@ -1,6 +1,6 @@
 //! The archive's statistics: the Persistence section of INFO, with Redis's field names, and Prometheus metrics.
 
-use trilith_redis::archive::{ArchiveStats, JobStats};
+use trilith_redis::archive::ArchiveStats;
 
 use super::{Metric, metrics};
 
@@ -8,49 +8,40 @@ use super::{Metric, metrics};
 pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
     let (aof, rdb) = (&stats.aof, &stats.rdb);
     let flag = |is_set: bool| u8::from(is_set).to_string();
-    let status = |is_ok: bool| if is_ok { "ok" } else { "err" }.to_owned();
+    let status = |error: &Option<_>| if error.is_none() { "ok" } else { "err" }.to_owned();
     let seconds = |ms: Option<u64>| ms.map_or("-1".to_owned(), |ms| (ms / 1000).to_string());
     let (saves, rewrites) = (&rdb.saves, &aof.rewrites);
-    let percent_done = |job: &JobStats| match job.keys_total {
+    let (is_saving, is_rewriting) = (saves.running_ms.is_some(), rewrites.running_ms.is_some());
+    let running = if is_saving { saves } else { rewrites };
+    let percent_done = match running.keys_total {
         0 => 0.0,
-        total => job.keys as f64 * 100.0 / total as f64,
-    };
-    let running = if saves.running_ms.is_some() {
-        saves
-    } else {
-        rewrites
+        total => running.keys as f64 * 100.0 / total as f64,
     };
     let mut lines = vec![
         ("loading", flag(false)),
         ("async_loading", flag(false)),
-        ("current_fork_perc", format!("{:.2}", percent_done(running))),
+        ("current_fork_perc", format!("{percent_done:.2}")),
         ("current_save_keys_processed", running.keys.to_string()),
         ("current_save_keys_total", running.keys_total.to_string()),
         ("rdb_changes_since_last_save", rdb.changes.to_string()),
-        ("rdb_bgsave_in_progress", flag(saves.running_ms.is_some())),
+        ("rdb_bgsave_in_progress", flag(is_saving)),
         ("rdb_last_save_time", rdb.last_s.to_string()),
-        ("rdb_last_bgsave_status", status(saves.error.is_none())),
+        ("rdb_last_bgsave_status", status(&saves.error)),
         ("rdb_last_bgsave_time_sec", seconds(saves.last_ms)),
         ("rdb_current_bgsave_time_sec", seconds(saves.running_ms)),
         ("rdb_saves", saves.successes.to_string()),
         ("aof_enabled", flag(aof.is_enabled)),
-        (
-            "aof_rewrite_in_progress",
-            flag(rewrites.running_ms.is_some()),
-        ),
+        ("aof_rewrite_in_progress", flag(is_rewriting)),
         ("aof_rewrite_scheduled", flag(rewrites.is_scheduled)),
         ("aof_last_rewrite_time_sec", seconds(rewrites.last_ms)),
         ("aof_current_rewrite_time_sec", seconds(rewrites.running_ms)),
-        (
-            "aof_last_bgrewrite_status",
-            status(rewrites.error.is_none()),
-        ),
+        ("aof_last_bgrewrite_status", status(&rewrites.error)),
         ("aof_rewrites", rewrites.successes.to_string()),
         (
             "aof_rewrites_consecutive_failures",
             rewrites.failures.to_string(),
         ),
-        ("aof_last_write_status", status(aof.write_error.is_none())),
+        ("aof_last_write_status", status(&aof.write_error)),
         ("archive_stalled", flag(stats.is_stalled)),
     ];
     if aof.is_enabled {

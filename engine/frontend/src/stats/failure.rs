@@ -53,8 +53,8 @@ pub fn may_miss_changes<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> bool {
     StorageFailure::of_node(driver).is_some() || driver.stall().is_some()
 }
 
-/// Formats a storage error for a message that gives its own advice on a full disk. Which write found the disk full is
-/// omitted, as it does not help the reader.
+/// Formats a storage error for a message that gives its own advice on a full disk. The write that failed is not named,
+/// because it does not help the reader.
 pub fn brief_message(error: &Error) -> String {
     match error.kind() {
         ErrorKind::Full => error.detail().replace("; free disk space or inodes", ""),

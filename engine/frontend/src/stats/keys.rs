@@ -44,10 +44,8 @@ pub async fn handle_count_keys<H: Platform>(host: &H) -> Reply {
         return Reply::Null;
     }
     local_keyspace(host).await.map_or(Reply::Null, |keyspace| {
-        let numbers = keyspace
-            .databases
-            .iter()
-            .flat_map(|counts| [counts.keys, counts.with_deadline]);
+        let databases = keyspace.databases.iter();
+        let numbers = databases.flat_map(|counts| [counts.keys, counts.with_deadline]);
         let numbers = numbers.chain(keyspace.expiring_hashes.into_iter().flatten());
         Reply::Array(numbers.map(Reply::Int).collect())
     })

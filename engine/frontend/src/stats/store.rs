@@ -1,7 +1,6 @@
 //! Collects the statistics of a node's store.
 
 use trilith_cluster::ring::driver::{Driver, StoreStats};
-use trilith_redis::archive::ArchiveStats;
 use trilith_store::{Runtime, Storage};
 
 use super::{DiskUsage, Metric, Stats, StorageFailure, archive, describe_corruption, metrics};
@@ -43,21 +42,13 @@ pub(crate) fn from_store(stats: &StoreStats) -> Stats {
         hits: stats.hits,
         misses: stats.misses,
         expired: stats.expired,
-        expired_fields: 0,
-        evicted: 0,
-        data_bytes: 0,
-        is_measuring: false,
         memory_bytes: (chunks * memory.chunk_bytes) as u64 + db.cache.bytes,
         disk_bytes: db.stored_bytes(),
-        space: DiskUsage::default(),
         disk_full: failure.as_ref().is_some_and(|failure| failure.full),
         read_only: failure.map(|failure| failure.to_string()),
-        // Filled in by the host's disk check.
-        warning: None,
-        corruption: None,
-        // Filled in by `from_driver`.
-        archive: ArchiveStats::default(),
         metrics: store_metrics(db),
+        // The rest is filled in by `from_driver` and by the host.
+        ..Stats::default()
     }
 }
 

@@ -37,10 +37,8 @@ fn variadic(stack: &Stack<'_>, apply: fn(u32, u32) -> u32) -> Result<i32, Exit> 
 }
 
 fn shift(stack: &Stack<'_>, apply: fn(u32, u32) -> u32) -> Result<i32, Exit> {
-    push_result(
-        stack,
-        apply(bits_argument(stack, 1)?, bits_argument(stack, 2)?),
-    )
+    let bits = bits_argument(stack, 1)?;
+    push_result(stack, apply(bits, bits_argument(stack, 2)?))
 }
 
 fn push_result(stack: &Stack<'_>, bits: u32) -> Result<i32, Exit> {
@@ -58,10 +56,9 @@ fn bits_argument(stack: &Stack<'_>, at: i32) -> Result<u32, Exit> {
 /// Formats a number as up to eight hex digits. A negative digit count selects upper case.
 fn tohex(stack: &Stack<'_>) -> Result<i32, Exit> {
     let mut text = format!("{:08x}", bits_argument(stack, 1)?);
-    let digits = if stack.top() < 2 {
-        8
-    } else {
-        bits_argument(stack, 2)? as i32
+    let digits = match stack.top() {
+        ..2 => 8,
+        _ => bits_argument(stack, 2)? as i32,
     };
     if digits < 0 {
         text.make_ascii_uppercase();

@@ -80,17 +80,15 @@ fn for_each_field(
             b'!' => match read_size(&mut format, 8)? {
                 size if size.is_power_of_two() => max_alignment = size,
                 size => {
-                    return Err(Exit::Message(format!(
-                        "alignment {size} is not a power of 2"
-                    )));
+                    let message = format!("alignment {size} is not a power of 2");
+                    return Err(Exit::Message(message));
                 }
             },
             _ => {
                 let (kind, size) = read_field(stack, option, &mut format)?;
-                let alignment = if option == b'c' {
-                    1
-                } else {
-                    size.clamp(1, max_alignment)
+                let alignment = match option {
+                    b'c' => 1,
+                    _ => size.clamp(1, max_alignment),
                 };
                 visit(Field {
                     kind,
@@ -105,10 +103,9 @@ fn for_each_field(
 }
 
 fn read_field(stack: &Stack<'_>, option: u8, format: &mut &[u8]) -> Result<(Kind, usize), Exit> {
-    let integer = if option.is_ascii_lowercase() {
-        Kind::Signed
-    } else {
-        Kind::Unsigned
+    let integer = match option.is_ascii_lowercase() {
+        true => Kind::Signed,
+        false => Kind::Unsigned,
     };
     Ok(match option {
         b'b' | b'B' => (integer, 1),
@@ -128,22 +125,16 @@ fn read_field(stack: &Stack<'_>, option: u8, format: &mut &[u8]) -> Result<(Kind
         b'c' => (Kind::FixedString, read_size(format, 1)?),
         b's' => (Kind::NulTerminated, 0),
         _ => {
-            return Err(stack.bad_argument(
-                1,
-                &format!("invalid format option '{}'", char::from(option)),
-            ));
+            let reason = format!("invalid format option '{}'", char::from(option));
+            return Err(stack.bad_argument(1, &reason));
         }
     })
 }
 
 fn read_size(format: &mut &[u8], default: usize) -> Result<usize, Exit> {
-    let digits;
-    (digits, *format) = format.split_at(
-        format
-            .iter()
-            .take_while(|byte| byte.is_ascii_digit())
-            .count(),
-    );
+    let end = format.iter().position(|byte| !byte.is_ascii_digit());
+    let (digits, rest) = format.split_at(end.unwrap_or(format.len()));
+    *format = rest;
     match String::from_utf8_lossy(digits).parse::<i32>() {
         Ok(size) => Ok(size as usize),
         Err(_) if digits.is_empty() => Ok(default),
@@ -180,9 +171,8 @@ fn pack(stack: &Stack<'_>) -> Result<i32, Exit> {
 /// Returns the unpacked values, followed by the position of the first unread byte.
 fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
     let (format, data) = (stack.string_argument(1)?, stack.string_argument(2)?);
-    let start = usize::try_from(stack.integer_or(3, 1)?)
-        .unwrap_or(usize::MAX)
-        .checked_sub(1);
+    let position = usize::try_from(stack.integer_or(3, 1)?).unwrap_or(usize::MAX);
+    let start = position.checked_sub(1);
     let mut at = start.ok_or_else(|| stack.bad_argument(3, "offset must be 1 or greater"))?;
     let too_short = || stack.bad_argument(2, "data string too short");
     if at > data.len() {

@@ -43,17 +43,10 @@ unsafe extern "C-unwind" fn read_source(
     size: *mut usize,
 ) -> *const c_char {
     // SAFETY: `compile` passes a pointer to the remaining source, and Lua passes a valid `size` pointer.
-    let (stack, rest, size) = unsafe {
-        (
-            Stack::from_raw(state),
-            &mut *data.cast::<&[u8]>(),
-            &mut *size,
-        )
-    };
-    *size = stack
-        .shared
-        .check_limits()
-        .map_or(0, |()| rest.len().min(SOURCE_PIECE_BYTES));
+    let (rest, size) = unsafe { (&mut *data.cast::<&[u8]>(), &mut *size) };
+    // SAFETY: Lua passes the thread on which `compile` runs.
+    let status = unsafe { Stack::from_raw(state) }.shared.check_limits();
+    *size = status.map_or(0, |()| rest.len().min(SOURCE_PIECE_BYTES));
     let piece = rest.as_ptr();
     *rest = &rest[*size..];
     piece.cast()

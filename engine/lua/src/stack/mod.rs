@@ -304,10 +304,9 @@ impl Stack<'_> {
         let status = run();
         self.shared.is_in_lua.set(false);
         self.shared.budget.status()?;
-        if status == 0 {
-            Ok(())
-        } else {
-            Err(Exit::Raise)
+        match status {
+            0 => Ok(()),
+            _ => Err(Exit::Raise),
         }
     }
 

@@ -81,10 +81,9 @@ fn resume(stack: &Stack<'_>) -> Result<i32, Exit> {
 
 fn loadstring(stack: &Stack<'_>) -> Result<i32, Exit> {
     let source = stack.string_argument(1)?;
-    let name = if stack.kind(2) == Kind::Nil {
-        source
-    } else {
-        stack.string_argument(2)?
+    let name = match stack.kind(2) {
+        Kind::Nil => source,
+        _ => stack.string_argument(2)?,
     };
     if succeeded(stack.compile(source, name))? {
         return Ok(1);

@@ -39,15 +39,13 @@ pub(super) fn install(stack: &Stack<'_>) -> Result<(), Exit> {
     }
     redis::push_table(stack);
     stack.set_field(GLOBALS, "redis");
-    stack.compile(
-        include_bytes!("sandbox.lua"),
-        format!("={SANDBOX_CHUNK_NAME}").as_bytes(),
-    )?;
+    let chunk_name = format!("={SANDBOX_CHUNK_NAME}");
+    stack.compile(include_bytes!("sandbox.lua"), chunk_name.as_bytes())?;
     stack.push_table(0, 0);
     stack.define(&[
         ("clock", clock::clock),
         ("next_match", strings::next_match),
-        ("note_failure", vm::record_error_location),
+        ("record_error_location", vm::record_error_location),
         ("register_function", library::register_function),
     ]);
     stack.call(1, RegistrySlot::COUNT, 0)?;

@@ -111,35 +111,20 @@ impl<'a> Matcher<'a> {
 
     /// Matches the next item of the pattern.
     fn step(&mut self) -> Result<bool, Exit> {
-        let State {
-            text_offset,
-            pattern_offset,
-            ..
-        } = self.state;
-        let rest = &self.text[text_offset..];
-        let (item_len, matched) = match self.pattern[pattern_offset..] {
-            [b'(', b')', ..] => (
-                2,
-                self.open_capture(Capture::Position(text_offset))
-                    .map(|()| Some(0))?,
-            ),
-            [b'(', ..] => (
-                1,
-                self.open_capture(Capture::Text(text_offset, text_offset))
-                    .map(|()| Some(0))?,
-            ),
-            [b')', ..] => (1, self.close_capture().map(|()| Some(0))?),
+        let (start, item) = (self.state.text_offset, self.state.pattern_offset);
+        let (before, rest) = self.text.split_at(start);
+        let (item_len, matched) = match self.pattern[item..] {
+            [b'(', b')', ..] => (2, self.open_capture(Capture::Position(start))?),
+            [b'(', ..] => (1, self.open_capture(Capture::Text(start, start))?),
+            [b')', ..] => (1, self.close_capture()?),
             [b'$'] => (1, rest.is_empty().then_some(0)),
             [b'%', b'b', open, close, ..] => (4, self.match_balanced(rest, open, close)?),
             [b'%', b'b', ..] => return Err("unbalanced pattern".into()),
             [b'%', b'f', b'[', ..] => {
-                let set = self.parse_class(pattern_offset + 2)?;
+                let set = self.parse_class(item + 2)?;
                 let contains = |byte: Option<&u8>| is_in_class(set, byte.copied().unwrap_or(0));
-                (
-                    2 + set.len(),
-                    (!contains(self.text[..text_offset].last()) && contains(rest.first()))
-                        .then_some(0),
-                )
+                let is_frontier = !contains(before.last()) && contains(rest.first());
+                (2 + set.len(), is_frontier.then_some(0))
             }
             [b'%', b'f', ..] => return Err("missing '[' after '%f' in pattern".into()),
             [b'%', digit @ b'0'..=b'9', ..] => (2, self.match_back_reference(rest, digit)?),
@@ -152,16 +137,10 @@ impl<'a> Matcher<'a> {
 
     /// Matches a character class and its optional quantifier.
     fn match_repetition(&mut self) -> Result<bool, Exit> {
-        let State {
-            text_offset,
-            pattern_offset,
-            ..
-        } = self.state;
-        let class = self.parse_class(pattern_offset)?;
-        let quantifier = self
-            .pattern
-            .get(pattern_offset + class.len())
-            .filter(|byte| b"?*+-".contains(byte));
+        let (start, item) = (self.state.text_offset, self.state.pattern_offset);
+        let class = self.parse_class(item)?;
+        let next = self.pattern.get(item + class.len());
+        let quantifier = next.filter(|byte| b"?*+-".contains(byte));
         let (min, max) = match quantifier {
             None => (1, 1),
             Some(b'?') => (0, 1),
@@ -170,18 +149,15 @@ impl<'a> Matcher<'a> {
             Some(_) => (0, 0),
         };
         self.state.pattern_offset += class.len() + usize::from(quantifier.is_some());
-        while self.state.text_offset - text_offset < max && self.consume(class)? {}
+        while self.state.text_offset - start < max && self.consume(class)? {}
         let alternative = match max {
-            0 => Alternative::Longer(pattern_offset..pattern_offset + class.len()),
-            _ if self.state.text_offset > text_offset + min => {
-                Alternative::Shorter(text_offset + min)
-            }
-            _ => return Ok(self.state.text_offset == text_offset + min),
+            0 => Alternative::Longer(item..item + class.len()),
+            _ if self.state.text_offset > start + min => Alternative::Shorter(start + min),
+            _ => return Ok(self.state.text_offset == start + min),
         };
         // The vector doubles when it is full.
-        self.shared
-            .budget
-            .check_memory(2 * size_of_val(&self.alternatives[..]))?;
+        let peak_bytes = 2 * size_of_val(&self.alternatives[..]);
+        self.shared.budget.check_memory(peak_bytes)?;
         self.alternatives.push((self.state, alternative));
         Ok(true)
     }
@@ -190,10 +166,8 @@ impl<'a> Matcher<'a> {
     #[inline]
     fn consume(&mut self, class: &[u8]) -> Result<bool, Exit> {
         self.shared.charge_work(class.len())?;
-        let is_match = self
-            .text
-            .get(self.state.text_offset)
-            .is_some_and(|&byte| is_in_class(class, byte));
+        let next = self.text.get(self.state.text_offset);
+        let is_match = next.is_some_and(|&byte| is_in_class(class, byte));
         self.state.text_offset += usize::from(is_match);
         Ok(is_match)
     }
@@ -203,7 +177,7 @@ impl<'a> Matcher<'a> {
         while let Some((state, alternative)) = self.alternatives.pop() {
             self.state = state;
             match &alternative {
-                Alternative::Shorter(min_offset) if state.text_offset > *min_offset => {
+                Alternative::Shorter(min) if state.text_offset > *min => {
                     self.state.text_offset -= 1
                 }
                 Alternative::Longer(class) if self.consume(&self.pattern[class.clone()])? => {}
@@ -236,29 +210,27 @@ impl<'a> Matcher<'a> {
         Err("malformed pattern (missing ']')".into())
     }
 
-    fn open_capture(&mut self, capture: Capture) -> Result<(), Exit> {
+    /// Opens a capture. Like closing one, this matches a length of 0.
+    fn open_capture(&mut self, capture: Capture) -> Result<Option<usize>, Exit> {
         if self.state.capture_count == MAX_CAPTURES {
             return Err("too many captures".into());
         }
         self.captures.truncate(self.state.capture_count);
         self.captures.push(capture);
-        self.state.open_captures |=
-            u32::from(matches!(capture, Capture::Text(..))) << self.state.capture_count;
+        let is_open = matches!(capture, Capture::Text(..));
+        self.state.open_captures |= u32::from(is_open) << self.state.capture_count;
         self.state.capture_count += 1;
-        Ok(())
+        Ok(Some(0))
     }
 
-    fn close_capture(&mut self) -> Result<(), Exit> {
-        let innermost = self
-            .state
-            .open_captures
-            .checked_ilog2()
-            .ok_or("invalid pattern capture")?;
+    fn close_capture(&mut self) -> Result<Option<usize>, Exit> {
+        let open = self.state.open_captures;
+        let innermost = open.checked_ilog2().ok_or("invalid pattern capture")?;
         self.state.open_captures ^= 1 << innermost;
         if let Capture::Text(_, end) = &mut self.captures[innermost as usize] {
             *end = self.state.text_offset;
         }
-        Ok(())
+        Ok(Some(0))
     }
 
     /// Matches a back-reference (`%1` to `%9`). Returns the capture's length if `rest` starts with it.
@@ -270,10 +242,9 @@ impl<'a> Matcher<'a> {
         let Capture::Text(start, end) = self.captures[index] else {
             return Ok(None);
         };
-        self.shared.charge_work(end - start)?;
-        Ok(rest
-            .starts_with(&self.text[start..end])
-            .then_some(end - start))
+        let captured = &self.text[start..end];
+        self.shared.charge_work(captured.len())?;
+        Ok(rest.starts_with(captured).then_some(captured.len()))
     }
 
     /// Matches `%bxy`. Returns the length of the balanced `open` ... `close` span at the start of `rest`.
@@ -283,10 +254,9 @@ impl<'a> Matcher<'a> {
         };
         let mut depth = 1_isize;
         let end = inside.iter().position(|&byte| {
-            depth += if byte == close {
-                -1
-            } else {
-                isize::from(byte == open)
+            depth += match byte == close {
+                true => -1,
+                false => isize::from(byte == open),
             };
             depth == 0
         });

@@ -8,7 +8,7 @@ local function expect(value, kind, position, name)
   end
 end
 
--- The hook only runs in Lua code. These functions loop over a callback, which may itself be native.
+-- Reimplemented in Lua so that the hook runs during the loop, even if the callback is a native function.
 
 function table.foreach(items, visit)
   expect(items, 'table', 1, 'foreach')
@@ -28,7 +28,7 @@ function table.foreachi(items, visit)
   end
 end
 
--- All pieces are read first, so that no script runs while the parser does.
+-- Reads all pieces before compiling, so that no script code runs during parsing.
 function load(read, name)
   expect(read, 'function', 1, 'load')
   local pieces = {}
@@ -52,7 +52,7 @@ local function resumed(ok, ...)
   error((...), 3)
 end
 
--- Goes through coroutine.resume, which has the limits follow the coroutine.
+-- Calls the sandbox's coroutine.resume, which enforces the limits on the coroutine.
 function coroutine.wrap(body)
   expect(body, 'function', 1, 'wrap')
   local thread, resume = coroutine.create(body), coroutine.resume
@@ -80,14 +80,14 @@ function redis.replicate_commands() return true end
 function redis.breakpoint() return false end
 function redis.debug() end
 
--- A read-only table is an empty one whose metatable leads to the content, and which no script can get at.
+-- A read-only table is an empty proxy. Its metatable, which is hidden from scripts, indexes the backing table.
 
 local contents = {}
 
-local function refuse() error('Attempt to modify a readonly table', 2) end
+local function reject_write() error('Attempt to modify a readonly table', 2) end
 
 local function read_only(content, shown_metatable)
-  local metatable = { __index = content, __newindex = refuse, __metatable = shown_metatable or false }
+  local metatable = { __index = content, __newindex = reject_write, __metatable = shown_metatable or false }
   local view = setmetatable({}, metatable)
   contents[view] = content
   return view, metatable
@@ -100,7 +100,7 @@ local strict = {
   end,
 }
 
--- Not among them: files, getfenv and setfenv, and newproxy, whose finalizers would run without the hook.
+-- The allowed globals. Excluded: file access, getfenv, setfenv, and newproxy, whose finalizers would run without the hook.
 local globals = setmetatable({}, strict)
 for _, name in next, {
   '_VERSION', 'assert', 'collectgarbage', 'error', 'gcinfo', 'getmetatable', 'ipairs', 'load', 'loadstring', 'next',
@@ -118,6 +118,6 @@ local view, metatable = read_only(globals, (read_only({ __index = read_only(glob
 globals._G = view
 setfenv(0, view)
 
--- In the order of `Kept` in vm.rs.
+-- In the order of `RegistrySlot` in vm.rs.
 return globals, setmetatable({ redis = loading, server = loading }, strict), metatable, contents, {}, {},
-  native.note_failure, function(items, key) return items[key] end, comparison, matches
+  native.record_error_location, function(items, key) return items[key] end, comparison, matches

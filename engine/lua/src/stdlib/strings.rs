@@ -17,15 +17,11 @@ pub(super) const STRING: &[(&str, NativeFn)] = &[
 ];
 
 fn rep(stack: &Stack<'_>) -> Result<i32, Exit> {
-    let (text, count) = (
-        stack.string_argument(1)?,
-        stack.integer_argument(2)?.max(0) as usize,
-    );
+    let text = stack.string_argument(1)?;
+    let count = stack.integer_argument(2)?.max(0) as usize;
     // The result is briefly in memory twice.
-    stack
-        .shared
-        .budget
-        .check_memory(text.len().saturating_mul(count).saturating_mul(2))?;
+    let peak_bytes = text.len().saturating_mul(count).saturating_mul(2);
+    stack.shared.budget.check_memory(peak_bytes)?;
     stack.push_bytes(text.repeat(count));
     Ok(1)
 }
@@ -44,10 +40,8 @@ fn search_arguments<'a>(stack: &'a Stack<'_>) -> Result<(&'a [u8], &'a [u8], usi
 fn find(stack: &Stack<'_>) -> Result<i32, Exit> {
     let (text, pattern, from) = search_arguments(stack)?;
     let mut matcher = Matcher::new(stack.shared, text, pattern, true);
-    let is_plain = stack.is_true(4)
-        || !before_nul(pattern)
-            .iter()
-            .any(|byte| b"^$*+?.([%-".contains(byte));
+    let is_special = |byte: &u8| b"^$*+?.([%-".contains(byte);
+    let is_plain = stack.is_true(4) || !before_nul(pattern).iter().any(is_special);
     let found = if is_plain {
         find_plain(stack, text, pattern, from)?
     } else {
@@ -101,12 +95,8 @@ fn gmatch(stack: &Stack<'_>) -> Result<i32, Exit> {
 
 /// One iteration of `gmatch`. Takes the text, pattern and offset; returns the next offset and the captures.
 pub(super) fn next_match(stack: &Stack<'_>) -> Result<i32, Exit> {
-    let mut matcher = Matcher::new(
-        stack.shared,
-        stack.string_argument(1)?,
-        stack.string_argument(2)?,
-        false,
-    );
+    let (text, pattern) = (stack.string_argument(1)?, stack.string_argument(2)?);
+    let mut matcher = Matcher::new(stack.shared, text, pattern, false);
     let Some(found) = matcher.find(stack.integer_argument(3)? as usize)? else {
         return Ok(1);
     };
@@ -121,12 +111,9 @@ fn next_offset(found: &Range<usize>) -> usize {
 
 /// Pushes the captures, or the whole match if there are none. Returns their number.
 fn push_match(stack: &Stack<'_>, matcher: &Matcher<'_>, found: &Range<usize>) -> Result<i32, Exit> {
+    let whole = [Capture::Text(found.start, found.end)];
     match matcher.captures()? {
-        [] => push_captures(
-            stack,
-            matcher.text,
-            &[Capture::Text(found.start, found.end)],
-        ),
+        [] => push_captures(stack, matcher.text, &whole),
         captures => push_captures(stack, matcher.text, captures),
     }
 }
@@ -188,25 +175,22 @@ impl Output<'_> {
         matcher: &Matcher<'_>,
         found: &Range<usize>,
     ) -> Result<(), Exit> {
+        let (out, text) = (&mut self.bytes, matcher.text);
         while let Some(percent) = template.iter().position(|&byte| byte == b'%') {
-            self.bytes.put(&template[..percent])?;
+            out.put(&template[..percent])?;
             match template.get(percent + 1).copied().unwrap_or(0) {
-                b'0' => self.bytes.put(&matcher.text[found.clone()])?,
+                b'0' => out.put(&text[found.clone()])?,
                 digit @ b'1'..=b'9' => match matcher.captures()?.get(usize::from(digit - b'1')) {
-                    Some(&Capture::Text(start, end)) => {
-                        self.bytes.put(&matcher.text[start..end])?
-                    }
-                    Some(&Capture::Position(at)) => {
-                        self.bytes.put((at + 1).to_string().as_bytes())?
-                    }
-                    None if digit == b'1' => self.bytes.put(&matcher.text[found.clone()])?,
+                    Some(&Capture::Text(start, end)) => out.put(&text[start..end])?,
+                    Some(&Capture::Position(at)) => out.put((at + 1).to_string().as_bytes())?,
+                    None if digit == b'1' => out.put(&text[found.clone()])?,
                     None => return Err("invalid capture index".into()),
                 },
-                other => self.bytes.put([other])?,
+                other => out.put([other])?,
             }
             template = template.get(percent + 2..).unwrap_or_default();
         }
-        self.bytes.put(template)
+        out.put(template)
     }
 
     /// Appends the replacement that the third argument of `gsub`, a function or a table, returns for the match.

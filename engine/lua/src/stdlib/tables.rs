@@ -78,9 +78,8 @@ fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
     let len = length(stack)?;
     let (first, last) = (stack.integer_or(2, 1)?, stack.integer_or(3, len)?);
     let count = last.saturating_sub(first).saturating_add(1).max(0);
-    stack
-        .reserve(count)
-        .map_err(|_| "too many results to unpack")?;
+    let reserved = stack.reserve(count);
+    reserved.map_err(|_| "too many results to unpack")?;
     for index in first..=last {
         stack.get_element(1, index);
     }

@@ -30,15 +30,9 @@ fn a_reply_passes_through_a_script_unchanged() {
             "ok", "null", "map", "pairs", "keyed", "set", "text", "error",
         ] {
             let direct = MockHost::default().call(&mut vec![name.into()]).unwrap();
-            let via_script = run(
-                &format!("redis.setresp({version}) return redis.pcall('{name}')"),
-                &GENEROUS_LIMITS,
-            )
-            .unwrap();
-            assert_eq!(
-                format_reply(&via_script, protocol),
-                format_reply(&direct, protocol)
-            );
+            let body = format!("redis.setresp({version}) return redis.pcall('{name}')");
+            let via_script = format_reply(&run(&body, &GENEROUS_LIMITS).unwrap(), protocol);
+            assert_eq!(via_script, format_reply(&direct, protocol));
         }
     }
 }
@@ -62,10 +56,8 @@ fn error_messages_match_redis() {
         #!lua => -ERR Invalid script shebang",
     );
     assert!(eval("#!lua flags=\n\nerror('x')").ends_with("@user_script:3."));
-    assert_eq!(
-        eval("#!lua flags=x\n"),
-        "-ERR Unexpected flag in script shebang: x"
-    );
+    let reply = eval("#!lua flags=x\n");
+    assert_eq!(reply, "-ERR Unexpected flag in script shebang: x");
 }
 
 #[test]
@@ -88,10 +80,8 @@ fn scripts_cannot_modify_shared_globals() {
         local _, t = pairs(redis) assert(t.call) t.call = nil return redis.call('ok') => +OK",
     );
     for name in "io debug require dofile loadfile print getfenv setfenv newproxy".split(' ') {
-        assert!(
-            eval(&format!("return {name}")).contains("nonexistent"),
-            "{name}"
-        );
+        let reply = eval(&format!("return {name}"));
+        assert!(reply.contains("nonexistent"), "{name}");
     }
 }
 
@@ -108,18 +98,9 @@ fn a_library_runs_on_any_thread() {
     assert!(library.functions()[1].flags.names().eq(["no-writes"]));
     let check = || {
         let call = |index| {
-            format_reply(
-                &library
-                    .run(
-                        index,
-                        &["k".into()],
-                        &[],
-                        &mut MockHost::default(),
-                        &GENEROUS_LIMITS,
-                    )
-                    .unwrap(),
-                Protocol::Resp2,
-            )
+            let host = &mut MockHost::default();
+            let reply = library.run(index, &["k".into()], &[], host, &GENEROUS_LIMITS);
+            format_reply(&reply.unwrap(), Protocol::Resp2)
         };
         eval("return 1");
         assert_eq!(call(0), "*2 $1 k $1 0");

@@ -38,37 +38,22 @@ fn time_limit_and_kill_stop_every_script() {
         local t = {} for i = 1, 15 do t = {t, t, t, t} end cmsgpack.pack(t)
         while true do redis.pcall('ok') end";
     let time = Duration::from_millis(20);
-    assert_stopped(
-        scripts,
-        &Limits {
-            time,
-            ..GENEROUS_LIMITS
-        },
-        StopReason::Time,
-    );
-    let cpu_time = Some(time);
-    assert_stopped(
-        scripts,
-        &Limits {
-            cpu_time,
-            ..GENEROUS_LIMITS
-        },
-        StopReason::Time,
-    );
-    let kill = Some(&AtomicBool::new(true));
-    assert_stopped(
-        scripts,
-        &Limits {
-            kill,
-            ..GENEROUS_LIMITS
-        },
-        StopReason::Killed,
-    );
+    let mut limits = GENEROUS_LIMITS;
+    limits.time = time;
+    assert_stopped(scripts, &limits, StopReason::Time);
+    let mut limits = GENEROUS_LIMITS;
+    limits.cpu_time = Some(time);
+    assert_stopped(scripts, &limits, StopReason::Time);
+    let is_killed = AtomicBool::new(true);
+    let mut limits = GENEROUS_LIMITS;
+    limits.kill = Some(&is_killed);
+    assert_stopped(scripts, &limits, StopReason::Killed);
 }
 
 #[test]
 fn time_limit_interrupts_coercion_of_many_long_arguments() {
-    let time = Duration::from_millis(200);
+    let mut limits = GENEROUS_LIMITS;
+    limits.time = Duration::from_millis(200);
     for function in [
         "math.max",
         "math.min",
@@ -78,14 +63,7 @@ fn time_limit_interrupts_coercion_of_many_long_arguments() {
         let body = format!(
             "local s, t = ('0'):rep(4e6), {{}} for i = 1, 7e3 do t[i] = s end while true do {function}(unpack(t)) end"
         );
-        assert_stopped(
-            &body,
-            &Limits {
-                time,
-                ..GENEROUS_LIMITS
-            },
-            StopReason::Time,
-        );
+        assert_stopped(&body, &limits, StopReason::Time);
     }
 }
 
@@ -136,10 +114,8 @@ fn every_byte_of_a_string_is_hashed() {
         for _ in pairs(orders) do count = count + 1 end
         return count";
     for len in [100, 257, 264] {
-        assert_eq!(
-            eval(&format!("local len = {len} {body}")),
-            format!(":{len}")
-        );
+        let count = eval(&format!("local len = {len} {body}"));
+        assert_eq!(count, format!(":{len}"));
     }
 }
 
@@ -170,14 +146,7 @@ fn scripts_cannot_evade_the_memory_limit() {
         local s = ('x'):rep(1e5) s:gsub('.', s)
         local s = ('x'):rep(1e5) local function f(c) return c == 'a' and s or ('ab'):gsub('.', f) end f()
         local t = {} t[1], t[2] = t, t return t";
-    assert_stopped(
-        scripts,
-        &Limits {
-            memory_bytes: 2 << 20,
-            ..GENEROUS_LIMITS
-        },
-        StopReason::Memory,
-    );
+    assert_stopped(scripts, &memory_limit(2 << 20), StopReason::Memory);
 }
 
 #[test]
@@ -189,10 +158,8 @@ fn no_command_runs_after_the_host_stops_a_script() {
     ] {
         let program = Program::compile(format!("{stop} redis.call('ok')").as_bytes()).unwrap();
         let mut host = MockHost::default();
-        assert_eq!(
-            program.run(&[], &[], &mut host, &GENEROUS_LIMITS),
-            Err(StopReason::Host)
-        );
+        let result = program.run(&[], &[], &mut host, &GENEROUS_LIMITS);
+        assert_eq!(result, Err(StopReason::Host));
         assert_eq!(host.calls, 1);
     }
 }
@@ -242,10 +209,7 @@ fn known_interpreter_bugs_are_unreachable() {
         local pieces = {'x(', 'return '}
         return select(2, load(function() collectgarbage() return table.remove(pieces) end, '=na' .. 'me\0rest'))";
     assert!(eval(body).contains(" name:1: unexpected symbol"));
-    let limits = Limits {
-        memory_bytes: 256 << 20,
-        ..GENEROUS_LIMITS
-    };
+    let limits = memory_limit(256 << 20);
     let reply = run("return select(2, loadstring(('='):rep(2^26 + 1)))", &limits);
     assert_eq!(reply, Ok(Reply::fixed("source is larger than 64 MiB")));
 }

@@ -29,10 +29,8 @@ fn kill_during_json_unescaping_does_not_leak() {
         redis.call('kill')
         cjson.decode(text)"#;
     let (stop_reason, usage) = run_and_measure(body, GENEROUS_LIMITS.memory_bytes);
-    assert_eq!(
-        (stop_reason, usage.retained_bytes),
-        (Some(StopReason::Killed), 0)
-    );
+    assert_eq!(stop_reason, Some(StopReason::Killed));
+    assert_eq!(usage.retained_bytes, 0);
 }
 
 #[test]
@@ -65,10 +63,8 @@ fn stopped_native_functions_do_not_leak() {
         let cases = [800, 1100, 1400, 1700, 64_000].map(|kilobytes| ("", kilobytes * 1000));
         for (prelude, limit) in [("redis.call('kill')", 64 << 20)].iter().chain(&cases) {
             let (_, usage) = run_and_measure(&format!("{inputs} {prelude} return {call}"), *limit);
-            assert_eq!(
-                usage.retained_bytes, 0,
-                "{prelude} {call} within {limit} bytes"
-            );
+            let leaked = usage.retained_bytes;
+            assert_eq!(leaked, 0, "{prelude} {call} within {limit} bytes");
         }
     }
 }

@@ -22,6 +22,13 @@ const GENEROUS_LIMITS: Limits<'_> = Limits {
     kill: None,
 };
 
+fn memory_limit(memory_bytes: usize) -> Limits<'static> {
+    Limits {
+        memory_bytes,
+        ..GENEROUS_LIMITS
+    }
+}
+
 /// Duration of the mock command `sleep`.
 const SLEEP_TIME: Duration = Duration::from_millis(50);
 
@@ -74,13 +81,9 @@ impl Host for MockHost {
 }
 
 fn run(body: &str, limits: &Limits<'_>) -> Result<Reply, StopReason> {
+    let (keys, args) = (&["key".into()], &["argument".into()]);
     match Program::compile(body.as_bytes()) {
-        Ok(program) => program.run(
-            &["key".into()],
-            &["argument".into()],
-            &mut MockHost::default(),
-            limits,
-        ),
+        Ok(program) => program.run(keys, args, &mut MockHost::default(), limits),
         Err(reply) => Ok(reply),
     }
 }
@@ -98,10 +101,8 @@ pub(super) fn with_stack(bytes: usize, test: impl FnOnce() + Send + 'static) {
 fn format_reply(reply: &Reply, protocol: Protocol) -> String {
     let mut out = Vec::new();
     Encoder::new(&mut out, protocol).reply(reply);
-    String::from_utf8_lossy(&out)
-        .replace("\r\n", " ")
-        .trim_end()
-        .to_owned()
+    let text = String::from_utf8_lossy(&out).replace("\r\n", " ");
+    text.trim_end().to_owned()
 }
 
 pub(super) fn eval(body: &str) -> String {

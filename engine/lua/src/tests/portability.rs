@@ -83,12 +83,6 @@ fn a_log_message_of_4_gib_exceeds_the_memory_limit() {
 #[cfg(target_pointer_width = "32")]
 #[test]
 fn the_memory_limit_stays_within_the_address_space() {
-    let limits = Limits {
-        memory_bytes: usize::MAX,
-        ..GENEROUS_LIMITS
-    };
-    assert_eq!(
-        run("string.rep('xx', 2^30)", &limits),
-        Err(StopReason::Memory)
-    );
+    let result = run("string.rep('xx', 2^30)", &memory_limit(usize::MAX));
+    assert_eq!(result, Err(StopReason::Memory));
 }

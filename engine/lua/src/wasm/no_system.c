@@ -20,5 +20,5 @@ void *realloc(void *block, size_t size) UNREACHABLE
 void free(void *block) UNREACHABLE
 void exit(int status) UNREACHABLE
 
-/* What libc itself calls stderr. It writes there only if asked to format a long double. */
+/* libc's internal symbol for stderr. libc writes to it only when formatting a long double. */
 char __stderr_FILE;

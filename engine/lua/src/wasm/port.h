@@ -1,6 +1,6 @@
 /*
- * Conversions for the patches in compile.mjs. C leaves the result for a number out of range undefined, yet scripts rely
- * on that of x86-64, as in string.format('%x', -1).
+ * Conversions for the patches in compile.mjs. Out-of-range conversions are undefined in C, but scripts rely on the
+ * x86-64 results, as in string.format('%x', -1).
  */
 
 #include <limits.h>

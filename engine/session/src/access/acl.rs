@@ -53,10 +53,9 @@ fn categories(args: &[Bytes]) -> Result<Reply, Reply> {
             let subcommands = SUBCOMMANDS.iter().filter(|row| {
                 find(row.parent.as_bytes()).is_some_and(|spec| row.is_in(spec, &category))
             });
-            let commands = commands
-                .filter(|spec| spec.subcommands().next().is_none())
-                .map(|spec| spec.name.to_owned());
-            commands
+            let commands = commands.filter(|spec| spec.subcommands().next().is_none());
+            let names = commands.map(|spec| spec.name.to_owned());
+            names
                 .chain(subcommands.map(|row| row.full_name()))
                 .collect()
         }
@@ -74,26 +73,21 @@ fn dry_run(user: Option<std::sync::Arc<User>>, args: &[Bytes]) -> Reply {
         return error_reply(format!("User '{}' not found", truncated_text(&args[0])));
     };
     let command = &args[1..];
+    let text = |at: usize| truncated_text(&command[at]);
     let Some(spec) = find(&command[0]) else {
-        return error_reply(format!(
-            "Command '{}' not found",
-            truncated_text(&command[0])
-        ));
+        return error_reply(format!("Command '{}' not found", text(0)));
     };
     if !spec.accepts(command.len()) {
         return Reply::wrong_arity(spec.name);
     }
-    let reason = match user.check(spec, command) {
-        Ok(()) => return Reply::OK,
-        Err(reason) => reason,
+    let Err(reason) = user.check(spec, command) else {
+        return Reply::OK;
     };
     let action = match reason {
         DenialReason::Command => format!("run the '{}' command", full_name(spec, command)),
-        DenialReason::Key(at) => format!("access the '{}' key", truncated_text(&command[at])),
+        DenialReason::Key(at) => format!("access the '{}' key", text(at)),
         DenialReason::Pattern(option) => format!("use the {option} option of SORT"),
-        DenialReason::Channel(at) => {
-            format!("access the '{}' channel", truncated_text(&command[at]))
-        }
+        DenialReason::Channel(at) => format!("access the '{}' channel", text(at)),
     };
     Reply::text(format!("This user has no permissions to {action}"))
 }

@@ -35,9 +35,7 @@ impl User {
         }
         Err(most_specific)
     }
-}
 
-impl User {
     /// Whether the user may subscribe to a channel or a channel pattern.
     pub fn may_subscribe(&self, name: &[u8], is_pattern: bool) -> bool {
         let mut selectors = self.selectors.iter();
@@ -51,8 +49,8 @@ impl Selector {
             return Err(DenialReason::Command);
         }
         if let Some((inner, at)) = inner_command(args) {
-            let reason = self.check(inner, &args[at..]).err();
-            return reason.map_or(Ok(()), |reason| Err(reason.offset_by(at)));
+            let result = self.check(inner, &args[at..]);
+            return result.map_err(|reason| reason.offset_by(at));
         }
         for (position, required) in key_accesses(spec, args) {
             if !self.allows_key(&args[position], required) {
@@ -99,12 +97,10 @@ fn inner_command(args: &[Bytes]) -> Option<(&'static Spec, usize)> {
 
 /// Returns the argument index of each key, and the access that the command needs to it.
 fn key_accesses(spec: &Spec, args: &[Bytes]) -> Vec<(usize, KeyAccess)> {
-    let positions = spec.key_positions(args);
-    positions
-        .map(|position| {
-            let usage = spec.key_access(args, position);
-            let (reads, writes) = (usage.reads, usage.writes);
-            (position, KeyAccess { reads, writes })
-        })
-        .collect()
+    let access = |position| {
+        let usage = spec.key_access(args, position);
+        let (reads, writes) = (usage.reads, usage.writes);
+        (position, KeyAccess { reads, writes })
+    };
+    spec.key_positions(args).map(access).collect()
 }

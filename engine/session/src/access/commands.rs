@@ -27,7 +27,6 @@ pub struct CommandPermissions {
 pub struct UnknownName;
 
 impl CommandPermissions {
-    /// Allows no command.
     pub fn none() -> Self {
         Self {
             rules: vec!["-@all".to_owned()],
@@ -87,10 +86,7 @@ impl CommandPermissions {
 
     /// Whether the command in `args` is allowed.
     pub fn allows(&self, spec: &'static Spec, args: &[Bytes]) -> bool {
-        let matched = args.get(1).and_then(|arg| {
-            let mut rows = spec.subcommands();
-            rows.find(|row| arg.eq_ignore_ascii_case(row.name.as_bytes()))
-        });
+        let matched = args.get(1).and_then(|arg| spec.subcommand(arg));
         let subcommand = matched.map_or("", |row| row.name);
         self.allowed.contains(&(spec.name, subcommand))
     }

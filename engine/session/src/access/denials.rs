@@ -6,6 +6,8 @@ use std::time::Duration;
 use trilith_redis::command::Reply;
 use trilith_store::sorted::SortedMap;
 
+use crate::map_reply;
+
 /// A denial that repeats within this interval increments the existing entry's count.
 const GROUPING_WINDOW: Duration = Duration::from_secs(60);
 
@@ -46,11 +48,8 @@ pub struct Denial {
 
 impl Denial {
     fn is_same_as(&self, other: &Self) -> bool {
-        let group_key = |denial: &Self| {
-            let fields = (denial.context, denial.reason, denial.object.clone());
-            (fields, denial.user.clone())
-        };
-        group_key(self) == group_key(other)
+        (self.context, self.reason) == (other.context, other.reason)
+            && (&self.object, &self.user) == (&other.object, &other.user)
             && other.monotonic_time.saturating_sub(self.monotonic_time) < GROUPING_WINDOW
     }
 }
@@ -72,11 +71,7 @@ impl DenialGroup {
             ("timestamp-created", ms(self.created)),
             ("timestamp-last-updated", ms(last.unix_time)),
         ];
-        Reply::Map(
-            pairs
-                .map(|(name, value)| (Reply::fixed(name), value))
-                .into(),
-        )
+        map_reply(pairs)
     }
 }
 
@@ -84,10 +79,8 @@ impl DenialLog {
     /// Records a denial, and trims the log to `max_len` entries.
     pub fn record(&mut self, last: Denial, max_len: usize) {
         *self.totals.entry(last.reason).or_default() += 1;
-        let position = self
-            .entries
-            .iter()
-            .position(|group| group.last.is_same_as(&last));
+        let is_same = |group: &DenialGroup| group.last.is_same_as(&last);
+        let position = self.entries.iter().position(is_same);
         let (id, count, created) = match position.and_then(|at| self.entries.remove(at)) {
             Some(group) => (group.id, group.count + 1, group.created),
             None => {
@@ -115,12 +108,7 @@ impl DenialLog {
 
     /// The reply to ACL LOG: the newest `max_len` entries.
     pub fn reply(&self, max_len: usize, now: Duration) -> Reply {
-        Reply::Array(
-            self.entries
-                .iter()
-                .take(max_len)
-                .map(|denial| denial.reply(now))
-                .collect(),
-        )
+        let newest = self.entries.iter().take(max_len);
+        Reply::Array(newest.map(|group| group.reply(now)).collect())
     }
 }

@@ -25,11 +25,7 @@ impl UserEdit {
             text.map_err(|_| error_reply("usernames and ACL rules must be valid UTF-8"))
         };
         let name = text(&args[0])?;
-        if name.is_empty()
-            || name.contains(|character| {
-                character == ' ' || character == '\t' || is_invisible(character)
-            })
-        {
+        if name.is_empty() || name.contains([' ', '\t']) || name.contains(is_invisible) {
             return Err(error_reply(
                 "Usernames can't contain spaces or null characters",
             ));

@@ -138,13 +138,11 @@ impl AccessControl {
 
 fn denial_reply(denial: DenialReason, spec: &'static Spec, args: &[Bytes]) -> Reply {
     match denial {
-        DenialReason::Command => Reply::Error(
-            format!(
-                "NOPERM this user has no permissions to run the '{}' command",
-                full_name(spec, args)
-            )
-            .into(),
-        ),
+        DenialReason::Command => {
+            let name = full_name(spec, args);
+            let text = format!("NOPERM this user has no permissions to run the '{name}' command");
+            Reply::Error(text.into())
+        }
         DenialReason::Key(_) => Reply::error(
             "NOPERM this user has no permissions to access one of the keys used as arguments",
         ),
@@ -160,10 +158,7 @@ fn denial_reply(denial: DenialReason, spec: &'static Spec, args: &[Bytes]) -> Re
 
 /// The command's name, including any subcommand, as in `config|get`.
 pub(super) fn full_name(spec: &'static Spec, args: &[Bytes]) -> String {
-    let matched = args.get(1).and_then(|arg| {
-        let mut rows = spec.subcommands();
-        rows.find(|row| arg.eq_ignore_ascii_case(row.name.as_bytes()))
-    });
+    let matched = args.get(1).and_then(|arg| spec.subcommand(arg));
     matched.map_or_else(|| spec.name.to_owned(), |row| row.full_name())
 }
 

@@ -12,14 +12,13 @@ mod identity;
 mod password;
 mod rules;
 mod selector;
-
-use trilith_store::sorted::SortedMap;
-
 #[cfg(test)]
 mod tests;
 mod unimplemented;
 mod user;
 mod users;
+
+use trilith_store::sorted::SortedMap;
 
 pub(crate) use acl::handle;
 pub use edit::{UserEdit, is_invisible};

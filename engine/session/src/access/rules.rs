@@ -20,6 +20,9 @@ pub enum RuleError {
     UnmatchedParenthesis(String),
 }
 
+/// The result of one rule. The error is Redis's message.
+type RuleResult = Result<(), &'static str>;
+
 const SYNTAX: &str = "Syntax error";
 const UNKNOWN_NAME: &str = "Unknown command or category name in ACL";
 const KEY_AFTER_ALL: &str = "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns";
@@ -35,12 +38,10 @@ impl fmt::Display for RuleError {
             Self::InvalidRule { rule, reason } => {
                 write!(f, "Error in ACL SETUSER modifier '{rule}': {reason}")
             }
-            Self::UnmatchedParenthesis(start) => {
-                write!(
-                    f,
-                    "Unmatched parenthesis in acl selector starting at '{start}'."
-                )
-            }
+            Self::UnmatchedParenthesis(start) => write!(
+                f,
+                "Unmatched parenthesis in acl selector starting at '{start}'."
+            ),
         }
     }
 }
@@ -85,7 +86,7 @@ pub fn apply(user: &mut User, rule: &str) -> Result<(), RuleError> {
     })
 }
 
-fn apply_user_rule(user: &mut User, rule: &str) -> Result<(), &'static str> {
+fn apply_user_rule(user: &mut User, rule: &str) -> RuleResult {
     match rule.to_ascii_lowercase().as_str() {
         "on" => user.is_enabled = true,
         "off" => user.is_enabled = false,
@@ -106,7 +107,7 @@ fn apply_user_rule(user: &mut User, rule: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn apply_prefixed_user_rule(user: &mut User, rule: &str) -> Result<(), &'static str> {
+fn apply_prefixed_user_rule(user: &mut User, rule: &str) -> RuleResult {
     let mut chars = rule.chars();
     let (prefix, rest) = (chars.next(), chars.as_str());
     let digest = || Digest::parse(rest).ok_or(BAD_DIGEST);
@@ -135,7 +136,7 @@ fn add_password(user: &mut User, password: Digest) {
     }
 }
 
-fn remove_password(user: &mut User, password: Digest) -> Result<(), &'static str> {
+fn remove_password(user: &mut User, password: Digest) -> RuleResult {
     let count = user.passwords.len();
     user.passwords.retain(|digest| *digest != password);
     if user.passwords.len() == count {
@@ -145,7 +146,7 @@ fn remove_password(user: &mut User, password: Digest) -> Result<(), &'static str
 }
 
 /// Applies a rule about commands, keys or channels.
-fn apply_selector_rule(selector: &mut Selector, rule: &str) -> Result<(), &'static str> {
+fn apply_selector_rule(selector: &mut Selector, rule: &str) -> RuleResult {
     match rule.to_ascii_lowercase().as_str() {
         "allkeys" | "~*" => selector.keys = None,
         "resetkeys" => selector.keys = Some(Vec::new()),
@@ -161,16 +162,12 @@ fn apply_selector_rule(selector: &mut Selector, rule: &str) -> Result<(), &'stat
     Ok(())
 }
 
-fn apply_command_rule(
-    selector: &mut Selector,
-    allow: bool,
-    target: &str,
-) -> Result<(), &'static str> {
+fn apply_command_rule(selector: &mut Selector, allow: bool, target: &str) -> RuleResult {
     let changed = selector.commands.apply_rule(allow, target);
     changed.map_err(|_unknown| UNKNOWN_NAME)
 }
 
-fn apply_prefixed_selector_rule(selector: &mut Selector, rule: &str) -> Result<(), &'static str> {
+fn apply_prefixed_selector_rule(selector: &mut Selector, rule: &str) -> RuleResult {
     let mut chars = rule.chars();
     let (prefix, rest) = (chars.next(), chars.as_str());
     if rest.contains(|c: char| c.is_ascii_whitespace() || c == '\0') {
@@ -203,11 +200,7 @@ fn apply_prefixed_selector_rule(selector: &mut Selector, rule: &str) -> Result<(
     }
 }
 
-fn add_key_pattern(
-    selector: &mut Selector,
-    glob: &str,
-    allows: KeyAccess,
-) -> Result<(), &'static str> {
+fn add_key_pattern(selector: &mut Selector, glob: &str, allows: KeyAccess) -> RuleResult {
     let patterns = selector.keys.as_mut().ok_or(KEY_AFTER_ALL)?;
     match patterns.iter_mut().find(|existing| existing.glob == glob) {
         Some(existing) => {

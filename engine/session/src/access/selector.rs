@@ -38,7 +38,6 @@ impl KeyAccess {
 }
 
 impl Selector {
-    /// A selector that allows nothing.
     pub fn none() -> Self {
         Self {
             commands: CommandPermissions::none(),
@@ -47,7 +46,6 @@ impl Selector {
         }
     }
 
-    /// Whether all commands, keys and channels are allowed.
     pub fn allows_everything(&self) -> bool {
         self.keys.is_none() && self.channels.is_none() && self.commands.allows_all()
     }
@@ -67,9 +65,8 @@ impl Selector {
     /// Whether the selector grants read access to all keys.
     pub fn reads_all_keys(&self) -> bool {
         let reads_all = |pattern: &KeyPattern| pattern.allows.reads && pattern.glob == "*";
-        self.keys
-            .as_ref()
-            .is_none_or(|patterns| patterns.iter().any(reads_all))
+        let keys = self.keys.as_ref();
+        keys.is_none_or(|patterns| patterns.iter().any(reads_all))
     }
 
     /// Whether a channel is allowed. A subscription pattern must equal an allowed pattern literally.
@@ -117,11 +114,8 @@ impl Selector {
             (Some(_), "") => "resetchannels".to_owned(),
             (Some(_), _) => format!("resetchannels {channels}"),
         };
-        let parts = [self.describe_keys(), channels, self.commands.describe()];
-        parts
-            .into_iter()
-            .filter(|part| !part.is_empty())
-            .collect::<Vec<_>>()
-            .join(" ")
+        let mut parts = vec![self.describe_keys(), channels, self.commands.describe()];
+        parts.retain(|part| !part.is_empty());
+        parts.join(" ")
     }
 }

@@ -6,7 +6,7 @@ use trilith_redis::command::Reply;
 use trilith_redis::command::table::find;
 
 use super::Users;
-use super::check::DenialReason;
+use super::check::DenialReason::{self, Channel, Command, Key};
 use super::identity::Rejection;
 use super::password::Digest;
 use super::rules::{apply, join_selectors};
@@ -101,7 +101,7 @@ fn commands_are_allowed_by_name_subcommand_and_category() {
     assert_eq!(check(&reader, "GET a"), Ok(()));
     assert_eq!(check(&reader, "CONFIG GET a"), Ok(()));
     for line in ["SET a 1", "STRLEN a", "CONFIG SET a b", "CONFIG RESETSTAT"] {
-        assert_eq!(check(&reader, line), Err(DenialReason::Command), "{line}");
+        assert_eq!(check(&reader, line), Err(Command), "{line}");
     }
     let restricted = user("~* +@all -@dangerous");
     assert_eq!(check(&restricted, "CLIENT ID"), Ok(()));
@@ -113,11 +113,7 @@ fn commands_are_allowed_by_name_subcommand_and_category() {
         "SHUTDOWN",
         "RING STATUS",
     ] {
-        assert_eq!(
-            check(&restricted, line),
-            Err(DenialReason::Command),
-            "{line}"
-        );
+        assert_eq!(check(&restricted, line), Err(Command), "{line}");
     }
 }
 
@@ -153,7 +149,7 @@ fn keys_are_allowed_by_pattern_and_access_type() {
         ("EXPLAIN GET w:1", 2),
         ("EXPLAIN FIELDS GET w:1", 3),
     ] {
-        assert_eq!(check(&user, line), Err(DenialReason::Key(at)), "{line}");
+        assert_eq!(check(&user, line), Err(Key(at)), "{line}");
     }
 }
 
@@ -162,8 +158,8 @@ fn a_single_selector_must_allow_the_whole_command() {
     let user = user("+get ~a (+set ~b)");
     assert_eq!(check(&user, "GET a"), Ok(()));
     assert_eq!(check(&user, "SET b 1"), Ok(()));
-    assert_eq!(check(&user, "SET a 1"), Err(DenialReason::Key(1)));
-    assert_eq!(check(&user, "DEL a"), Err(DenialReason::Command));
+    assert_eq!(check(&user, "SET a 1"), Err(Key(1)));
+    assert_eq!(check(&user, "DEL a"), Err(Command));
 }
 
 #[test]
@@ -172,14 +168,8 @@ fn channels_match_by_glob_and_patterns_match_literally() {
     assert_eq!(check(&user, "SUBSCRIBE news:1 news:2"), Ok(()));
     assert_eq!(check(&user, "PSUBSCRIBE news:*"), Ok(()));
     assert_eq!(check(&user, "PUBLISH news:1 other"), Ok(()));
-    assert_eq!(
-        check(&user, "SUBSCRIBE news:1 x"),
-        Err(DenialReason::Channel(2))
-    );
-    assert_eq!(
-        check(&user, "PSUBSCRIBE news:1*"),
-        Err(DenialReason::Channel(1))
-    );
+    assert_eq!(check(&user, "SUBSCRIBE news:1 x"), Err(Channel(2)));
+    assert_eq!(check(&user, "PSUBSCRIBE news:1*"), Err(Channel(1)));
 }
 
 #[test]
@@ -195,15 +185,13 @@ fn passwords_identify_users() {
 
 /// The hub of a node that has not loaded its users yet.
 fn starting_hub() -> Arc<Hub> {
-    Hub::new(
-        Box::<TestHost>::default(),
-        super::default_user_rules(b"outdated"),
-        SETTINGS,
-    )
+    let default_rules = super::default_user_rules(b"outdated");
+    Hub::new(Box::<TestHost>::default(), default_rules, SETTINGS)
 }
 
-fn users_with_default(rules: &str) -> Users {
-    Users::from([("default".to_owned(), user(rules).describe())])
+fn set_default_user(hub: &Hub, status: UsersStatus, version: u64, rules: &str) {
+    let users = Users::from([("default".to_owned(), user(rules).describe())]);
+    hub.set_users(status, version, users);
 }
 
 fn auth_error_code(hub: &Hub, identity: &mut super::Identity, line: &str) -> Option<String> {
@@ -222,20 +210,12 @@ fn all_clients_are_rejected_until_users_are_loaded() {
         assert_eq!(code.as_deref(), Some("LOADIN"), "{line}");
     }
     assert!(!hub.access.is_open());
-    hub.set_users(
-        UsersStatus::Cached,
-        1,
-        users_with_default("on >pw ~* &* +@all"),
-    );
-    assert_eq!(
-        auth_error_code(&hub, &mut identity, "PING").as_deref(),
-        Some("NOAUTH")
-    );
-    assert!(
-        !hub.access
-            .authenticate(&mut identity, b"default", b"outdated")
-    );
-    assert!(hub.access.authenticate(&mut identity, b"default", b"pw"));
+    set_default_user(&hub, UsersStatus::Cached, 1, "on >pw ~* &* +@all");
+    let code = auth_error_code(&hub, &mut identity, "PING");
+    assert_eq!(code.as_deref(), Some("NOAUTH"));
+    let access = &hub.access;
+    assert!(!access.authenticate(&mut identity, b"default", b"outdated"));
+    assert!(access.authenticate(&mut identity, b"default", b"pw"));
     assert_eq!(auth_error_code(&hub, &mut identity, "PING"), None);
 }
 
@@ -251,42 +231,32 @@ fn authentication_against_stale_users_is_rechecked_against_current_users() {
         (old, Some("old"), open, true),
     ] {
         let hub = starting_hub();
-        hub.set_users(UsersStatus::Cached, 4, users_with_default(before));
+        set_default_user(&hub, UsersStatus::Cached, 4, before);
         let mut identity = hub.access.anonymous();
         if let Some(password) = password {
             let access = &hub.access;
             assert!(access.authenticate(&mut identity, b"default", password.as_bytes()));
         }
         assert_eq!(auth_error_code(&hub, &mut identity, "PING"), None);
-        hub.set_users(UsersStatus::Current, 5, users_with_default(after));
+        set_default_user(&hub, UsersStatus::Current, 5, after);
         // Users from an older cluster map are ignored.
-        hub.set_users(UsersStatus::Cached, 4, users_with_default(before));
+        set_default_user(&hub, UsersStatus::Cached, 4, before);
         let code = auth_error_code(&hub, &mut identity, "PING");
-        assert_eq!(
-            code.is_none(),
-            stays_authenticated,
-            "{before}, {password:?}, {after}: {code:?}"
-        );
+        let case = format!("{before}, {password:?}, {after}: {code:?}");
+        assert_eq!(code.is_none(), stays_authenticated, "{case}");
     }
 }
 
 #[test]
 fn an_authenticated_connection_survives_a_password_change() {
     let hub = starting_hub();
-    hub.set_users(
-        UsersStatus::Current,
-        4,
-        users_with_default("on >old ~* +@all"),
-    );
+    set_default_user(&hub, UsersStatus::Current, 4, "on >old ~* +@all");
     let mut identity = hub.access.anonymous();
     assert!(hub.access.authenticate(&mut identity, b"default", b"old"));
     for rules in ["on >new ~* +@all", "off ~* +@all"] {
-        hub.set_users(UsersStatus::Current, 5, users_with_default(rules));
-        assert_eq!(
-            auth_error_code(&hub, &mut identity, "PING"),
-            None,
-            "{rules}"
-        );
+        set_default_user(&hub, UsersStatus::Current, 5, rules);
+        let code = auth_error_code(&hub, &mut identity, "PING");
+        assert_eq!(code, None, "{rules}");
     }
 }
 
@@ -297,7 +267,7 @@ fn rules_for_commands_of_newer_servers_are_kept_and_grant_nothing() {
     let expected = format!("off ~* resetchannels -@all {rules}");
     assert_eq!(newer.describe(), expected);
     for line in ["HGET a b", "CLIENT ID"] {
-        assert_eq!(check(&newer, line), Err(DenialReason::Command), "{line}");
+        assert_eq!(check(&newer, line), Err(Command), "{line}");
     }
     for rule in ["-hexpir", "-@jsno", "-jsno.get", "-json.", "-client|cpaa"] {
         assert!(apply_rules(User::new("alex"), rule).is_err(), "{rule}");
@@ -308,7 +278,7 @@ fn rules_for_commands_of_newer_servers_are_kept_and_grant_nothing() {
 fn denying_a_command_also_denies_its_equivalent() {
     let denied = user("~* +@all -set -del -scan");
     for line in ["PUT a 1", "DELETE a", "SCANRANGE a b"] {
-        assert_eq!(check(&denied, line), Err(DenialReason::Command), "{line}");
+        assert_eq!(check(&denied, line), Err(Command), "{line}");
     }
     assert_eq!(check(&user("~* +@all -set +put"), "PUT a 1"), Ok(()));
 }

@@ -95,13 +95,11 @@ impl User {
         if self.needs_no_password {
             flags.push(Reply::fixed("nopass"));
         }
-        let passwords = self
-            .passwords
-            .iter()
-            .map(|digest| Reply::text(digest.to_string()));
+        let passwords = self.passwords.iter().map(Digest::to_string);
+        let passwords = Reply::Array(passwords.map(Reply::text).collect());
         let mut pairs = vec![
             (Reply::fixed("flags"), Reply::Set(flags)),
-            (Reply::fixed("passwords"), Reply::Array(passwords.collect())),
+            (Reply::fixed("passwords"), passwords),
         ];
         let mut selectors = self.selectors.iter().map(permissions);
         pairs.extend(selectors.next().into_iter().flatten());

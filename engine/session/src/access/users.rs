@@ -202,9 +202,8 @@ impl AccessControl {
         password: &[u8],
     ) -> bool {
         let table = self.table.read();
-        let user = std::str::from_utf8(name)
-            .ok()
-            .and_then(|name| table.users.get(name));
+        let name = str::from_utf8(name).ok();
+        let user = name.and_then(|name| table.users.get(name));
         // Hash even if the user does not exist, so that timing does not reveal usernames.
         let digest = Digest::of(password);
         let Some(user) = user.filter(|user| user.accepts_login(&digest)) else {
@@ -279,20 +278,18 @@ impl Hub {
     /// users, and wakes the others to recheck their authentication.
     pub fn set_users(&self, status: UsersStatus, version: u64, rules: Users) {
         let set_restricted = |is_restricted| self.prechecks.set(Precheck::Access, is_restricted);
-        if !self
-            .access
-            .replace_users(status, version, rules, set_restricted)
-        {
+        let access = &self.access;
+        if !access.replace_users(status, version, rules, set_restricted) {
             return;
         }
         for entry in self.clients.all() {
-            if self.access.user(&entry.attributes().user).is_none() {
+            if access.user(&entry.attributes().user).is_none() {
                 entry.outbox.close();
             }
         }
         for channels in [&self.channels, &self.sentinel_channels] {
             channels.disconnect_revoked(|user, name, is_pattern| {
-                let user = self.access.user(user);
+                let user = access.user(user);
                 user.is_some_and(|user| !user.may_subscribe(name, is_pattern))
             });
         }

@@ -7,14 +7,13 @@ use trilith_redis::resp::REDIS_VERSION;
 
 use super::Client;
 use crate::access::{Rejection, WRONG_PASSWORD, truncated_text};
-use crate::{CommandId, Precheck, clients};
+use crate::{CommandId, Precheck, clients, map_reply};
 
 impl Client {
     /// Changes the protocol of replies.
     pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
-        self.entry
-            .update_attributes(|attributes| attributes.protocol = protocol);
+        self.entry.update(|client| client.protocol = protocol);
     }
 
     /// Whether the client must authenticate before it can run other commands.
@@ -47,28 +46,18 @@ impl Client {
     }
 
     /// Adds a denial to ACL LOG, and returns the reply to the rejected command, if there is one.
-    pub fn report_rejection(
-        &self,
-        rejection: Rejection,
-        command: Option<CommandId>,
-    ) -> Option<Reply> {
+    pub fn report_rejection(&self, rejection: Rejection, id: Option<CommandId>) -> Option<Reply> {
         match rejection {
             Rejection::Denied {
                 reply,
                 reason,
                 object,
             } => {
-                let context = if self.is_in_multi() {
-                    "multi"
-                } else {
-                    "toplevel"
-                };
-                let (user, command) = (
-                    self.identity.name(),
-                    command.map(CommandId::name).unwrap_or_default(),
-                );
-                self.hub
-                    .log_denial(context, reason, object, user, &self.entry, &command);
+                let is_in_multi = self.is_in_multi();
+                let context = if is_in_multi { "multi" } else { "toplevel" };
+                let (hub, user) = (&self.hub, self.identity.name());
+                let command = id.map(CommandId::name).unwrap_or_default();
+                hub.log_denial(context, reason, object, user, &self.entry, &command);
                 Some(reply)
             }
             Rejection::Unauthenticated(reply) | Rejection::Invalid(reply) => Some(reply),
@@ -88,33 +77,22 @@ impl Client {
             [name, password] => (&name[..], password),
             _ => return Reply::SYNTAX,
         };
-        if self.authenticate("auth", name, password) {
-            Reply::OK
-        } else {
-            WRONG_PASSWORD
+        match self.authenticate("auth", name, password) {
+            true => Reply::OK,
+            false => WRONG_PASSWORD,
         }
     }
 
     /// Verifies the credentials and switches to that user. Logs a denial and returns false on failure.
     fn authenticate(&mut self, command: &str, name: &[u8], password: &[u8]) -> bool {
-        if !self
-            .hub
-            .access
-            .authenticate(&mut self.identity, name, password)
-        {
-            self.hub.log_denial(
-                "toplevel",
-                "auth",
-                command.to_ascii_uppercase(),
-                &truncated_text(name),
-                &self.entry,
-                command,
-            );
+        let hub = &self.hub;
+        if !hub.access.authenticate(&mut self.identity, name, password) {
+            let (object, user) = (command.to_ascii_uppercase(), truncated_text(name));
+            hub.log_denial("toplevel", "auth", object, &user, &self.entry, command);
             return false;
         }
         let user = self.identity.name().to_owned();
-        self.entry
-            .update_attributes(|attributes| attributes.user = user);
+        self.entry.update(|client| client.user = user);
         true
     }
 
@@ -148,9 +126,8 @@ impl Client {
                 }
                 [option, ..] => {
                     let option = String::from_utf8_lossy(option);
-                    return Reply::Error(
-                        format!("ERR Syntax error in HELLO option '{option}'").into(),
-                    );
+                    let text = format!("ERR Syntax error in HELLO option '{option}'");
+                    return Reply::Error(text.into());
                 }
             };
         }
@@ -165,7 +142,7 @@ impl Client {
             );
         }
         self.set_protocol(protocol);
-        self.entry.update_attributes(|attributes| {
+        self.entry.update(|attributes| {
             if let Some(name) = name {
                 attributes.name = name;
             }
@@ -184,7 +161,6 @@ impl Client {
             pairs.push(("role", Reply::fixed("master")));
         }
         pairs.push(("modules", Reply::Array(Vec::new())));
-        let to_entry = |(name, value)| (Reply::fixed(name), value);
-        Reply::Map(pairs.into_iter().map(to_entry).collect())
+        map_reply(pairs)
     }
 }

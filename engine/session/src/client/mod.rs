@@ -85,8 +85,7 @@ impl Client {
 
     pub(crate) fn select(&mut self, database: u8) {
         self.database = database;
-        self.entry
-            .update_attributes(|attributes| attributes.database = database);
+        self.entry.update(|client| client.database = database);
     }
 
     pub(crate) fn id(&self) -> Reply {
@@ -107,7 +106,7 @@ impl Client {
         self.multi = Multi::default();
         self.reply_mode = ReplyMode::On;
         let user = self.identity.name().to_owned();
-        self.entry.update_attributes(|attributes| {
+        self.entry.update(|attributes| {
             *attributes = Attributes {
                 user,
                 library: std::mem::take(&mut attributes.library),
@@ -161,23 +160,17 @@ impl Client {
 
     /// Runs MONITOR.
     pub fn start_monitoring(&mut self) {
-        self.entry
-            .update_attributes(|attributes| attributes.is_monitor = true);
-        self.hub
-            .clients
-            .start_monitoring(&self.entry, &self.hub.prechecks);
+        self.entry.update(|client| client.is_monitor = true);
+        let hub = &self.hub;
+        hub.clients.start_monitoring(&self.entry, &hub.prechecks);
     }
 
     /// Appends the pending messages, invalidations and MONITOR lines to `out`.
     #[inline]
     pub fn deliver(&mut self, out: &mut Vec<u8>) {
         let out = &mut Encoder::new(out, self.protocol);
-        flush(
-            &self.entry,
-            self.protocol,
-            self.subscriptions.count() > 0,
-            out,
-        );
+        let is_subscribed = self.subscriptions.count() > 0;
+        flush(&self.entry, self.protocol, is_subscribed, out);
     }
 
     /// Whether CLIENT TRACKING is on.
@@ -196,12 +189,8 @@ impl Client {
     /// changes.
     pub fn track(&mut self, commands: &[Command], has_replica: impl Fn(u32) -> bool) {
         if let Some(tracking) = &mut self.tracking {
-            let mode = self.mode;
-            tracking.track_reads(
-                commands,
-                |key| has_replica(mode.range_of(key)),
-                self.hub.max_push_bytes(),
-            );
+            let has_replica = |key: &[u8]| has_replica(self.mode.range_of(key));
+            tracking.track_reads(commands, has_replica, self.hub.max_push_bytes());
         }
     }
 

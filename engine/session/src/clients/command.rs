@@ -17,6 +17,10 @@ pub fn is_valid_name(name: &[u8]) -> bool {
     name.iter().all(u8::is_ascii_graphic)
 }
 
+fn is_keyword(arg: &[u8], name: &str) -> bool {
+    arg.eq_ignore_ascii_case(name.as_bytes())
+}
+
 /// Handles CLIENT; `args` includes the command name.
 pub fn handle(args: &[Bytes], client: &mut Client) -> HostAction {
     let hub = &*client.hub;
@@ -25,7 +29,6 @@ pub fn handle(args: &[Bytes], client: &mut Client) -> HostAction {
         Err(reply) => return HostAction::Reply(reply),
     };
     let now_s = hub.clients.now_s();
-    let is = |arg: &Bytes, name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
     HostAction::Reply(match (row.name, &args[2..]) {
         ("help", _) => row.help(),
         ("id", _) => client.id(),
@@ -36,9 +39,7 @@ pub fn handle(args: &[Bytes], client: &mut Client) -> HostAction {
         ("setname", [name]) if !is_valid_name(name) => BAD_NAME,
         ("setname", [name]) => {
             let name = Bytes::copy_from_slice(name);
-            client
-                .entry
-                .update_attributes(|attributes| attributes.name = name);
+            client.entry.update(|attributes| attributes.name = name);
             Reply::OK
         }
         ("setinfo", [attribute, value]) => set_info(attribute, value, client),
@@ -51,15 +52,15 @@ pub fn handle(args: &[Bytes], client: &mut Client) -> HostAction {
                 Ok((reply, false)) | Err(reply) => reply,
             }
         }
-        ("reply", [arg]) if is(arg, "on") => {
+        ("reply", [arg]) if is_keyword(arg, "on") => {
             client.reply_mode = ReplyMode::On;
             Reply::OK
         }
-        ("reply", [arg]) if is(arg, "off") => {
+        ("reply", [arg]) if is_keyword(arg, "off") => {
             client.reply_mode = ReplyMode::Off;
             return HostAction::NoReply;
         }
-        ("reply", [arg]) if is(arg, "skip") => {
+        ("reply", [arg]) if is_keyword(arg, "skip") => {
             if client.reply_mode != ReplyMode::Off {
                 client.reply_mode = ReplyMode::SkipNext;
             }
@@ -70,10 +71,10 @@ pub fn handle(args: &[Bytes], client: &mut Client) -> HostAction {
             hub.unpause();
             Reply::OK
         }
-        ("no-evict" | "no-touch", [switch]) if is(switch, "on") || is(switch, "off") => {
-            client.entry.update_attributes(|attributes| match row.name {
-                "no-evict" => attributes.no_evict = is(switch, "on"),
-                _ => attributes.no_touch = is(switch, "on"),
+        ("no-evict" | "no-touch", [arg]) if is_keyword(arg, "on") || is_keyword(arg, "off") => {
+            client.entry.update(|attributes| match row.name {
+                "no-evict" => attributes.no_evict = is_keyword(arg, "on"),
+                _ => attributes.no_touch = is_keyword(arg, "on"),
             });
             Reply::OK
         }
@@ -89,35 +90,29 @@ pub fn handle(args: &[Bytes], client: &mut Client) -> HostAction {
 }
 
 fn set_info(attribute: &Bytes, value: &Bytes, client: &Client) -> Reply {
-    let is_version = attribute.eq_ignore_ascii_case(b"lib-ver");
-    if !is_version && !attribute.eq_ignore_ascii_case(b"lib-name") {
-        let attribute = String::from_utf8_lossy(attribute);
-        return Reply::Error(format!("ERR Unrecognized option '{attribute}'").into());
+    let is_version = is_keyword(attribute, "lib-ver");
+    let name = String::from_utf8_lossy(attribute);
+    if !is_version && !is_keyword(attribute, "lib-name") {
+        return Reply::Error(format!("ERR Unrecognized option '{name}'").into());
     }
     if !is_valid_name(value) {
-        let attribute = String::from_utf8_lossy(attribute);
-        let text =
-            format!("ERR {attribute} cannot contain spaces, newlines or special characters.");
+        let text = format!("ERR {name} cannot contain spaces, newlines or special characters.");
         return Reply::Error(text.into());
     }
     let value = Bytes::copy_from_slice(value);
-    client
-        .entry
-        .update_attributes(|attributes| match is_version {
-            true => attributes.library_version = value,
-            false => attributes.library = value,
-        });
+    client.entry.update(|attributes| match is_version {
+        true => attributes.library_version = value,
+        false => attributes.library = value,
+    });
     Reply::OK
 }
 
 fn unblock(id: &Bytes, options: &[Bytes], clients: &Clients) -> Reply {
-    let is = |arg: &Bytes, name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
+    const UNBLOCKED: Reply = Reply::error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
     let reply = match options {
         [] => Reply::NullArray,
-        [reason] if is(reason, "timeout") => Reply::NullArray,
-        [reason] if is(reason, "error") => {
-            Reply::error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
-        }
+        [reason] if is_keyword(reason, "timeout") => Reply::NullArray,
+        [reason] if is_keyword(reason, "error") => UNBLOCKED,
         [_] => return Reply::error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
         _ => return Reply::SYNTAX,
     };
@@ -126,29 +121,22 @@ fn unblock(id: &Bytes, options: &[Bytes], clients: &Clients) -> Reply {
     };
     let entry = u64::try_from(id).ok().and_then(|id| clients.get(id));
     let sender = entry.and_then(|entry| entry.unblock(clients.now_s()));
-    Reply::Int(
-        sender
-            .is_some_and(|sender| sender.send(reply).is_ok())
-            .into(),
-    )
+    let is_unblocked = sender.is_some_and(|sender| sender.send(reply).is_ok());
+    Reply::Int(is_unblocked.into())
 }
 
 fn pause(args: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
     let writes_only = match args {
         [_] => false,
-        [_, mode] if mode.eq_ignore_ascii_case(b"all") => false,
-        [_, mode] if mode.eq_ignore_ascii_case(b"write") => true,
-        _ => {
-            return Err(Reply::error("ERR CLIENT PAUSE mode must be WRITE or ALL"));
-        }
+        [_, mode] if is_keyword(mode, "all") => false,
+        [_, mode] if is_keyword(mode, "write") => true,
+        _ => return Err(Reply::error("ERR CLIENT PAUSE mode must be WRITE or ALL")),
     };
-    let timeout_ms = parse_integer(&args[0]).ok_or(Reply::error(
-        "ERR timeout is not an integer or out of range",
-    ))?;
-    let timeout_ms =
-        u64::try_from(timeout_ms).map_err(|_| Reply::error("ERR timeout is negative"))?;
+    let invalid = Reply::error("ERR timeout is not an integer or out of range");
+    let ms = parse_integer(&args[0]).ok_or(invalid)?;
+    let ms = u64::try_from(ms).map_err(|_| Reply::error("ERR timeout is negative"))?;
     // Cap the pause at one year.
-    let duration = Duration::from_millis(timeout_ms).min(Duration::from_secs(365 * 24 * 3600));
+    let duration = Duration::from_millis(ms).min(Duration::from_secs(365 * 24 * 3600));
     hub.pause(duration, writes_only);
     Ok(Reply::OK)
 }

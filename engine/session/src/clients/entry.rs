@@ -111,7 +111,6 @@ pub struct TrackingInfo {
 /// A snapshot of a client's activity, for CLIENT LIST.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Activity {
-    /// The last command.
     pub last: Option<CommandId>,
     /// The number and total size of the queued commands, within MULTI.
     pub queued: Option<(usize, usize)>,
@@ -192,7 +191,7 @@ impl ClientEntry {
         self.attributes.lock().clone()
     }
 
-    pub(crate) fn update_attributes(&self, change: impl FnOnce(&mut Attributes)) {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Attributes)) {
         change(&mut self.attributes.lock());
     }
 
@@ -238,12 +237,10 @@ impl ClientEntry {
 
     /// The size of the messages and replies that are pending because the client has not read earlier output.
     pub(super) fn pending_bytes(&self) -> usize {
+        let buffers = &self.buffers;
         let replies = match self.stalled_since_s.load(Relaxed) {
             0 => 0,
-            _ => {
-                self.buffers.replies_waiting.load(Relaxed)
-                    + self.buffers.replies_queued.load(Relaxed)
-            }
+            _ => buffers.replies_waiting.load(Relaxed) + buffers.replies_queued.load(Relaxed),
         };
         replies + self.outbox.backlog().1
     }

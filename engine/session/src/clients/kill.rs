@@ -12,8 +12,8 @@ pub struct KillFilter {
     id: Option<u64>,
     kind: Option<&'static str>,
     user: Option<String>,
-    peer_address: Option<String>,
-    local_address: Option<String>,
+    addr: Option<String>,
+    laddr: Option<String>,
     /// MAXAGE: younger connections are kept.
     max_age_s: u64,
     /// SKIPME NO: the calling client may be killed too.
@@ -42,24 +42,19 @@ impl KillFilter {
                 }
                 b"type" => filter.kind = Some(client_type(value)?),
                 b"user" if !user_exists(&text()) => {
-                    return Err(Reply::Error(
-                        format!("ERR No such user '{}'", text()).into(),
-                    ));
+                    let error = format!("ERR No such user '{}'", text());
+                    return Err(Reply::Error(error.into()));
                 }
                 b"user" => filter.user = Some(text()),
-                b"addr" => filter.peer_address = Some(text()),
-                b"laddr" => filter.local_address = Some(text()),
+                b"addr" => filter.addr = Some(text()),
+                b"laddr" => filter.laddr = Some(text()),
                 b"skipme" if value.eq_ignore_ascii_case(b"yes") => filter.include_self = false,
                 b"skipme" if value.eq_ignore_ascii_case(b"no") => filter.include_self = true,
                 _ => return Err(Reply::SYNTAX),
             }
             args = rest;
         }
-        if args.is_empty() {
-            Ok(filter)
-        } else {
-            Err(Reply::SYNTAX)
-        }
+        args.is_empty().then_some(filter).ok_or(Reply::SYNTAX)
     }
 
     fn matches(&self, entry: &ClientEntry, now_s: u64) -> bool {
@@ -67,10 +62,8 @@ impl KillFilter {
             && entry.age_s(now_s) >= self.max_age_s
             && self.kind.is_none_or(|kind| entry.kind() == kind)
             && (self.user.as_ref()).is_none_or(|user| entry.attributes().user == *user)
-            && (self.peer_address.as_ref())
-                .is_none_or(|address| entry.origin.to_string() == *address)
-            && (self.local_address.as_ref())
-                .is_none_or(|address| entry.origin.local_address() == *address)
+            && (self.addr.as_ref()).is_none_or(|addr| entry.origin.to_string() == *addr)
+            && (self.laddr.as_ref()).is_none_or(|laddr| entry.origin.local_address() == *laddr)
     }
 }
 
@@ -85,7 +78,7 @@ pub fn kill(
     let (filter, is_legacy) = match args {
         [address] => {
             let filter = KillFilter {
-                peer_address: Some(String::from_utf8_lossy(address).into_owned()),
+                addr: Some(String::from_utf8_lossy(address).into_owned()),
                 include_self: true,
                 ..KillFilter::default()
             };

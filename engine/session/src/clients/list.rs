@@ -40,10 +40,8 @@ pub(super) fn client_type(arg: &Bytes) -> Result<&'static str, Reply> {
         b"replica" | b"slave" => "replica",
         b"master" => "none",
         _ => {
-            let name = String::from_utf8_lossy(arg).into_owned();
-            return Err(Reply::Error(
-                format!("ERR Unknown client type '{name}'").into(),
-            ));
+            let text = format!("ERR Unknown client type '{}'", String::from_utf8_lossy(arg));
+            return Err(Reply::Error(text.into()));
         }
     })
 }

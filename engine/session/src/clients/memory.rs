@@ -29,7 +29,6 @@ pub struct Buffers {
 }
 
 impl Buffers {
-    /// The total memory of the buffers.
     pub(super) fn bytes(&self) -> usize {
         let all = [
             &self.query,

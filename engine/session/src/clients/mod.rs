@@ -73,7 +73,6 @@ impl Clients {
         entry
     }
 
-    /// Unregisters a closed connection.
     pub(crate) fn remove(&self, entry: &ClientEntry) {
         self.entries.lock().remove(&entry.id);
         self.memory.release(entry);
@@ -114,10 +113,7 @@ impl Clients {
         for entry in self.all() {
             let buffers = &entry.buffers;
             let input = buffers.query.load(Relaxed) + buffers.query_free.load(Relaxed);
-            let output = buffers
-                .replies_peak
-                .load(Relaxed)
-                .max(entry.pending_bytes());
+            let output = (buffers.replies_peak.load(Relaxed)).max(entry.pending_bytes());
             summary.subscribers += usize::from(entry.kind() == "pubsub");
             summary.active += usize::from(entry.idle_s(self.now_s()) == 0);
             summary.watching += usize::from(entry.watches() > 0);

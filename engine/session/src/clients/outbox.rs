@@ -39,20 +39,17 @@ const INVALIDATE_CHANNEL: &str = "__redis__:invalidate";
 
 impl Push {
     fn bytes(&self) -> usize {
-        PUSH_OVERHEAD_BYTES
-            + match self {
-                Self::Message {
-                    channel, message, ..
-                }
-                | Self::ShardMessage { channel, message } => channel.len() + message.len(),
-                Self::MonitorLine(line) => line.len(),
-                Self::Invalidate(keys) => keys
-                    .iter()
-                    .flatten()
-                    .map(|key| size_of::<Bytes>() + key.len())
-                    .sum(),
-                Self::RedirectBroken(_) => 0,
+        let key_bytes = |key: &Bytes| size_of::<Bytes>() + key.len();
+        let content_bytes = match self {
+            Self::Message {
+                channel, message, ..
             }
+            | Self::ShardMessage { channel, message } => channel.len() + message.len(),
+            Self::MonitorLine(line) => line.len(),
+            Self::Invalidate(keys) => keys.iter().flatten().map(key_bytes).sum(),
+            Self::RedirectBroken(_) => 0,
+        };
+        PUSH_OVERHEAD_BYTES + content_bytes
     }
 
     /// Encodes the message for the client's protocol and subscription state.

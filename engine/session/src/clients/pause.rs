@@ -41,12 +41,8 @@ impl PauseClass {
         let is_script = spec.name.starts_with("eval") || spec.name.starts_with("fcall");
         let declared = is_script.then(|| declares_writes(args)).flatten();
         let flags = subcommand(args).map_or(spec.flags, |row| row.flags);
-        Some(
-            match declared.unwrap_or(flags.contains(&Flag::Write) || may_replicate(spec)) {
-                true => Self::Write,
-                false => Self::Read,
-            },
-        )
+        let writes = declared.unwrap_or(flags.contains(&Flag::Write) || may_replicate(spec));
+        Some(if writes { Self::Write } else { Self::Read })
     }
 }
 
@@ -58,14 +54,11 @@ impl Client {
         args: &[Bytes],
         declares_writes: DeclaresWrites<'_>,
     ) -> Option<PauseClass> {
-        match args {
-            [name]
-                if name.eq_ignore_ascii_case(b"exec") && self.multi.has_writes(declares_writes) =>
-            {
-                Some(PauseClass::Write)
-            }
-            _ => PauseClass::of(args, declares_writes),
+        let is_exec = matches!(args, [name] if name.eq_ignore_ascii_case(b"exec"));
+        if is_exec && self.multi.has_writes(declares_writes) {
+            return Some(PauseClass::Write);
         }
+        PauseClass::of(args, declares_writes)
     }
 }
 

@@ -19,17 +19,14 @@ pub fn without_secrets(args: &[Bytes]) -> Vec<Bytes> {
             || (is_setuser && at > 2)
             || (is_config_set && is(at.wrapping_sub(1), "requirepass"))
     };
-    let args = args.iter().enumerate();
-    args.map(|(at, arg)| match is_secret(at) {
-        true => REDACTED,
-        false => arg.clone(),
-    })
-    .collect()
+    let redact = |(at, arg): (_, &Bytes)| if is_secret(at) { REDACTED } else { arg.clone() };
+    args.iter().enumerate().map(redact).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::split_args;
 
     #[test]
     fn passwords_are_redacted_in_any_position() {
@@ -40,17 +37,11 @@ mod tests {
             "ACL SETUSER alex on >secret",
             "CONFIG SET timeout 5 requirepass secret",
         ] {
-            let args: Vec<Bytes> = line
-                .split(' ')
-                .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
-                .collect();
-            let redacted = without_secrets(&args).join(&b' ');
+            let redacted = without_secrets(&split_args(line)).join(&b' ');
             let redacted = String::from_utf8(redacted).unwrap();
             assert!(!redacted.contains("secret"), "{redacted}");
-            assert!(
-                redacted.starts_with(line.split(' ').next().unwrap()),
-                "{redacted}"
-            );
+            let name = line.split(' ').next().unwrap();
+            assert!(redacted.starts_with(name), "{redacted}");
         }
         let args = [Bytes::from("GET"), Bytes::from("auth"), Bytes::from("x")];
         assert_eq!(without_secrets(&args), args);

@@ -42,8 +42,7 @@ impl EventClasses {
 
     /// Whether the class with this letter is enabled.
     pub fn has(self, letter: char) -> bool {
-        let bit = LETTERS.iter().find(|(_, candidate)| *candidate == letter);
-        bit.is_some_and(|(bit, _)| self.0 & 1 << bit != 0)
+        bit_of(letter).is_some_and(|bit| self.0 & bit != 0)
     }
 
     /// Whether any event is published on any channel.
@@ -52,34 +51,26 @@ impl EventClasses {
     }
 }
 
+fn bit_of(letter: char) -> Option<u16> {
+    let (bit, _) = LETTERS.iter().find(|(_, known)| *known == letter)?;
+    Some(1 << bit)
+}
+
 impl FromStr for EventClasses {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        let bits_of = |letter| match letter {
+            'A' => Ok(ALL),
+            'm' | 'n' => Err("key-miss and new-key events are not supported; remove 'm' and 'n'"),
+            'o' | 'c' => {
+                Err("overwritten and type-changed events are not supported; remove 'o' and 'c'")
+            }
+            _ => bit_of(letter).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
+        };
         let mut bits = 0;
         for letter in text.chars() {
-            bits |= match (
-                letter,
-                LETTERS.iter().find(|(_, candidate)| *candidate == letter),
-            ) {
-                ('A', _) => ALL,
-                ('m' | 'n', _) => {
-                    return Err(
-                        "key-miss and new-key events are not supported; remove 'm' and 'n'"
-                            .to_owned(),
-                    );
-                }
-                ('o' | 'c', _) => {
-                    return Err(
-                        "overwritten and type-changed events are not supported; remove 'o' and 'c'"
-                            .to_owned(),
-                    );
-                }
-                (_, Some((bit, _))) => 1 << bit,
-                (_, None) => {
-                    return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned());
-                }
-            };
+            bits |= bits_of(letter)?;
         }
         Ok(Self(bits))
     }
@@ -104,11 +95,8 @@ mod tests {
     #[test]
     fn classes_are_formatted_as_in_redis() {
         for (text, expected) in [("KEA", "AKE"), ("g$xK", "g$xK"), ("xKg$", "g$xK"), ("", "")] {
-            assert_eq!(
-                text.parse::<EventClasses>().unwrap().to_string(),
-                expected,
-                "{text}"
-            );
+            let classes: EventClasses = text.parse().unwrap();
+            assert_eq!(classes.to_string(), expected, "{text}");
         }
         for text in ["q", "KEm", "n", "KEo", "c"] {
             assert!(text.parse::<EventClasses>().is_err(), "{text}");

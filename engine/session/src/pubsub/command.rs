@@ -3,69 +3,37 @@
 use bytes::Bytes;
 use trilith_redis::command::{Encoder, Reply, Session, pattern, subcommand};
 
-use super::{Channels, SubscriptionKind, Subscriptions};
+use super::SubscriptionKind::{self, Channel, Pattern, ShardChannel};
+use super::{Channels, Subscriptions};
 
 /// The commands that change subscriptions, each with its name, its subscription kind, and whether it subscribes.
-const SUBSCRIPTION_COMMANDS: [(Session, &str, SubscriptionKind, bool); 6] = [
-    (
-        Session::Subscribe,
-        "subscribe",
-        SubscriptionKind::Channel,
-        true,
-    ),
-    (
-        Session::Unsubscribe,
-        "unsubscribe",
-        SubscriptionKind::Channel,
-        false,
-    ),
-    (
-        Session::PSubscribe,
-        "psubscribe",
-        SubscriptionKind::Pattern,
-        true,
-    ),
-    (
-        Session::PUnsubscribe,
-        "punsubscribe",
-        SubscriptionKind::Pattern,
-        false,
-    ),
-    (
-        Session::SSubscribe,
-        "ssubscribe",
-        SubscriptionKind::ShardChannel,
-        true,
-    ),
-    (
-        Session::SUnsubscribe,
-        "sunsubscribe",
-        SubscriptionKind::ShardChannel,
-        false,
-    ),
+const COMMANDS: [(Session, &str, SubscriptionKind, bool); 6] = [
+    (Session::Subscribe, "subscribe", Channel, true),
+    (Session::Unsubscribe, "unsubscribe", Channel, false),
+    (Session::PSubscribe, "psubscribe", Pattern, true),
+    (Session::PUnsubscribe, "punsubscribe", Pattern, false),
+    (Session::SSubscribe, "ssubscribe", ShardChannel, true),
+    (Session::SUnsubscribe, "sunsubscribe", ShardChannel, false),
 ];
 
 /// Whether a subscribed RESP2 client may send this command. Replies to other commands would be indistinguishable from
 /// messages.
 pub fn is_allowed_while_subscribed(session: Session) -> bool {
     matches!(session, Session::Ping | Session::Quit | Session::Reset)
-        || SUBSCRIPTION_COMMANDS
-            .iter()
-            .any(|(command, ..)| *command == session)
+        || COMMANDS.iter().any(|(command, ..)| *command == session)
 }
 
 /// Whether a command adds subscriptions.
 pub fn subscribes(session: Session) -> bool {
-    SUBSCRIPTION_COMMANDS
+    COMMANDS
         .iter()
         .any(|&(command, .., adds)| adds && command == session)
 }
 
 /// Whether a command is confirmed by push messages, which are sent even if CLIENT REPLY has disabled replies.
 pub fn is_confirmed_by_push(args: &[Bytes]) -> bool {
-    let is =
-        |name: &str| (args.first()).is_some_and(|arg| arg.eq_ignore_ascii_case(name.as_bytes()));
-    SUBSCRIPTION_COMMANDS.iter().any(|(_, name, ..)| is(name))
+    let mut names = COMMANDS.iter().map(|(_, name, ..)| name.as_bytes());
+    (args.first()).is_some_and(|arg| names.any(|name| arg.eq_ignore_ascii_case(name)))
 }
 
 /// Handles a command that changes subscriptions, with one confirmation per name. `args` includes the command name.
@@ -79,22 +47,17 @@ pub fn change_subscriptions(
     out: &mut Encoder<'_>,
     flush: impl Fn(&mut Encoder<'_>),
 ) {
-    let Some(&(_, command_name, kind, adds)) = SUBSCRIPTION_COMMANDS
-        .iter()
-        .find(|(command, ..)| *command == session)
-    else {
+    let Some(&(_, command, kind, adds)) = COMMANDS.iter().find(|row| row.0 == session) else {
         return;
     };
     let names = match &args[1..] {
         [] => subscriptions.names(kind),
         names => names.to_vec(),
     };
-    let confirmation = |name, count| [Reply::fixed(command_name), name, number(count)];
+    let confirmation = |name, count| [Reply::fixed(command), name, number(count)];
     if names.is_empty() {
-        out.push(&confirmation(
-            Reply::Null,
-            subscriptions.confirmation_count(kind),
-        ));
+        let count = subscriptions.confirmation_count(kind);
+        out.push(&confirmation(Reply::Null, count));
     }
     for name in names {
         if adds {
@@ -103,10 +66,8 @@ pub fn change_subscriptions(
             subscriptions.remove(&name, kind);
             flush(out);
         }
-        out.push(&confirmation(
-            Reply::Bulk(name),
-            subscriptions.confirmation_count(kind),
-        ));
+        let count = subscriptions.confirmation_count(kind);
+        out.push(&confirmation(Reply::Bulk(name), count));
     }
 }
 
@@ -121,8 +82,8 @@ pub fn introspect(args: &[Bytes], channels: &Channels) -> Reply {
         Err(reply) => return reply,
     };
     let (query, kind) = match row.name.strip_prefix("shard") {
-        Some(query) => (query, SubscriptionKind::ShardChannel),
-        None => (row.name, SubscriptionKind::Channel),
+        Some(query) => (query, ShardChannel),
+        None => (row.name, Channel),
     };
     match (query, &args[2..]) {
         ("channels", []) => {
@@ -135,14 +96,12 @@ pub fn introspect(args: &[Bytes], channels: &Channels) -> Reply {
         }
         ("numsub", names) => {
             let counts = names.iter().flat_map(|name| {
-                [
-                    Reply::Bulk(name.clone()),
-                    number(channels.subscribers(name, kind)),
-                ]
+                let count = channels.subscribers(name, kind);
+                [Reply::Bulk(name.clone()), number(count)]
             });
             Reply::Array(counts.collect())
         }
-        ("numpat", _) => number(channels.count_everywhere(SubscriptionKind::Pattern)),
+        ("numpat", _) => number(channels.count_everywhere(Pattern)),
         ("help", _) => row.help(),
         _ => Reply::SYNTAX,
     }

@@ -40,18 +40,13 @@ impl KeyEvents {
         mode: Mode,
         publishes: impl Fn(u32) -> bool + MaybeSend + MaybeSync + 'static,
     ) -> (Self, Arc<Notifier>) {
-        let publishes: Arc<dyn PublishPredicate> = Arc::new(publishes);
+        let _publishes: Arc<dyn PublishPredicate> = Arc::new(publishes);
         let notifier = Notifier {
             hub: Arc::clone(hub),
             mode,
-            publishes: Arc::downgrade(&publishes),
+            publishes: Arc::downgrade(&_publishes),
         };
-        (
-            Self {
-                _publishes: publishes,
-            },
-            Arc::new(notifier),
-        )
+        (Self { _publishes }, Arc::new(notifier))
     }
 }
 
@@ -125,10 +120,8 @@ impl KeyspaceListener for Notifier {
         if !enabled.has(event.class) || !self.publishes(range) {
             return;
         }
-        let (name, key) = (
-            Bytes::copy_from_slice(event.name.as_bytes()),
-            Bytes::copy_from_slice(event.key),
-        );
+        let name = Bytes::copy_from_slice(event.name.as_bytes());
+        let key = Bytes::copy_from_slice(event.key);
         if enabled.has('K') {
             let prefix = format!("__keyspace@{}__:", event.database);
             let channel = [prefix.as_bytes(), event.key].concat().into();

@@ -94,12 +94,8 @@ impl Channels {
 
     /// Like [`publish`](Self::publish), but also handles shard channels.
     fn deliver(&self, published: &PubSubMessage, max_bytes: usize) -> usize {
-        let PubSubMessage {
-            channel,
-            message,
-            is_shard,
-        } = published;
-        if !is_shard {
+        let (channel, message) = (&published.channel, &published.message);
+        if !published.is_shard {
             return self.publish(channel, message, max_bytes);
         }
         let channels = self.table(SubscriptionKind::ShardChannel).read();
@@ -108,9 +104,8 @@ impl Channels {
         };
         for entry in subscribers.values() {
             let (channel, message) = (channel.clone(), message.clone());
-            entry
-                .outbox
-                .post(Push::ShardMessage { channel, message }, max_bytes);
+            let push = Push::ShardMessage { channel, message };
+            entry.outbox.post(push, max_bytes);
         }
         subscribers.len()
     }
@@ -132,14 +127,11 @@ impl Channels {
         let by_name = self.subscribers(channel, SubscriptionKind::Channel);
         let by_remote_pattern = self.remote.matching(channel);
         let patterns = self.table(SubscriptionKind::Pattern).read();
-        let matching = patterns
-            .iter()
-            .filter(|(glob, _)| pattern::matches(glob, channel));
-        by_name
-            + by_remote_pattern
-            + matching
-                .map(|(_, subscribers)| subscribers.len())
-                .sum::<usize>()
+        let by_local_pattern: usize = (patterns.iter())
+            .filter(|(glob, _)| pattern::matches(glob, channel))
+            .map(|(_, subscribers)| subscribers.len())
+            .sum();
+        by_name + by_remote_pattern + by_local_pattern
     }
 
     fn table(&self, kind: SubscriptionKind) -> &RwLock<BTreeMap<Bytes, Subscribers>> {
@@ -170,13 +162,10 @@ impl Channels {
     /// name, and whether the name is a pattern.
     pub(crate) fn disconnect_revoked(&self, is_revoked: impl Fn(&str, &[u8], bool) -> bool) {
         for kind in SubscriptionKind::ALL {
+            let is_pattern = kind == SubscriptionKind::Pattern;
             for (name, subscribers) in self.table(kind).read().iter() {
                 for entry in subscribers.values() {
-                    if is_revoked(
-                        &entry.attributes().user,
-                        name,
-                        kind == SubscriptionKind::Pattern,
-                    ) {
+                    if is_revoked(&entry.attributes().user, name, is_pattern) {
                         entry.outbox.close();
                     }
                 }

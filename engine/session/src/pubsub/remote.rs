@@ -18,7 +18,7 @@ pub(super) struct RemoteSubscribers(RwLock<BTreeMap<u64, NodeSubscribers>>);
 
 #[derive(Debug, Default)]
 struct NodeSubscribers {
-    process: u64,
+    run_id: u64,
     /// The sequence number of the last announcement.
     sequence: u64,
     /// Whether no announcement has been missed since the last full snapshot.
@@ -50,19 +50,14 @@ impl RemoteSubscribers {
 }
 
 impl Channels {
-    /// Applies another node's announcement; `process` changes whenever that node restarts. Returns false if the node must
+    /// Applies another node's announcement; `run_id` changes whenever that node restarts. Returns false if the node must
     /// send a full snapshot.
-    pub fn receive_announcement(
-        &self,
-        node: u64,
-        process: u64,
-        announcement: Announcement,
-    ) -> bool {
+    pub fn receive_announcement(&self, node: u64, run_id: u64, announcement: Announcement) -> bool {
         let mut nodes = self.remote.0.write();
         let state = nodes.entry(node).or_default();
-        if state.process != process {
+        if state.run_id != run_id {
             *state = NodeSubscribers {
-                process,
+                run_id,
                 ..NodeSubscribers::default()
             };
             // A restarted node has lost this node's counts too.

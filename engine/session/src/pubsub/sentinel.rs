@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use trilith_redis::command::pattern;
 
-use super::{Subscribers, SubscriptionKind};
+use super::Subscribers;
+use super::SubscriptionKind::{Channel, Pattern};
 use crate::Hub;
 use crate::clients::{Origin, Push};
 
@@ -11,7 +12,7 @@ impl Hub {
     /// Whether any Sentinel client has subscribed to a channel or pattern.
     pub fn has_sentinel_subscribers(&self) -> bool {
         let is_used = |kind| !self.sentinel_channels.table(kind).read().is_empty();
-        is_used(SubscriptionKind::Channel) || is_used(SubscriptionKind::Pattern)
+        is_used(Channel) || is_used(Pattern)
     }
 
     /// Sends an event to the subscribed Sentinel clients. The text is built per client, because the addresses in it depend
@@ -29,14 +30,10 @@ impl Hub {
             }
         };
         let channels = &self.sentinel_channels;
-        if let Some(subscribers) = channels
-            .table(SubscriptionKind::Channel)
-            .read()
-            .get(&channel)
-        {
+        if let Some(subscribers) = channels.table(Channel).read().get(&channel) {
             post(subscribers, None);
         }
-        for (glob, subscribers) in channels.table(SubscriptionKind::Pattern).read().iter() {
+        for (glob, subscribers) in channels.table(Pattern).read().iter() {
             if pattern::matches(glob, &channel) {
                 post(subscribers, Some(glob));
             }

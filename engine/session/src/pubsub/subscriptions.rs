@@ -42,7 +42,6 @@ impl Subscriptions {
         }
     }
 
-    /// The subscribed names of one kind.
     pub fn names(&self, kind: SubscriptionKind) -> Vec<Bytes> {
         self.by_kind[kind as usize].iter().cloned().collect()
     }
@@ -81,7 +80,7 @@ impl Subscriptions {
 
     /// Updates the counts that CLIENT LIST reports.
     fn update_counts(&self) {
-        self.entry.update_attributes(|attributes| {
+        self.entry.update(|attributes| {
             [
                 attributes.channels,
                 attributes.patterns,

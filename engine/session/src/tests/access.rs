@@ -60,21 +60,16 @@ fn revoking_a_channel_or_a_user_disconnects_its_clients() {
 fn an_invalid_edit_changes_nothing() {
     let server = Server::new();
     let mut admin = server.connect();
-    assert_starts(
-        admin.send("ACL SETUSER app on +nope"),
-        "-ERR Error in ACL SETUSER",
-    );
+    let reply = admin.send("ACL SETUSER app on +nope");
+    assert_starts(reply, "-ERR Error in ACL SETUSER");
     assert_starts(admin.send("ACL DELUSER default"), "-ERR The 'default' user");
     assert_eq!(admin.send("ACL USERS"), "*1 default");
 }
 
 #[test]
 fn waiting_for_users_ends_when_they_are_set() {
-    let hub = Hub::new(
-        Box::<TestHost>::default(),
-        default_user_rules(b""),
-        SETTINGS,
-    );
+    let host = Box::<TestHost>::default();
+    let hub = Hub::new(host, default_user_rules(b""), SETTINGS);
     let mut loaded = Task::new(hub.access.wait_loaded());
     assert!(!loaded.poll());
     hub.set_users(UsersStatus::Cached, 1, Users::new());
@@ -89,10 +84,9 @@ fn a_repeated_denial_keeps_its_id_and_creation_time() {
     a.send("AUTH first x; AUTH second x");
     server.now_ms.store(5, Relaxed);
     a.send("AUTH second x");
-    let end = format!(
-        "entry-id :1 timestamp-created :{created_ms} timestamp-last-updated :{}",
-        created_ms + 5
-    );
+    let updated_ms = created_ms + 5;
+    let end =
+        format!("entry-id :1 timestamp-created :{created_ms} timestamp-last-updated :{updated_ms}");
     let log = a.send("ACL LOG 1");
     assert!(log.ends_with(&end), "{log}");
     a.send("ACL LOG RESET");
@@ -104,10 +98,8 @@ fn an_unknown_subcommand_is_not_logged_as_a_denial() {
     let server = Server::new();
     let (mut admin, mut app) = (server.connect(), server.connect());
     admin.send("ACL SETUSER app on nopass ~* +get");
-    assert_starts(
-        app.send("AUTH app x; CLIENT MAINT_NOTIFICATIONS ON"),
-        "-ERR unknown subcommand",
-    );
+    let reply = app.send("AUTH app x; CLIENT MAINT_NOTIFICATIONS ON");
+    assert_starts(reply, "-ERR unknown subcommand");
     assert_starts(app.send("CLIENT SETNAME"), "-ERR wrong number of arguments");
     assert_eq!(admin.send("ACL LOG"), "*0");
     for request in ["CLIENT ID", "COMMAND", "DEBUG UNKNOWN"] {

@@ -79,12 +79,9 @@ fn a_write_pause_delays_functions_and_only_transactions_that_write() {
         ("FCALL writes 0", "EXEC", PauseClass::Write),
     ] {
         a.send(before);
-        assert_eq!(
-            a.client
-                .pause_class(&split_args(request), &|args| Some(args[1] == "writes")),
-            Some(class),
-            "{before}; {request}"
-        );
+        let declares_writes = |args: &[Bytes]| Some(args[1] == "writes");
+        let found = a.client.pause_class(&split_args(request), &declares_writes);
+        assert_eq!(found, Some(class), "{before}; {request}");
     }
 }
 
@@ -156,10 +153,8 @@ fn the_largest_clients_are_evicted_until_the_others_fit() {
     clients.set_memory_limit(4 << 20);
     // The memory of closing connections does not cause another eviction.
     set_buffered_bytes(&all[1], 2 << 20);
-    assert_eq!(
-        all.each_mut().map(Connection::is_closed),
-        [true, false, true, false]
-    );
+    let closed = all.each_mut().map(Connection::is_closed);
+    assert_eq!(closed, [true, false, true, false]);
     drop(all);
     assert_eq!((clients.evicted(), clients.memory_bytes()), (2, 0));
 }

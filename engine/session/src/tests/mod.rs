@@ -16,6 +16,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use trilith_redis::Mode;
 use trilith_redis::command::table::find;
+pub use trilith_redis::command::testing::split_args;
 use trilith_redis::command::{
     Command, Encoder, Event, KeyspaceListener, MemoryKeyspace, Parsed, Reply, Session, WatchResult,
     WatchedKey, parse,
@@ -55,9 +56,8 @@ impl Host for TestHost {
     }
 }
 
-pub fn split_args(line: &str) -> Vec<Bytes> {
-    let tokens = line.split_whitespace();
-    tokens.map(|token| Bytes::from(token.to_owned())).collect()
+fn range_of(key: &[u8]) -> u32 {
+    range_of_slot(slot_of(key)).into()
 }
 
 struct Server {
@@ -111,10 +111,8 @@ impl Server {
             command => std::slice::from_ref(command),
         };
         let is_reported = reply != Reply::NullArray && self.notifier.is_enabled();
-        for command in commands
-            .iter()
-            .filter(|command| is_reported && command.is_write())
-        {
+        let writes = commands.iter().filter(|command| command.is_write());
+        for command in writes.filter(|_| is_reported) {
             for key in command.keys() {
                 let event = Event {
                     author: None,
@@ -124,8 +122,7 @@ impl Server {
                     database: command.split_database().0,
                     kind: None,
                 };
-                self.notifier
-                    .on_change(range_of_slot(slot_of(key)).into(), event);
+                self.notifier.on_change(range_of(key), event);
             }
         }
         reply
@@ -220,13 +217,10 @@ impl Connection<'_> {
                 Action::Reply(reply) => reply,
                 Action::Watch(command) => {
                     let (database, keys) = (client.database(), client.unwatched_keys(&command));
-                    let fingerprints =
-                        server.run(&Command::Watch(keys.clone()).in_database(database));
+                    let read = Command::Watch(keys.clone()).in_database(database);
+                    let watched = WatchedKey::from_reply(database, &keys, server.run(&read));
                     let registration = server.registration.clone();
-                    let watch = |keys| vec![WatchResult { keys, registration }];
-                    client.add_watches(
-                        WatchedKey::from_reply(database, &keys, fingerprints).map(watch),
-                    )
+                    client.add_watches(watched.map(|keys| vec![WatchResult { keys, registration }]))
                 }
                 Action::Exec(exec) => self.exec(exec),
             },
@@ -252,8 +246,8 @@ impl Connection<'_> {
     fn exec(&mut self, exec: Exec) -> Reply {
         let server = self.server;
         let mut plan = exec.plan::<()>();
-        while let Some(step) = plan.next_action(&self.client) {
-            match step {
+        while let Some(action) = plan.next_action(&self.client) {
+            match action {
                 PlanAction::RunNow(session, mut args) => {
                     plan.add_reply(self.handle(session, &mut args).unwrap())
                 }
@@ -299,10 +293,8 @@ impl<'a> Task<'a> {
     /// Polls the future, and returns whether it has completed.
     fn poll(&mut self) -> bool {
         let waker = Waker::from(Arc::clone(&self.1));
-        self.0
-            .as_mut()
-            .poll(&mut Context::from_waker(&waker))
-            .is_ready()
+        let context = &mut Context::from_waker(&waker);
+        self.0.as_mut().poll(context).is_ready()
     }
 
     fn is_woken(&self) -> bool {

@@ -10,23 +10,17 @@ use crate::pubsub::SubscriptionKind;
 fn messages_reach_channels_patterns_and_shard_channels() {
     let server = Server::new();
     let (mut a, mut b) = (server.connect(), server.connect());
-    assert_eq!(
-        a.send("SUBSCRIBE c d"),
-        "*3 subscribe c :1 *3 subscribe d :2"
-    );
+    let reply = a.send("SUBSCRIBE c d");
+    assert_eq!(reply, "*3 subscribe c :1 *3 subscribe d :2");
     assert_eq!(a.send("PSUBSCRIBE c*"), "*3 psubscribe c* :3");
     assert_eq!(a.send("SSUBSCRIBE c"), "*3 ssubscribe c :1");
     assert_eq!(b.send("PUBLISH c m"), ":2");
     assert_eq!(b.send("SPUBLISH c s"), ":1");
-    assert_eq!(
-        a.receive(),
-        "*3 message c m *4 pmessage c* c m *3 smessage c s"
-    );
+    let pushes = a.receive();
+    assert_eq!(pushes, "*3 message c m *4 pmessage c* c m *3 smessage c s");
     assert_eq!(b.send("PUBSUB CHANNELS"), "*2 c d");
-    assert_eq!(
-        a.send("UNSUBSCRIBE"),
-        "*3 unsubscribe c :2 *3 unsubscribe d :1"
-    );
+    let reply = a.send("UNSUBSCRIBE");
+    assert_eq!(reply, "*3 unsubscribe c :2 *3 unsubscribe d :1");
     drop(a);
     assert_eq!(b.send("PUBLISH c m"), ":0");
 }
@@ -38,10 +32,8 @@ fn only_resp2_restricts_a_subscriber() {
     assert_starts(a.send("SUBSCRIBE c; GET k"), "-ERR Can't execute 'get'");
     assert_eq!(a.send("PING x"), "*2 pong x");
     assert_eq!(a.send("RESET; PUBLISH c m"), ":0");
-    assert_eq!(
-        a.send("HELLO 3; SUBSCRIBE c; PUBLISH c m"),
-        ":1 >3 message c m"
-    );
+    let reply = a.send("HELLO 3; SUBSCRIBE c; PUBLISH c m");
+    assert_eq!(reply, ":1 >3 message c m");
 }
 
 #[test]
@@ -50,15 +42,11 @@ fn a_subscriber_that_misses_messages_is_disconnected() {
     let (mut slow, mut lost, mut b) = (server.connect(), server.connect(), server.connect());
     slow.send("SUBSCRIBE c");
     lost.send("PSUBSCRIBE d*");
-    server
-        .hub
-        .channels
-        .report_gap(Some(&BTreeSet::from([("d1".into(), false)])));
+    let gap = BTreeSet::from([("d1".into(), false)]);
+    server.hub.channels.report_gap(Some(&gap));
     assert!(lost.is_closed() && !slow.is_closed());
-    b.send(&format!(
-        "PUBLISH c {}",
-        "x".repeat(SETTINGS.max_push_bytes)
-    ));
+    let message = "x".repeat(SETTINGS.max_push_bytes);
+    b.send(&format!("PUBLISH c {message}"));
     assert!(slow.is_closed());
     drop((slow, lost));
     let counts = [MessageLoss::Overflow, MessageLoss::Gap]
@@ -111,10 +99,10 @@ fn pending_messages_precede_the_end_of_their_subscription() {
 }
 
 /// Delivers one server's announcements to another. Returns whether the receiver has missed none.
-fn announce(from: &Server, process: u64, to: &Server) -> bool {
+fn announce(from: &Server, run_id: u64, to: &Server) -> bool {
     let mut is_complete = false;
     for announcement in from.hub.channels.take_announcements() {
-        is_complete = (to.hub.channels).receive_announcement(1, process, announcement);
+        is_complete = (to.hub.channels).receive_announcement(1, run_id, announcement);
     }
     is_complete
 }
@@ -122,16 +110,15 @@ fn announce(from: &Server, process: u64, to: &Server) -> bool {
 #[test]
 fn announced_subscribers_are_merged_with_local_ones() {
     let (local, remote) = (Server::new(), Server::new());
-    let (mut local_client, mut remote_client, mut observer) =
-        (local.connect(), remote.connect(), local.connect());
-    local_client.send("SUBSCRIBE c; PSUBSCRIBE c*");
-    remote_client.send("SUBSCRIBE c d; PSUBSCRIBE c* e*; SSUBSCRIBE s");
+    let (mut a, mut b, mut observer) = (local.connect(), remote.connect(), local.connect());
+    a.send("SUBSCRIBE c; PSUBSCRIBE c*");
+    b.send("SUBSCRIBE c d; PSUBSCRIBE c* e*; SSUBSCRIBE s");
     assert!(announce(&remote, 7, &local));
     assert_eq!(observer.send("PUBSUB CHANNELS"), "*2 c d");
     assert_eq!(observer.send("PUBSUB NUMSUB c d s"), "*6 c :2 d :1 s :0");
     assert_eq!(observer.send("PUBSUB NUMPAT"), ":2");
     assert_eq!(observer.send("PUBSUB SHARDNUMSUB s"), "*2 s :1");
-    drop(remote_client);
+    drop(b);
     assert!(announce(&remote, 7, &local));
     assert_eq!(observer.send("PUBSUB NUMSUB c d"), "*4 c :1 d :0");
     assert_eq!(observer.send("PUBSUB SHARDCHANNELS"), "*0");
@@ -164,8 +151,6 @@ fn many_names_are_announced_in_parts() {
     }
     assert!(announce(&remote, 7, &local));
     assert_eq!(remote.hub.channels.last_announcement(), 3);
-    assert_eq!(
-        local.hub.channels.names(SubscriptionKind::Channel).len(),
-        30
-    );
+    let names = local.hub.channels.names(SubscriptionKind::Channel);
+    assert_eq!(names.len(), 30);
 }

@@ -39,10 +39,8 @@ fn invalidations_are_redirected_until_the_target_disconnects() {
     let server = Server::new();
     let (mut target, mut a) = (server.connect(), server.connect());
     target.send("SUBSCRIBE __redis__:invalidate");
-    assert_eq!(
-        a.send("HELLO 3; CLIENT TRACKING ON REDIRECT 1; GET k; SET k 1"),
-        "+OK"
-    );
+    let reply = a.send("HELLO 3; CLIENT TRACKING ON REDIRECT 1; GET k; SET k 1");
+    assert_eq!(reply, "+OK");
     assert_eq!(target.receive(), "*3 message __redis__:invalidate *1 k");
     drop(target);
     assert_eq!(a.send("GET k; SET k 2"), "+OK >2 tracking-redir-broken :1");
@@ -66,9 +64,7 @@ fn a_flushed_range_invalidates_its_keys() {
     let server = Server::new();
     let mut a = server.connect();
     a.send("HELLO 3; CLIENT TRACKING ON; GET k");
-    server
-        .notifier
-        .on_range_reset(range_of_slot(slot_of(b"k")).into());
+    server.notifier.on_range_reset(range_of(b"k"));
     assert_eq!(a.receive(), ">2 invalidate *1 k");
 }
 
@@ -93,9 +89,7 @@ fn replacing_a_range_invalidates_a_scripts_pending_reads() {
     let mut a = server.connect();
     a.send("HELLO 3; CLIENT TRACKING ON");
     let pending = a.client.begin_reads().unwrap();
-    server
-        .notifier
-        .on_range_reset(range_of_slot(slot_of(b"k")).into());
+    server.notifier.on_range_reset(range_of(b"k"));
     pending.track(split_args("k").iter(), |_| true);
     assert_eq!(a.receive(), ">2 invalidate *1 k");
 }
@@ -105,23 +99,14 @@ fn keys_beyond_the_limit_of_the_table_are_invalidated() {
     let server = Server::new();
     let (table, mut a) = (&server.hub.tracked_keys, server.connect());
     table.set_max_keys(3);
-    assert_eq!(
-        a.send("HELLO 3; CLIENT TRACKING ON; MGET a b c"),
-        "*3 _ _ _"
-    );
-    assert_eq!(a.send("MGET d e").matches("invalidate").count(), 2);
+    let reply = a.send("HELLO 3; CLIENT TRACKING ON; MGET a b c");
+    assert_eq!(reply, "*3 _ _ _");
+    let invalidations = |output: String| output.matches("invalidate").count();
+    assert_eq!(invalidations(a.send("MGET d e")), 2);
     table.set_max_keys(1);
     server.hub.evict_tracked_keys();
-    assert_eq!(
-        (a.receive().matches("invalidate").count(), table.keys()),
-        (2, 1)
-    );
+    assert_eq!((invalidations(a.receive()), table.keys()), (2, 1));
     // The evicted keys are the ones that were reported.
-    assert_eq!(
-        a.send("MSET a 1 b 1 c 1 d 1 e 1")
-            .matches("invalidate")
-            .count(),
-        1
-    );
+    assert_eq!(invalidations(a.send("MSET a 1 b 1 c 1 d 1 e 1")), 1);
     assert_eq!(table.keys(), 0);
 }

@@ -6,10 +6,8 @@ use super::*;
 fn queued_commands_run_at_exec_and_reply_in_order() {
     let server = Server::new();
     let (mut a, mut b) = (server.connect(), server.connect());
-    assert_eq!(
-        a.send("MULTI; SET k 1; ECHO x; INCR k; CLIENT ID"),
-        "+QUEUED"
-    );
+    let reply = a.send("MULTI; SET k 1; ECHO x; INCR k; CLIENT ID");
+    assert_eq!(reply, "+QUEUED");
     assert_eq!(b.send("GET k"), "$-1");
     assert_eq!(a.send("EXEC"), "*4 +OK x :2 :1");
     assert_eq!(a.send("EXEC"), "-ERR EXEC without MULTI");
@@ -26,10 +24,8 @@ fn a_rejected_command_aborts_the_transaction() {
         assert_starts(a.send("SET k 2; EXEC"), "-EXECABORT");
         assert_eq!(a.send("GET k"), "$-1");
     }
-    assert_starts(
-        a.send("MULTI; EXEC now"),
-        "-EXECABORT Transaction discarded because of: wrong",
-    );
+    let reply = a.send("MULTI; EXEC now");
+    assert_starts(reply, "-EXECABORT Transaction discarded because of: wrong");
     assert!(!a.client.is_in_multi());
 }
 
@@ -39,10 +35,8 @@ fn a_syntax_error_or_a_nested_multi_does_not_abort() {
     let mut a = server.connect();
     assert_eq!(a.send("MULTI; MULTI"), "-ERR MULTI calls can not be nested");
     assert_starts(a.send("WATCH k"), "-ERR WATCH inside MULTI");
-    assert_eq!(
-        a.send("SET k 1 NOPE; INCR k; EXEC"),
-        "*2 -ERR syntax error :1"
-    );
+    let reply = a.send("SET k 1 NOPE; INCR k; EXEC");
+    assert_eq!(reply, "*2 -ERR syntax error :1");
 }
 
 #[test]
@@ -109,14 +103,10 @@ fn only_commands_before_a_script_are_staged() {
         panic!("expected Action::Exec")
     };
     let mut plan = exec.plan::<()>();
-    assert!(matches!(
-        plan.next_action(&a.client),
-        Some(PlanAction::Stage(Session::Function, _))
-    ));
-    assert!(matches!(
-        plan.next_action(&a.client),
-        Some(PlanAction::Script(_))
-    ));
+    let first = plan.next_action(&a.client).unwrap();
+    assert!(matches!(first, PlanAction::Stage(Session::Function, _)));
+    let second = plan.next_action(&a.client).unwrap();
+    assert!(matches!(second, PlanAction::Script(_)));
     plan.add_reply(Reply::OK);
     assert!(plan.next_action(&a.client).is_none());
     assert!(plan.finish().1.has_deferred());

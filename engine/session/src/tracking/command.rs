@@ -8,7 +8,7 @@ use trilith_redis::command::{Author, Reply, parse_integer};
 use super::tracker::{Tracker, TrackingOptions};
 use super::{Tracking, TrackingMode};
 use crate::clients::{ClientEntry, TrackingInfo};
-use crate::{Client, Hub};
+use crate::{Client, Hub, map_reply};
 
 /// The parsed arguments of CLIENT TRACKING.
 #[derive(Default)]
@@ -30,9 +30,7 @@ pub fn configure(switch: &Bytes, options: &[Bytes], client: &mut Client) -> Resu
     let options = TrackingArgs::parse(options, hub)?;
     if switch.eq_ignore_ascii_case(b"off") {
         client.tracking = None;
-        client
-            .entry
-            .update_attributes(|attributes| attributes.tracking = None);
+        client.entry.update(|attributes| attributes.tracking = None);
         return Ok(Reply::OK);
     }
     if !switch.eq_ignore_ascii_case(b"on") {
@@ -62,7 +60,7 @@ pub fn configure(switch: &Bytes, options: &[Bytes], client: &mut Client) -> Resu
         prefixes,
         author,
     });
-    client.entry.update_attributes(|attributes| {
+    client.entry.update(|attributes| {
         attributes.tracking = Some(TrackingInfo {
             redirect: redirect.map_or(0, |target| target.id),
             is_broadcast: mode == TrackingMode::Broadcast,
@@ -131,10 +129,8 @@ impl TrackingArgs {
         if !self.broadcast && !self.prefixes.is_empty() {
             return reject("ERR PREFIX option requires BCAST mode to be enabled");
         }
-        let current_mode = current.map(|tracking| tracking.mode);
-        if current_mode
-            .is_some_and(|current_mode| self.broadcast != (current_mode == TrackingMode::Broadcast))
-        {
+        let current = current.map(|tracking| tracking.mode);
+        if current.is_some_and(|mode| self.broadcast != (mode == TrackingMode::Broadcast)) {
             return reject(
                 "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.",
             );
@@ -145,19 +141,17 @@ impl TrackingArgs {
         if self.opt_in && self.opt_out {
             return reject("ERR You can't specify both OPTIN mode and OPTOUT mode");
         }
-        if (self.opt_in && current_mode == Some(TrackingMode::OptOut))
-            || (self.opt_out && current_mode == Some(TrackingMode::OptIn))
+        if (self.opt_in && current == Some(TrackingMode::OptOut))
+            || (self.opt_out && current == Some(TrackingMode::OptIn))
         {
             return reject(
                 "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.",
             );
         }
-        Ok(match self {
-            Self {
-                broadcast: true, ..
-            } => TrackingMode::Broadcast,
-            Self { opt_in: true, .. } => TrackingMode::OptIn,
-            Self { opt_out: true, .. } => TrackingMode::OptOut,
+        Ok(match (self.broadcast, self.opt_in, self.opt_out) {
+            (true, _, _) => TrackingMode::Broadcast,
+            (_, true, _) => TrackingMode::OptIn,
+            (_, _, true) => TrackingMode::OptOut,
             _ => TrackingMode::Read,
         })
     }
@@ -177,10 +171,8 @@ fn check_disjoint(prefixes: Vec<Bytes>, existing: &[Bytes]) -> Result<Vec<Bytes>
         if let Some(other) = existing.iter().find(|other| overlap(prefix, other)) {
             return reject(prefix, "an existing", other);
         }
-        if let Some(other) = prefixes[index + 1..]
-            .iter()
-            .find(|other| overlap(prefix, other))
-        {
+        let later = &prefixes[index + 1..];
+        if let Some(other) = later.iter().find(|other| overlap(prefix, other)) {
             return reject(prefix, "another provided", other);
         }
     }
@@ -191,6 +183,7 @@ fn check_disjoint(prefixes: Vec<Bytes>, existing: &[Bytes]) -> Result<Vec<Bytes>
 pub fn info(tracking: Option<&Tracking>) -> Reply {
     let mut flags = Vec::new();
     let options = tracking.map(|tracking| tracking.tracker.options());
+    let options = options.unwrap_or_default();
     match tracking {
         None => flags.push("off"),
         Some(tracking) => {
@@ -206,31 +199,18 @@ pub fn info(tracking: Option<&Tracking>) -> Reply {
             if tracking.author.is_some() {
                 flags.push("noloop");
             }
-            let target = options
-                .as_ref()
-                .and_then(|options| options.redirect.as_ref());
-            if target.is_some_and(|(_, target)| target.strong_count() == 0) {
+            if (options.redirect).is_some_and(|(_, target)| target.strong_count() == 0) {
                 flags.push("broken_redirect");
             }
         }
     }
-    let prefixes = options.map(|options| options.prefixes).unwrap_or_default();
-    let pairs = [
-        (
-            "flags",
-            Reply::Set(flags.into_iter().map(Reply::fixed).collect()),
-        ),
+    let flags = flags.into_iter().map(Reply::fixed);
+    let prefixes = options.prefixes.into_iter().map(Reply::Bulk);
+    map_reply([
+        ("flags", Reply::Set(flags.collect())),
         ("redirect", redirect(tracking)),
-        (
-            "prefixes",
-            Reply::Array(prefixes.into_iter().map(Reply::Bulk).collect()),
-        ),
-    ];
-    Reply::Map(
-        pairs
-            .map(|(name, value)| (Reply::fixed(name), value))
-            .into(),
-    )
+        ("prefixes", Reply::Array(prefixes.collect())),
+    ])
 }
 
 /// Handles CLIENT GETREDIR.

@@ -70,10 +70,8 @@ impl TrackedKeys {
 
     /// The total number of BCAST prefixes.
     pub fn prefixes(&self) -> usize {
-        let all = upgraded(&self.broadcast_trackers);
-        all.iter()
-            .map(|tracker| tracker.options().prefixes.len())
-            .sum()
+        let all = upgraded(&self.broadcast_trackers).into_iter();
+        all.map(|tracker| tracker.options().prefixes.len()).sum()
     }
 
     /// Sets `tracking-table-max-keys`; 0 is no limit.
@@ -96,12 +94,9 @@ impl TrackedKeys {
 
     pub(super) fn register_broadcast(&self, tracker: &Arc<Tracker>) {
         let tracker = Arc::downgrade(tracker);
-        let mut broadcast_trackers = self.broadcast_trackers.write();
-        if !broadcast_trackers
-            .iter()
-            .any(|other| other.ptr_eq(&tracker))
-        {
-            broadcast_trackers.push(tracker);
+        let mut trackers = self.broadcast_trackers.write();
+        if !trackers.iter().any(|other| other.ptr_eq(&tracker)) {
+            trackers.push(tracker);
         }
     }
 
@@ -160,14 +155,11 @@ impl TrackedKeys {
     /// Invalidates all keys of a range.
     pub(crate) fn invalidate_all(&self, mode: Mode, range: u32, max_bytes: usize) {
         let mut keys_by_client: BTreeMap<u64, (Arc<Tracker>, Vec<Bytes>)> = BTreeMap::new();
-        for tracked in self
-            .table
-            .on_range_change(mode, range, || self.epoch.load(SeqCst))
-        {
+        let epoch = || self.epoch.load(SeqCst);
+        for tracked in self.table.on_range_change(mode, range, epoch) {
             for tracker in tracked.readers() {
-                let (_, keys) = keys_by_client
-                    .entry(tracker.id())
-                    .or_insert_with(|| (tracker, Vec::new()));
+                let entry = keys_by_client.entry(tracker.id());
+                let (_, keys) = entry.or_insert_with(|| (tracker, Vec::new()));
                 keys.push(tracked.key.clone());
             }
         }

@@ -108,8 +108,7 @@ impl TrackingSnapshot {
             tracking.tracker.set_options(options);
             tracking
         });
-        client
-            .entry
-            .update_attributes(|attributes| attributes.tracking = self.info);
+        let entry = &client.entry;
+        entry.update(|attributes| attributes.tracking = self.info);
     }
 }

@@ -52,12 +52,10 @@ impl RecentChanges {
     /// Whether a key may have changed in the epoch `since` or later. The changes of `ignored` do not count.
     pub(super) fn contains(&self, hash: u64, since: Epoch, ignored: Option<Author>) -> bool {
         let newest_first = self.changes.iter().rev();
+        let mut recent = newest_first.take_while(|change| change.epoch >= since);
+        let is_ignored = |change: &Change| ignored.is_some() && change.author == ignored;
         self.incomplete_until >= since
-            || newest_first
-                .take_while(|change| change.epoch >= since)
-                .any(|change| {
-                    change.hash == hash && (ignored.is_none() || change.author != ignored)
-                })
+            || recent.any(|change| change.hash == hash && !is_ignored(change))
     }
 }
 

@@ -33,6 +33,13 @@ struct Shard {
     recent: RecentChanges,
 }
 
+impl Shard {
+    fn get_mut(&mut self, key: &[u8], hash: u64) -> Option<&mut TrackedKey> {
+        let tracked = self.by_hash.get_mut(&hash)?;
+        (tracked.key == key).then_some(tracked)
+    }
+}
+
 /// A key and its readers.
 #[derive(Debug)]
 pub(super) struct TrackedKey {
@@ -57,7 +64,6 @@ impl Table {
         }
     }
 
-    /// The number of keys.
     pub(super) fn len(&self) -> usize {
         self.len.load(Relaxed)
     }
@@ -79,9 +85,7 @@ impl Table {
     pub(super) fn insert(&self, key: &[u8], reader: &Arc<Tracker>) -> Option<TrackedKey> {
         let ((shard, hash), reader) = (self.locate(key), Arc::downgrade(reader));
         let mut shard = shard.lock();
-        if let Some(TrackedKey { readers, .. }) =
-            shard.by_hash.get_mut(&hash).filter(|it| it.key == key)
-        {
+        if let Some(TrackedKey { readers, .. }) = shard.get_mut(key, hash) {
             if !readers.iter().any(|other| other.ptr_eq(&reader)) {
                 readers.retain(is_alive);
                 readers.push(reader);
@@ -112,7 +116,7 @@ impl Table {
         if let Some(epoch) = epoch() {
             shard.recent.record(hash, author, epoch);
         }
-        let Some(tracked) = shard.by_hash.get_mut(&hash).filter(|it| it.key == key) else {
+        let Some(tracked) = shard.get_mut(key, hash) else {
             return Vec::new();
         };
         let readers: Vec<_> = tracked.readers().collect();
@@ -137,9 +141,7 @@ impl Table {
         if !shard.recent.contains(hash, since, ignored) {
             return false;
         }
-        let Some(TrackedKey { readers, .. }) =
-            shard.by_hash.get_mut(&hash).filter(|it| it.key == key)
-        else {
+        let Some(TrackedKey { readers, .. }) = shard.get_mut(key, hash) else {
             return false;
         };
         let before = readers.len();

@@ -79,11 +79,8 @@ impl Tracker {
 
     /// Whether `key` has one of the client's BCAST prefixes.
     pub fn matches_prefix(&self, key: &[u8]) -> bool {
-        let options = self.options.lock();
-        options
-            .prefixes
-            .iter()
-            .any(|prefix| key.starts_with(prefix))
+        let prefixes = &self.options.lock().prefixes;
+        prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
     /// Sends an invalidation for `keys`, or for all keys if `None`.

@@ -9,7 +9,7 @@ use std::vec;
 use bytes::Bytes;
 use trilith_redis::command::{Command, Reply, Session, Transaction, WatchResult, subcommand};
 
-use super::{NO_REPLY, QueuedCommand};
+use super::{NO_REPLY, Queued};
 use crate::pubsub::{Channels, PubSubMessage};
 use crate::tracking::TrackingSnapshot;
 use crate::{Client, CommandId};
@@ -17,13 +17,13 @@ use crate::{Client, CommandId};
 /// A transaction whose client has sent EXEC.
 pub struct Exec {
     pub(super) watches: Vec<WatchResult>,
-    pub(super) queue: Vec<(Option<CommandId>, QueuedCommand)>,
+    pub(super) queue: Vec<(Option<CommandId>, Queued)>,
 }
 
 /// Builds the store's transaction. `S` is the host's script handle.
 pub struct Plan<S> {
     watches: Vec<WatchResult>,
-    queue: vec::IntoIter<(Option<CommandId>, QueuedCommand)>,
+    queue: vec::IntoIter<(Option<CommandId>, Queued)>,
     commands: Vec<Command>,
     scripts_left: usize,
     /// The ID of the command that was dequeued last.
@@ -70,12 +70,11 @@ impl Exec {
     /// entry.
     pub fn log_messages(&mut self, channels: &Channels) {
         for (_, queued) in &mut self.queue {
-            if let QueuedCommand::Session(session @ (Session::Publish | Session::SPublish), args) =
-                queued
+            if let Queued::Session(session @ (Session::Publish | Session::SPublish), args) = queued
             {
                 *queued = match PubSubMessage::parse(*session, args) {
-                    Ok(published) => QueuedCommand::Store(channels.publish_command(published)),
-                    Err(reply) => QueuedCommand::Reply(reply),
+                    Ok(published) => Queued::Store(channels.publish_command(published)),
+                    Err(reply) => Queued::Reply(reply),
                 };
             }
         }
@@ -83,9 +82,8 @@ impl Exec {
 
     /// Starts to build the store's transaction.
     pub fn plan<S>(self) -> Plan<S> {
-        let is_script = |(_, queued): &&(_, QueuedCommand)| {
-            matches!(queued, QueuedCommand::Session(Session::Eval, _))
-        };
+        let is_script =
+            |(_, queued): &&(_, Queued)| matches!(queued, Queued::Session(Session::Eval, _));
         Plan {
             watches: self.watches,
             commands: Vec::with_capacity(self.queue.len()),
@@ -104,24 +102,24 @@ impl<S> Plan<S> {
             let (id, queued) = self.queue.next()?;
             self.current = id;
             match queued {
-                QueuedCommand::Store(command) => {
+                Queued::Store(command) => {
                     self.commands.push(command.in_database(client.database()));
                     self.add(Part::Store);
                 }
-                QueuedCommand::Reply(reply) => self.add_reply(reply),
-                QueuedCommand::Session(Session::Eval, args) => {
+                Queued::Reply(reply) => self.add_reply(reply),
+                Queued::Session(Session::Eval, args) => {
                     self.scripts_left -= 1;
                     return Some(PlanAction::Script(args));
                 }
-                QueuedCommand::Session(session, args) if is_settings_command(session, &args) => {
+                Queued::Session(session, args) if is_settings_command(session, &args) => {
                     let save = || Box::new((client.database(), TrackingSnapshot::capture(client)));
                     self.pending.undo.get_or_insert_with(save);
                     return Some(PlanAction::RunNow(session, args));
                 }
-                QueuedCommand::Session(session, args) if is_independent(session) => {
+                Queued::Session(session, args) if is_independent(session) => {
                     return Some(PlanAction::RunNow(session, args));
                 }
-                QueuedCommand::Session(session, args) => {
+                Queued::Session(session, args) => {
                     self.add(Part::Deferred(session, args));
                     if self.scripts_left > 0 {
                         break;

@@ -1,7 +1,7 @@
 //! Transactions: WATCH, and the queue between MULTI and EXEC.
 //!
-//! EXEC passes through three types: an [`Exec`] holds the queue and the watches, a [`Plan`] builds the store's transaction, and a
-//! [`PendingExec`] turns the store's reply into the client's.
+//! EXEC passes through three types: an [`Exec`] holds the queue and the watches, a [`Plan`] builds the store's transaction,
+//! and a [`PendingExec`] turns the store's reply into the client's.
 
 mod exec;
 
@@ -56,14 +56,14 @@ pub(crate) struct Multi {
 struct Queue {
     /// The generation of the user table at MULTI.
     generation: u64,
-    commands: Vec<(Option<CommandId>, QueuedCommand)>,
+    commands: Vec<(Option<CommandId>, Queued)>,
     bytes: usize,
     /// A command was rejected, so EXEC will fail.
     is_aborted: bool,
 }
 
 #[derive(Debug)]
-enum QueuedCommand {
+enum Queued {
     Store(Command),
     Session(Session, Vec<Bytes>),
     /// The reply was determined before execution.
@@ -92,7 +92,6 @@ pub enum Action {
 }
 
 impl Multi {
-    /// The number of watched keys.
     pub(crate) fn watch_count(&self) -> usize {
         self.watches.iter().map(|watch| watch.keys.len()).sum()
     }
@@ -107,13 +106,13 @@ impl Multi {
     pub(crate) fn has_writes(&self, declares_writes: DeclaresWrites<'_>) -> bool {
         let mut commands = self.queue.iter().flat_map(|queue| &queue.commands);
         commands.any(|(id, queued)| match queued {
-            QueuedCommand::Store(command) => {
+            Queued::Store(command) => {
                 command.is_write() || id.and_then(CommandId::spec).is_some_and(may_replicate)
             }
-            QueuedCommand::Session(_, args) => {
+            Queued::Session(_, args) => {
                 PauseClass::of(args, declares_writes) == Some(PauseClass::Write)
             }
-            QueuedCommand::Reply(_) => false,
+            Queued::Reply(_) => false,
         })
     }
 }
@@ -180,7 +179,7 @@ impl Client {
         let queued = match parse(args) {
             Ok(Parsed::Store(command)) => match redirect(&command) {
                 Some(reply) => Err(reply),
-                None => Ok(QueuedCommand::Store(command)),
+                None => Ok(Queued::Store(command)),
             },
             Ok(Parsed::Session(session)) => match session {
                 Session::Discard
@@ -190,20 +189,20 @@ impl Client {
                 | Session::Reset
                 | Session::Watch => return EnqueueResult::Immediate(session),
                 Session::SwapDb if let Some(command) = swap_command(args, self.mode) => {
-                    Ok(QueuedCommand::Store(command))
+                    Ok(Queued::Store(command))
                 }
                 Session::Compact | Session::Save | Session::Shutdown => Err(NOT_ALLOWED_IN_MULTI),
                 // EXEC's reply would lack an element.
                 Session::Client if turns_replies_off(args) => {
-                    Ok(QueuedCommand::Reply(NOT_ALLOWED_IN_MULTI))
+                    Ok(Queued::Reply(NOT_ALLOWED_IN_MULTI))
                 }
                 session => {
                     let args = args.iter_mut().map(std::mem::take);
-                    Ok(QueuedCommand::Session(session, args.collect()))
+                    Ok(Queued::Session(session, args.collect()))
                 }
             },
             Err(reply) if reply.is_error() && !is_known(args) => Err(reply),
-            Err(reply) => Ok(QueuedCommand::Reply(reply)),
+            Err(reply) => Ok(Queued::Reply(reply)),
         };
         let queue = self.multi.queue.get_or_insert_default();
         queue.bytes += bytes;
@@ -284,7 +283,7 @@ impl Client {
         if queue.generation != self.identity.generation() {
             for (id, queued) in &mut queue.commands {
                 if let Some(denial) = self.recheck(*id, queued) {
-                    *queued = QueuedCommand::Reply(denial);
+                    *queued = Queued::Reply(denial);
                 }
             }
         }
@@ -293,27 +292,20 @@ impl Client {
     }
 
     /// Rechecks permissions, and returns the error reply if the user may no longer run a queued command.
-    fn recheck(&self, id: Option<CommandId>, queued: &QueuedCommand) -> Option<Reply> {
+    fn recheck(&self, id: Option<CommandId>, queued: &Queued) -> Option<Reply> {
         // The arguments may belong to an equivalent command, so check the permission for `id`.
         let (access, spec) = (&self.hub.access, id?.spec()?);
+        let check = |args: &[Bytes]| access.check_permissions(&self.identity, spec, args);
         let rejection = match queued {
-            QueuedCommand::Store(command) => {
-                access.check_permissions(&self.identity, spec, &command.to_args())
-            }
-            QueuedCommand::Session(_, args) => access.check_permissions(&self.identity, spec, args),
-            QueuedCommand::Reply(_) => None,
+            Queued::Store(command) => check(&command.to_args()),
+            Queued::Session(_, args) => check(args),
+            Queued::Reply(_) => None,
         };
         let Rejection::Denied { reason, object, .. } = rejection? else {
             return None;
         };
-        self.hub.log_denial(
-            "multi",
-            reason,
-            object,
-            self.identity.name(),
-            &self.entry,
-            "exec",
-        );
+        let (hub, user) = (&self.hub, self.identity.name());
+        hub.log_denial("multi", reason, object, user, &self.entry, "exec");
         Some(NO_LONGER_ALLOWED)
     }
 }

@@ -42,10 +42,8 @@ impl<'a> Decoder<'a> {
             Token::String(bytes) => stack.push_string(bytes)?,
             Token::Escaped(quoted) => {
                 // The string is briefly in memory twice.
-                stack
-                    .shared
-                    .budget
-                    .check_memory(quoted.len().saturating_mul(2))?;
+                let peak_bytes = quoted.len().saturating_mul(2);
+                stack.shared.budget.check_memory(peak_bytes)?;
                 stack.push_string(&unescape(quoted))?;
             }
             Token::Number(number) => stack.push_number(number),

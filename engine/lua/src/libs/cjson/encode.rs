@@ -51,9 +51,8 @@ impl Encoder<'_> {
             let is_marked = self.stack.is_true(-1);
             self.stack.pop(2);
             if is_marked {
-                return Ok(Some(
-                    self.stack.length(table).try_into().unwrap_or(i32::MAX),
-                ));
+                let len = self.stack.length(table);
+                return Ok(Some(len.try_into().unwrap_or(i32::MAX)));
             }
         }
         let (count, Some(len @ 1..)) = count_keys(self.stack, table)? else {
@@ -114,10 +113,8 @@ impl Encoder<'_> {
     }
 
     fn encode_number(&mut self, at: i32) -> Result<(), Exit> {
-        let (number, digits) = (
-            self.stack.number(at).unwrap_or_default(),
-            self.settings.number_precision,
-        );
+        let number = self.stack.number(at).unwrap_or_default();
+        let digits = self.settings.number_precision;
         if let Some(whole) = exact_integer(number)
             && whole.unsigned_abs() < 10u64.pow(digits)
         {

@@ -73,14 +73,12 @@ impl<'a> Lexer<'a> {
     }
 
     pub fn read(&mut self) -> Token<'a> {
-        self.start =
-            self.end + count_leading(&self.text[self.end..], |byte| b" \t\n\r".contains(byte));
+        let is_space = |byte: &u8| b" \t\n\r".contains(byte);
+        self.start = self.end + count_leading(&self.text[self.end..], is_space);
         let rest = &self.text[self.start..];
         let (token, len) = match rest {
             [] | [0, ..] => (Token::End, 0),
-            [byte @ (b'{' | b'}' | b'[' | b']' | b':' | b','), ..] => {
-                (Token::Punctuation(*byte), 1)
-            }
+            [b'{' | b'}' | b'[' | b']' | b':' | b',', ..] => (Token::Punctuation(rest[0]), 1),
             [b'"', ..] => parse_string(rest).unwrap_or_else(|(reason, at)| {
                 self.start += at;
                 (Token::Invalid(reason), 0)
@@ -92,8 +90,8 @@ impl<'a> Lexer<'a> {
                 if matches!(first, b'-' | b'0'..=b'9')
                     || self.is_lenient && is_nonstandard_number(rest) =>
             {
-                match parse_number(rest).filter(|_| self.is_lenient || !is_nonstandard_number(rest))
-                {
+                let is_allowed = self.is_lenient || !is_nonstandard_number(rest);
+                match parse_number(rest).filter(|_| is_allowed) {
                     Some((number, len)) => (Token::Number(number), len),
                     None => (Token::Invalid("invalid number"), 0),
                 }
@@ -189,10 +187,9 @@ pub fn unescape(quoted: &[u8]) -> Vec<u8> {
 fn read_string(text: &[u8], mut put: impl FnMut(&[u8])) -> Result<usize, StringError> {
     let mut at = 1;
     loop {
-        let plain =
-            &text[at..][..count_leading(&text[at..], |byte| !matches!(byte, 0 | b'"' | b'\\'))];
-        at += plain.len();
-        put(plain);
+        let len = count_leading(&text[at..], |byte| !matches!(byte, 0 | b'"' | b'\\'));
+        put(&text[at..][..len]);
+        at += len;
         match &text[at..] {
             [b'"', ..] => return Ok(at + 1),
             [b'\\', b'u', ..] => {
@@ -202,9 +199,8 @@ fn read_string(text: &[u8], mut put: impl FnMut(&[u8])) -> Result<usize, StringE
                 at += UNICODE_ESCAPE_BYTES * character.len_utf16();
             }
             [b'\\', rest @ ..] => {
-                let escape = ESCAPES
-                    .iter()
-                    .find(|(_, letter)| rest.first() == Some(letter));
+                let letter = rest.first();
+                let escape = ESCAPES.iter().find(|(_, known)| letter == Some(known));
                 put(&[escape.ok_or(("invalid escape code", at))?.0]);
                 at += 2;
             }

@@ -45,12 +45,10 @@ fn put_number(out: &mut Buffer<'_>, number: f64) -> Result<(), Exit> {
         Some(whole) => put_sized(out, (tag::INT_8, 1), whole as u64, (!whole).ilog2() + 2),
         // Negative zero.
         None if number == 0.0 => out.put([0]),
-        None if f64::from(number as f32) == number => put_sized(
-            out,
-            (tag::FLOAT_32, 4),
-            (number as f32).to_bits().into(),
-            32,
-        ),
+        None if f64::from(number as f32) == number => {
+            let bits = (number as f32).to_bits();
+            put_sized(out, (tag::FLOAT_32, 4), bits.into(), 32)
+        }
         None => put_sized(out, (tag::FLOAT_64, 8), number.to_bits(), 64),
     }
 }

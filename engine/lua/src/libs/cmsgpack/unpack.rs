@@ -136,16 +136,13 @@ impl<'a> Reader<'a> {
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8], Exit> {
-        self.rest
-            .split_off(..len)
-            .ok_or_else(|| "Missing bytes in input.".into())
+        let taken = self.rest.split_off(..len);
+        taken.ok_or_else(|| "Missing bytes in input.".into())
     }
 
     fn read_unsigned(&mut self, bytes: usize) -> Result<u64, Exit> {
-        Ok(self
-            .take(bytes)?
-            .iter()
-            .fold(0, |number, &byte| number << 8 | u64::from(byte)))
+        let append = |number, &byte| number << 8 | u64::from(byte);
+        Ok(self.take(bytes)?.iter().fold(0, append))
     }
 
     fn read_string(&mut self, len: usize) -> Result<Item, Exit> {

@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use trilith_redis::command::Protocol;
 
-use super::{Attributes, Buffers, ClientEntry, Origin};
+use super::{Attributes, ClientEntry, Origin};
 
 impl ClientEntry {
     fn flags(&self, attributes: &Attributes) -> String {
+        let is_broadcast = attributes.tracking.is_some_and(|info| info.is_broadcast);
         let candidates = [
             ('O', attributes.is_monitor),
             ('S', attributes.is_replica),
@@ -15,12 +16,7 @@ impl ClientEntry {
             ('x', self.queued.load(Relaxed) >= 0),
             ('b', self.is_blocked()),
             ('t', attributes.tracking.is_some()),
-            (
-                'B',
-                attributes
-                    .tracking
-                    .is_some_and(|tracking| tracking.is_broadcast),
-            ),
+            ('B', is_broadcast),
             ('U', matches!(self.origin, Origin::Local(_))),
             ('e', attributes.no_evict),
             ('T', attributes.no_touch),
@@ -54,14 +50,7 @@ impl ClientEntry {
         let queued_bytes = self.queued_bytes.load(Relaxed);
         let query_bytes = self.query_bytes.load(Relaxed);
         let load = |bytes: &AtomicUsize| bytes.load(Relaxed);
-        let Buffers {
-            query,
-            query_free,
-            replies,
-            replies_waiting,
-            replies_peak,
-            ..
-        } = &self.buffers;
+        let buffers = &self.buffers;
         format!(
             "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={} \
              qbuf={} qbuf-free={} argv-mem={} multi-mem={queued_bytes} rbs={} rbp={} obl={} oll={pushes} \
@@ -79,14 +68,14 @@ impl ClientEntry {
             attributes.patterns,
             attributes.shard_channels,
             self.queued.load(Relaxed),
-            load(query).max(query_bytes),
-            load(query_free).saturating_sub(query_bytes),
+            load(&buffers.query).max(query_bytes),
+            load(&buffers.query_free).saturating_sub(query_bytes),
             load(&self.args_bytes),
-            load(replies),
-            load(replies_peak),
-            load(replies_waiting),
+            load(&buffers.replies),
+            load(&buffers.replies_peak),
+            load(&buffers.replies_waiting),
             self.pending_bytes(),
-            self.buffers.bytes() + queued_bytes + pushes_bytes,
+            buffers.bytes() + queued_bytes + pushes_bytes,
             attributes.user,
             match attributes.protocol {
                 Protocol::Resp2 => 2,
@@ -124,11 +113,9 @@ mod tests {
             };
             entry.record_activity(activity, 0);
             let line = entry.describe(0);
-            assert!(line.contains(&format!(" cmd={expected} ")), "{line}");
-            assert!(
-                line.contains(" fd=9 ") && line.contains(" qbuf=26 ") && line.contains(" multi=2 "),
-                "{line}"
-            );
+            for field in [&format!("cmd={expected}"), "fd=9", "qbuf=26", "multi=2"] {
+                assert!(line.contains(&format!(" {field} ")), "{line}");
+            }
         }
     }
 }
