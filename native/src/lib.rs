@@ -43,6 +43,8 @@
 #[cfg(feature = "server")]
 pub mod cli;
 mod embedded;
+#[cfg(feature = "server")]
+mod failure;
 #[cfg(any(feature = "server", feature = "bench", feature = "sim"))]
 mod output;
 #[cfg(feature = "server")]
@@ -56,7 +58,7 @@ pub use embedded::store::{FileDb, Scan, Snapshot, Store, open, open_with};
 #[cfg(feature = "server")]
 pub use {trilith_lua as script, trilith_redis::resp};
 
-// The paths of released versions.
+// Module paths of earlier releases.
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub use server::{bus, process::allocator};

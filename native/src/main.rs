@@ -73,10 +73,7 @@ fn print(output: io::Result<Vec<u8>>) -> ExitCode {
     }
 }
 
-fn print_failure(failure: &Failure) {
-    let Failure {
-        message, remedy, ..
-    } = failure;
+fn print_failure(Failure { message, remedy }: &Failure) {
     let _ = writeln!(io::stderr(), "trilith: {message}\n         {remedy}");
 }
 

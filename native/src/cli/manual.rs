@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::{Arg, Command, CommandFactory};
-use trilith_frontend::live_settings::IGNORED;
+use trilith_frontend::live_settings::{IGNORED, IgnoredSetting};
 
 use super::args::{Cli, CompletionsArgs};
 use crate::server::describe::{default_of, description, value_lines, value_list, wrap};
@@ -70,13 +70,9 @@ pub(super) fn with_compact_help(command: Command) -> Command {
 
 /// Lists the Redis settings that are accepted but ignored, without descriptions.
 fn ignored_options() -> String {
-    let lines = IGNORED
-        .iter()
-        .map(|setting| format!("      --{} <VALUE>\n", setting.name));
-    format!(
-        "Redis compatibility (accepted, but without effect):\n{}",
-        lines.collect::<String>()
-    )
+    let option = |setting: &IgnoredSetting| format!("      --{} <VALUE>\n", setting.name);
+    let options: String = IGNORED.iter().map(option).collect();
+    format!("Redis compatibility (accepted, but without effect):\n{options}")
 }
 
 fn compact_command(command: Command) -> Command {

@@ -51,9 +51,8 @@ impl Cli {
             if let Some(config) = cli.server_config() {
                 check_password_is_kept(&command, config, &path)?;
             }
-            let rewritten = cli
-                .server_config()
-                .map(|config| override_path(&config.data));
+            let data = cli.server_config().map(|config| &config.data);
+            let rewritten = data.map(|data| override_path(data));
             if let Some(path) = rewritten.filter(|path| path.exists()) {
                 let (command, file_notes) = with_file_defaults(command, &path)?;
                 notes.extend(file_notes);

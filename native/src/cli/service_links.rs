@@ -37,12 +37,8 @@ impl ServiceLinks {
         let ignored: Vec<&str> = settings
             .filter(|setting| self.0.iter().any(|name| name == setting))
             .collect();
-        (!ignored.is_empty()).then(|| {
-            format!(
-                "ignoring Kubernetes service variables: {}",
-                ignored.join(", ")
-            )
-        })
+        let list = ignored.join(", ");
+        (!ignored.is_empty()).then(|| format!("ignoring Kubernetes service variables: {list}"))
     }
 }
 

@@ -1,12 +1,13 @@
-//! Errors that stop the program, each with advice that fits its cause.
+//! The [`Failure`] for each error of the operating system or the store, with advice that fits its cause.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::{fmt, io};
 
 use trilith::ErrorKind;
 
 use crate::embedded::sys;
+pub use crate::failure::Failure;
 use crate::server::permissions::advice_if_unreadable;
 
 const RAISE_FILE_LIMIT: &str =
@@ -15,24 +16,7 @@ const RAISE_FILE_LIMIT: &str =
 /// The advice for a storage error whose cause is not known.
 pub(crate) const CHECK_DISK: &str = "check the disk and the kernel log";
 
-/// A fatal error, with advice on how to resolve it. Displayed as two lines.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// The description of the failure and its cause.
-    pub message: String,
-    /// Advice on how the user can resolve the failure.
-    pub remedy: String,
-}
-
 impl Failure {
-    /// Creates a failure from a description and advice.
-    pub fn new(message: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            remedy: remedy.into(),
-        }
-    }
-
     /// Describes a failure to listen on `address`. `port_option` and `address_option` are the flags that set it.
     pub fn from_bind(
         error: &io::Error,
@@ -79,10 +63,8 @@ impl Failure {
             _ => "choose another --unixsocket",
         };
         let path = path.display();
-        Self::new(
-            format!("cannot listen on the Unix socket \"{path}\": {error}"),
-            remedy,
-        )
+        let message = format!("cannot listen on the Unix socket \"{path}\": {error}");
+        Self::new(message, remedy)
     }
 
     /// Describes a failure to read `file`, by its absolute path.
@@ -164,14 +146,6 @@ pub(crate) fn diagnose(error: &trilith::Error) -> (String, Option<String>) {
     (text, advice)
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}\n{}", self.message, self.remedy)
-    }
-}
-
-impl std::error::Error for Failure {}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -195,11 +169,9 @@ mod tests {
     #[test]
     fn an_unreadable_file_is_named_by_its_absolute_path() {
         let failure = Failure::from_read(&io::ErrorKind::NotFound.into(), Path::new("secret"));
-        let file = std::env::current_dir().unwrap().join("secret");
-        assert!(
-            failure.message.contains(file.to_str().unwrap()),
-            "{failure}"
-        );
+        let path = std::env::current_dir().unwrap().join("secret");
+        let path = path.to_str().unwrap();
+        assert!(failure.message.contains(path), "{failure}");
     }
 
     #[cfg(unix)]

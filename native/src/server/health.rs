@@ -28,8 +28,9 @@ pub fn diagnose(member: &Member, shared: &Shared) -> Diagnosis {
 ///
 /// The driver's own checks are not enough, because its thread may be the one that hangs in a write.
 pub async fn monitor(member: Member, shared: Arc<Shared>) {
-    let (mut skew, mut log, mut was_single_node) =
-        (SkewWarning::default(), ReadinessLog::default(), false);
+    let mut skew = SkewWarning::default();
+    let mut log = ReadinessLog::default();
+    let mut was_single_node = false;
     while member.expulsion().is_none() {
         if let Some(text) = skew.check(member.bus.clock_ahead_ms(), Instant::now()) {
             tracing::warn!("{text}");
@@ -62,10 +63,10 @@ impl ReadinessLog {
         let should_log = match diagnosis.condition {
             Condition::Ready => {
                 self.was_ready = true;
-                return self
-                    .last_message
-                    .take()
-                    .map_or((), |_| tracing::info!("node is ready"));
+                if self.last_message.take().is_some() {
+                    tracing::info!("node is ready");
+                }
+                return;
             }
             // Having no majority is normal while a cluster starts.
             Condition::NoMajority => self.was_ready,

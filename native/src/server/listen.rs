@@ -20,33 +20,28 @@ use trilith_frontend::live_settings::Setting;
 use trilith_session::clients::{ClientEntry, Origin};
 
 use super::Member;
+use super::net::stream::{Stream, WebSocket};
 use super::net::tls::ClientTls;
 use super::process::descriptors;
+use super::process::task::spawn;
 use super::shared::Shared;
-use crate::server::net::stream::{Stream, WebSocket};
-use crate::server::process::task::boxed;
 
 /// The delay before retrying a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A listening socket for clients.
 pub enum ClientListener {
-    /// Plaintext TCP.
     Tcp(TcpListener),
-    /// TLS over TCP.
     Tls(TcpListener, Arc<ClientTls>),
-    /// A Unix domain socket.
     #[cfg(unix)]
     Unix(UnixListener, PathBuf),
 }
 
 /// A newly accepted client connection, before any handshake.
 pub enum AcceptedSocket {
-    /// Plaintext TCP.
     Tcp(TcpStream),
     /// TCP, with the TLS handshake pending.
     Tls(TcpStream, Arc<ClientTls>),
-    /// A Unix domain socket.
     #[cfg(unix)]
     Unix(UnixStream),
     /// A browser's HTTP connection that is about to be upgraded to a WebSocket.
@@ -139,11 +134,8 @@ impl AcceptedSocket {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
-        if let Some(idle_time) = u64::try_from(keepalive_s)
-            .ok()
-            .filter(|idle_time| *idle_time > 0)
-        {
-            let idle_time = Duration::from_secs(idle_time);
+        if keepalive_s > 0 {
+            let idle_time = Duration::from_secs(keepalive_s.unsigned_abs());
             let keepalive = TcpKeepalive::new()
                 .with_time(idle_time)
                 .with_interval(idle_time / 3 + Duration::from_secs(1));
@@ -175,10 +167,8 @@ pub async fn accept(
         };
         let (member, client_shared) = (member.clone(), Arc::clone(&shared));
         // Rejections are sent inline, so a burst of rejected clients holds only one descriptor at a time.
-        serve_or_reject(socket, origin, Arc::clone(&shared), move |stream, entry| {
-            connect(stream, entry, member, client_shared).run()
-        })
-        .await;
+        let serve = move |stream, entry| connect(stream, entry, member, client_shared).run();
+        serve_or_reject(socket, origin, Arc::clone(&shared), serve).await;
     }
 }
 
@@ -202,7 +192,7 @@ pub async fn serve_or_reject<F>(
     }
     socket.set_options(shared.settings.get(Setting::TcpKeepalive));
     let registration = shared.register(origin, socket.descriptor());
-    tokio::spawn(boxed(async move {
+    spawn(async move {
         let session = async {
             let stream = tokio::select! {
                 stream = socket.into_stream() => stream?,
@@ -213,7 +203,7 @@ pub async fn serve_or_reject<F>(
         if let Err(error) = session.await {
             tracing::debug!(id = registration.entry.id, %error, "client connection lost");
         }
-    }));
+    });
 }
 
 /// Binds a Unix domain socket, replacing a stale socket file that no process listens on.

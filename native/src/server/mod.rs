@@ -34,9 +34,9 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use trilith_frontend::live_settings::Setting;
+use trilith_frontend::{Connection, announcements, leaderless, lifecycle};
 
-pub use crate::server::failure::Failure;
-pub use crate::server::process::signals::signalled;
 #[cfg(feature = "operate")]
 pub(crate) use access::request_password_reset;
 pub(crate) use access::{read_users, write_users};
@@ -49,9 +49,11 @@ pub use config::{
 };
 #[cfg(feature = "operate")]
 pub(crate) use config::{cpu_count, mode_parser};
+pub use failure::Failure;
 pub use member::Member;
 #[cfg(feature = "operate")]
 pub(crate) use member::clock_skew::{MAX_CLOCK_SKEW_MS, skew_message};
+pub use process::signals::signalled;
 pub use serve::connect_hint::Hint;
 pub use serve::serve;
 pub use trilith_frontend::archive::ArchiveCommand;
@@ -61,17 +63,15 @@ pub use trilith_frontend::stats::{Metric, Stats};
 pub(crate) use trilith_frontend::units::{parse_rdb_version, parse_size};
 pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 
-use crate::server::process::task::boxed;
 use access::StartupUsers;
 use listen::ClientListener;
 use net::tls::ClientTls;
 use process::notify::{ServiceState, notify};
+use process::task::{boxed, spawn};
 use shared::Shared;
 
 /// A startup that takes at least this long counts as an outage (ring rule 17).
 const SLOW_START_THRESHOLD: Duration = Duration::from_secs(1);
-use trilith_frontend::live_settings::Setting;
-use trilith_frontend::{Connection, announcements, leaderless, lifecycle};
 
 /// With port 0, the maximum number of attempts to find a client port whose cluster bus port is also free.
 const MAX_PORT_ATTEMPTS: usize = 64;
@@ -114,10 +114,8 @@ impl Server {
             (Some(tls), Some(tls_port)) => {
                 let address = SocketAddr::new(config.bind, tls_port);
                 let tls_listener = listen(address, "--tls-port", "--bind").await?;
-                listeners.extend([
-                    ClientListener::Tcp(listener),
-                    ClientListener::Tls(tls_listener, tls),
-                ]);
+                listeners.push(ClientListener::Tcp(listener));
+                listeners.push(ClientListener::Tls(tls_listener, tls));
             }
             _ => listeners.push(ClientListener::Tcp(listener)),
         }
@@ -127,10 +125,8 @@ impl Server {
             listeners.push(unix_listener.map_err(|error| Failure::from_socket(&error, path))?);
         }
         let shared = Arc::new(shared::new_shared(config, port));
-        shared
-            .hub
-            .access
-            .set_initial_users(Some(Box::new(users.clone())));
+        let access = &shared.hub.access;
+        access.set_initial_users(Some(Box::new(users.clone())));
         Ok(Self {
             listeners,
             sentinel,
@@ -198,35 +194,17 @@ impl Server {
         } = self;
         host::attach(&member, &shared);
 
-        let users_task = tokio::spawn(boxed(access::sync_users(
-            member.clone(),
-            Arc::clone(&shared),
-            users,
-        )));
-        let mut health_task =
-            tokio::spawn(boxed(health::monitor(member.clone(), Arc::clone(&shared))));
-        tokio::spawn(boxed(lifecycle::monitor_stale_ranges(
-            member.clone(),
-            Arc::clone(&shared),
-        )));
-        tokio::spawn(boxed(announcements::run(
-            member.clone(),
-            Arc::clone(&shared),
-        )));
-        tokio::spawn(boxed(leaderless::run(member.clone(), Arc::clone(&shared))));
-        let (stepped_down_tx, stepped_down_rx) = oneshot::channel();
-        let sentinel_task = sentinel::run(member.clone(), Arc::clone(&shared), stepped_down_rx);
-        let sentinel_task = tokio::spawn(boxed(sentinel_task));
-        tokio::spawn(boxed(lifecycle::maintain(
-            member.clone(),
-            Arc::clone(&shared),
-        )));
+        let users_task = spawn(access::sync_users(member.clone(), shared.clone(), users));
+        let mut health_task = spawn(health::monitor(member.clone(), shared.clone()));
+        let stale_ranges = lifecycle::monitor_stale_ranges(member.clone(), shared.clone());
+        spawn(stale_ranges);
+        spawn(announcements::run(member.clone(), shared.clone()));
+        spawn(leaderless::run(member.clone(), shared.clone()));
+        let (stepped_down_tx, stepped_down) = oneshot::channel();
+        let sentinel_task = spawn(sentinel::run(member.clone(), shared.clone(), stepped_down));
+        spawn(lifecycle::maintain(member.clone(), shared.clone()));
         if let Some(listener) = http {
-            tokio::spawn(boxed(http::serve(
-                listener,
-                member.clone(),
-                Arc::clone(&shared),
-            )));
+            spawn(http::serve(listener, member.clone(), shared.clone()));
         }
         let mut accept_tasks = JoinSet::new();
         let serving = async {
@@ -333,13 +311,12 @@ async fn listen_for_sentinel(
     }))
 }
 
-/// Binds `address`. `port_option` and `address_option` are the flags that an error message names.
+/// Binds `address`. An error message names `port_flag` and `host_flag`.
 async fn listen(
     address: SocketAddr,
-    port_option: &str,
-    address_option: &str,
+    port_flag: &str,
+    host_flag: &str,
 ) -> Result<TcpListener, Failure> {
-    TcpListener::bind(address)
-        .await
-        .map_err(|error| Failure::from_bind(&error, address, port_option, address_option))
+    let bound = TcpListener::bind(address).await;
+    bound.map_err(|error| Failure::from_bind(&error, address, port_flag, host_flag))
 }

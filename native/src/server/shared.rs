@@ -27,11 +27,9 @@ pub struct Extension {
     /// The cluster node, for serving requests from other nodes.
     pub member: OnceLock<Member>,
     pub sentinel: SentinelState,
-    /// Counts connections that were closed for using another protocol.
     pub foreign: ForeignConnections,
     /// Whether the wall clock has been too far from those of the other members for a while.
     pub is_clock_skewed: AtomicBool,
-    /// The state of CONFIG REWRITE.
     pub rewrites: RewriteState,
 }
 
@@ -52,7 +50,7 @@ pub struct RewriteState {
     /// Settings that CONFIG REWRITE has written. They are written again even if they are back at their startup values,
     /// because the file now has other values.
     pub rewritten: Mutex<SortedSet<&'static str>>,
-    /// The last password from CONFIG SET, for CONFIG REWRITE.
+    /// The last password from CONFIG SET.
     pub password: Mutex<Option<Password>>,
 }
 

@@ -6,8 +6,9 @@ use clap::Parser;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
+use trilith_frontend::access::STARTING;
 use trilith_redis::command::{Command, Reply};
-use trilith_session::access::UsersStatus;
+use trilith_session::access::{Users, UsersStatus};
 
 use super::*;
 use crate::cli::Cli;
@@ -17,9 +18,21 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn config(extra_args: &[&str]) -> Config {
     let options = ["trilith", "--port", "0", "--http-port", "0"];
-    Cli::try_parse_from(options.iter().chain(extra_args))
-        .unwrap()
-        .serve
+    let cli = Cli::try_parse_from(options.iter().chain(extra_args));
+    cli.unwrap().serve
+}
+
+/// Asserts that the repository's file at `path` is `generated`. With `TRILITH_WRITE_DOCS`, writes it first.
+pub(super) fn assert_generated_file(path: &str, generated: &str) {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
+    if std::env::var_os("TRILITH_WRITE_DOCS").is_some() {
+        std::fs::write(&file, generated).unwrap();
+    }
+    let committed = std::fs::read_to_string(file).unwrap_or_default();
+    assert!(
+        committed.replace("\r\n", "\n") == generated,
+        "{path} is stale: run this test with TRILITH_WRITE_DOCS=1"
+    );
 }
 
 pub(super) struct TestServer {
@@ -64,10 +77,8 @@ impl TestServer {
     async fn expect_closed(self) {
         let result = tokio::time::timeout(TIMEOUT, self.task).await;
         result.unwrap().unwrap().unwrap();
-        let replies = self
-            .member
-            .execute(vec![Command::DbSize], Default::default())
-            .await;
+        let commands = vec![Command::DbSize];
+        let replies = self.member.execute(commands, Default::default()).await;
         assert!(format!("{replies:?}").contains("closed"), "{replies:?}");
     }
 }
@@ -108,18 +119,12 @@ pub(super) async fn expect_eof(stream: &mut TcpStream) {
 async fn replies_keep_the_order_of_their_commands() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
-    send(
-        &mut client,
-        b"GET a\r\nPING\r\nSET a 1\r\nGET a\r\nNOPE\r\nPING hi\r\nINCR a\r\nGET a\r\nSELECT 0\r\nSELECT 16\r\nGET\r\n",
-    )
-    .await;
-    expect(
-        &mut client,
-        "$-1\r\n+PONG\r\n+OK\r\n$1\r\n1\r\n-ERR unknown command 'NOPE'\r\n\
-         $2\r\nhi\r\n:2\r\n$1\r\n2\r\n+OK\r\n-ERR DB index is out of range\r\n\
-         -ERR wrong number of arguments for 'get' command\r\n",
-    )
-    .await;
+    let pipeline = b"GET a\r\nPING\r\nSET a 1\r\nGET a\r\nNOPE\r\nPING hi\r\nINCR a\r\nGET a\r\nSELECT 0\r\nSELECT 16\r\nGET\r\n";
+    send(&mut client, pipeline).await;
+    let replies = "$-1\r\n+PONG\r\n+OK\r\n$1\r\n1\r\n-ERR unknown command 'NOPE'\r\n\
+                   $2\r\nhi\r\n:2\r\n$1\r\n2\r\n+OK\r\n-ERR DB index is out of range\r\n\
+                   -ERR wrong number of arguments for 'get' command\r\n";
+    expect(&mut client, replies).await;
 }
 
 #[tokio::test]
@@ -127,23 +132,14 @@ async fn hello_switches_the_protocol_starting_with_its_own_reply() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"SET k v\r\nMGET none\r\nHELLO 3\r\n").await;
-    expect(
-        &mut client,
-        "+OK\r\n*1\r\n$-1\r\n%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n",
-    )
-    .await;
+    let replies = "+OK\r\n*1\r\n$-1\r\n%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n";
+    expect(&mut client, replies).await;
     let mut client = server.connect().await;
-    send(
-        &mut client,
-        b"HELLO 4\r\nHELLO 2 AUTH a b\r\nGET none\r\nQUIT\r\nPING\r\n",
-    )
-    .await;
+    let pipeline = b"HELLO 4\r\nHELLO 2 AUTH a b\r\nGET none\r\nQUIT\r\nPING\r\n";
+    send(&mut client, pipeline).await;
     expect(&mut client, "-NOPROTO unsupported protocol version\r\n").await;
-    expect(
-        &mut client,
-        "-WRONGPASS invalid username-password pair or user is disabled.\r\n",
-    )
-    .await;
+    let wrong_password = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
+    expect(&mut client, wrong_password).await;
     expect(&mut client, "$-1\r\n+OK\r\n").await;
     expect_eof(&mut client).await;
 }
@@ -153,11 +149,8 @@ async fn a_protocol_error_follows_the_replies_to_earlier_commands() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"SET k v\r\n*1\r\n?\r\n").await;
-    expect(
-        &mut client,
-        "+OK\r\n-ERR Protocol error: expected '$', got '?'\r\n",
-    )
-    .await;
+    let replies = "+OK\r\n-ERR Protocol error: expected '$', got '?'\r\n";
+    expect(&mut client, replies).await;
     expect_eof(&mut client).await;
 }
 
@@ -165,11 +158,8 @@ async fn a_protocol_error_follows_the_replies_to_earlier_commands() {
 async fn a_long_pipeline_with_unread_replies_does_not_deadlock() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
-    send(
-        &mut client,
-        format!("SET k {}\r\n", "x".repeat(60_000)).as_bytes(),
-    )
-    .await;
+    let set = format!("SET k {}\r\n", "x".repeat(60_000));
+    send(&mut client, set.as_bytes()).await;
     expect(&mut client, "+OK\r\n").await;
     // 30 MB of replies and then 24 MB of requests, more than the socket buffers hold, all sent before the first reply is
     // read.
@@ -195,35 +185,23 @@ async fn a_large_value_round_trips() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     let value = "0123456789abcdef".repeat(200_000);
-    let request = format!(
-        "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n",
-        value.len()
-    );
+    let bulk = format!("${}\r\n{value}\r\n", value.len());
+    let request = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n{bulk}");
     send(&mut client, request.as_bytes()).await;
     send(&mut client, b"MGET k\r\nGETSET k v\r\n").await;
-    expect(
-        &mut client,
-        &format!("+OK\r\n*1\r\n${}\r\n{value}\r\n", value.len()),
-    )
-    .await;
-    expect(&mut client, &format!("${}\r\n{value}\r\n", value.len())).await;
+    expect(&mut client, &format!("+OK\r\n*1\r\n{bulk}")).await;
+    expect(&mut client, &bulk).await;
 }
 
 #[tokio::test]
 async fn info_reflects_earlier_commands_in_its_pipeline() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
-    send(
-        &mut client,
-        b"MSET a 1 b 2\r\nSET c 3 EX 100\r\nINFO keyspace\r\n",
-    )
-    .await;
+    let pipeline = b"MSET a 1 b 2\r\nSET c 3 EX 100\r\nINFO keyspace\r\n";
+    send(&mut client, pipeline).await;
     let text = "# Keyspace\r\ndb0:keys=3,expires=1,avg_ttl=0,subexpiry=0\r\n";
-    expect(
-        &mut client,
-        &format!("+OK\r\n+OK\r\n${}\r\n{text}\r\n", text.len()),
-    )
-    .await;
+    let replies = format!("+OK\r\n+OK\r\n${}\r\n{text}\r\n", text.len());
+    expect(&mut client, &replies).await;
 }
 
 #[tokio::test]
@@ -296,12 +274,9 @@ async fn a_port_in_use_is_reported_with_a_remedy() {
 async fn a_remote_client_needs_a_password() {
     let is_rejected = |options: &[&str], address: &str| {
         let shared = shared::new_shared(config(options), 0);
-        shared
-            .hub
-            .set_users(UsersStatus::Current, 0, Default::default());
-        shared
-            .protected_mode_error(address.parse().unwrap())
-            .is_some()
+        shared.hub.set_users(UsersStatus::Current, 0, Users::new());
+        let rejection = shared.protected_mode_error(address.parse().unwrap());
+        rejection.is_some()
     };
     for remote in ["192.0.2.1", "2001:db8::1"] {
         assert!(is_rejected(&[], remote));
@@ -317,14 +292,9 @@ async fn a_remote_client_needs_a_password() {
 async fn remote_clients_are_rejected_until_the_acl_users_are_loaded() {
     let shared = shared::new_shared(config(&["--requirepass", "pw"]), 0);
     let rejection = |address: &str| shared.protected_mode_error(address.parse().unwrap());
-    assert_eq!(
-        rejection("192.0.2.1"),
-        Some(trilith_frontend::access::STARTING)
-    );
+    assert_eq!(rejection("192.0.2.1"), Some(STARTING));
     assert_eq!(rejection("127.0.0.1"), None);
-    shared
-        .hub
-        .set_users(UsersStatus::Current, 0, Default::default());
+    shared.hub.set_users(UsersStatus::Current, 0, Users::new());
     assert_eq!(rejection("192.0.2.1"), None);
 }
 
@@ -360,10 +330,8 @@ async fn scan_visits_every_key_once() {
 async fn a_paused_write_does_not_run_after_its_client_disconnects() {
     let server = start(&[]).await;
     let operator = &mut server.connect().await;
-    assert_eq!(
-        query(operator, "CLIENT PAUSE 600000 WRITE").await,
-        Reply::OK
-    );
+    let paused = query(operator, "CLIENT PAUSE 600000 WRITE").await;
+    assert_eq!(paused, Reply::OK);
     for is_killed in [true, false] {
         let mut client = server.connect().await;
         // Replies to earlier commands are sent when the wait begins.
@@ -385,10 +353,8 @@ async fn a_paused_write_does_not_run_after_its_client_disconnects() {
 async fn a_paused_client_receives_its_messages() {
     let server = start(&[]).await;
     let (operator, client) = (&mut server.connect().await, &mut server.connect().await);
-    assert_eq!(
-        query(operator, "CLIENT PAUSE 600000 WRITE").await,
-        Reply::OK
-    );
+    let paused = query(operator, "CLIENT PAUSE 600000 WRITE").await;
+    assert_eq!(paused, Reply::OK);
     send(client, b"MONITOR\r\nSET k v\r\n").await;
     expect(client, "+OK\r\n").await;
     assert_eq!(query(operator, "GET k").await, Reply::Null);
@@ -399,11 +365,8 @@ async fn a_paused_client_receives_its_messages() {
 async fn a_transaction_that_kills_its_own_client_still_gets_its_reply() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
-    send(
-        &mut client,
-        b"MULTI\r\nCLIENT KILL TYPE normal SKIPME no\r\nEXEC\r\n",
-    )
-    .await;
+    let pipeline = b"MULTI\r\nCLIENT KILL TYPE normal SKIPME no\r\nEXEC\r\n";
+    send(&mut client, pipeline).await;
     expect(&mut client, "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n").await;
     expect_eof(&mut client).await;
 }
@@ -412,11 +375,8 @@ async fn a_transaction_that_kills_its_own_client_still_gets_its_reply() {
 async fn each_reply_skip_skips_the_next_reply() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
-    send(
-        &mut client,
-        b"CLIENT REPLY SKIP\r\nCLIENT REPLY SKIP\r\nECHO a\r\nECHO b\r\n",
-    )
-    .await;
+    let pipeline = b"CLIENT REPLY SKIP\r\nCLIENT REPLY SKIP\r\nECHO a\r\nECHO b\r\n";
+    send(&mut client, pipeline).await;
     expect(&mut client, "$1\r\nb\r\n").await;
 }
 
@@ -425,16 +385,11 @@ async fn client_caching_applies_to_the_next_command_even_if_that_reads_no_key() 
     let server = start(&[]).await;
     let client = &mut server.connect().await;
     query(client, "HELLO 3").await;
-    send(
-        client,
-        b"CLIENT TRACKING ON OPTOUT\r\nCLIENT CACHING NO\r\nPING\r\nGET k\r\n",
-    )
-    .await;
+    let pipeline = b"CLIENT TRACKING ON OPTOUT\r\nCLIENT CACHING NO\r\nPING\r\nGET k\r\n";
+    send(client, pipeline).await;
     expect(client, "+OK\r\n+OK\r\n+PONG\r\n_\r\n").await;
-    assert_eq!(
-        query(&mut server.connect().await, "SET k v").await,
-        Reply::OK
-    );
+    let reply = query(&mut server.connect().await, "SET k v").await;
+    assert_eq!(reply, Reply::OK);
     expect(client, ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n").await;
 }
 

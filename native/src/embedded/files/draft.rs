@@ -25,7 +25,7 @@ use super::durable::{create_dir_durably, rename_durably};
 use super::kill_point::{self, KillPoint};
 use super::names::{META, STAGING, ignore_missing};
 use crate::embedded::sys;
-use crate::server::failure::Failure;
+use crate::failure::Failure;
 
 const LOCK: &str = "DRAFT";
 const CONTENT: &str = "content";

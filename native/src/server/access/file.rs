@@ -53,10 +53,8 @@ pub fn parse(text: &str) -> Result<SortedMap<String, String>, (usize, String)> {
 /// Whether `name` is `default`, ignoring case, surrounding quotes and the order of its letters.
 fn resembles_default(name: &str) -> bool {
     let letters = |name: &str| {
-        let mut letters = name
-            .trim_matches(['"', '\''])
-            .to_ascii_lowercase()
-            .into_bytes();
+        let unquoted = name.trim_matches(['"', '\'']);
+        let mut letters = unquoted.to_ascii_lowercase().into_bytes();
         sort_cold(&mut letters, Ord::cmp);
         letters
     };
@@ -84,8 +82,8 @@ fn parse_line(line: &str) -> Result<User, String> {
 }
 
 fn split_first_word(text: &str) -> (&str, &str) {
-    let (arg, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
-    (arg, rest.trim_ascii_start())
+    let (word, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
+    (word, rest.trim_ascii_start())
 }
 
 /// Replaces the ACL file atomically, with access for its owner only. If `path` is a symbolic link, its target is replaced.
@@ -143,10 +141,8 @@ mod tests {
         ] {
             let (number, message) = parse(&format!("user first\r\n\n{line}\n")).unwrap_err();
             assert_eq!(number, 3, "{line}");
-            assert!(
-                message.contains(cause) && !message.contains("pw"),
-                "{message}"
-            );
+            assert!(message.contains(cause), "{message}");
+            assert!(!message.contains("pw"), "{message}");
         }
     }
 

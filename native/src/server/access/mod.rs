@@ -4,14 +4,12 @@
 //! interprets them.
 
 pub(super) mod file;
-mod sync;
-
 mod reset;
 mod startup;
+mod sync;
 
 pub(crate) use file::{read as read_users, write as write_users};
-pub use sync::{await_users, sync_users};
-
 #[cfg(feature = "operate")]
 pub(crate) use reset::request_password_reset;
 pub use startup::StartupUsers;
+pub use sync::{await_users, sync_users};

@@ -35,9 +35,7 @@ const PASSWORD_BITS: usize = 128;
 #[cfg(feature = "operate")]
 #[derive(Debug)]
 pub(crate) struct ResetRequest {
-    /// The new password.
     pub password: String,
-    /// The path of the reset file.
     pub path: PathBuf,
 }
 
@@ -51,10 +49,8 @@ pub(crate) fn request_password_reset(
     password: Option<String>,
 ) -> io::Result<ResetRequest> {
     if !data.join("META").exists() {
-        return Err(io::Error::new(
-            io::ErrorKind::NotFound,
-            "not a Trilith data directory",
-        ));
+        let message = "not a Trilith data directory";
+        return Err(io::Error::new(io::ErrorKind::NotFound, message));
     }
     let password = match password {
         Some(password) => password,
@@ -69,11 +65,8 @@ pub(crate) fn request_password_reset(
         _ => {}
     }
     let mut file = sys::create_private(&temp_path)?;
-    writeln!(
-        file,
-        "user {DEFAULT_USER} {}",
-        default_user_rules(password.as_bytes())
-    )?;
+    let rules = default_user_rules(password.as_bytes());
+    writeln!(file, "user {DEFAULT_USER} {rules}")?;
     // The node must be able to read the file, whichever user runs this command.
     sys::chown_to_dir_owner(data, &file)?;
     file.sync_all()?;
@@ -135,21 +128,17 @@ async fn apply_reset(member: &Member, shared: &Shared, path: &Path, rules: &str)
         "resetting the default user's password: effective on this node now, and on the others once the cluster \
          accepts the change"
     );
-    shared
-        .hub
-        .access
-        .set_default_override(Some(rules.to_owned()));
-    match shared.hub.access.is_loaded() {
+    let hub = &shared.hub;
+    hub.access.set_default_override(Some(rules.to_owned()));
+    match hub.access.is_loaded() {
         true => adopt_users(member, shared, UsersStatus::Cached),
         // The other users have not been loaded yet.
-        false => shared
-            .hub
-            .set_users(UsersStatus::Cached, 0, Default::default()),
+        false => hub.set_users(UsersStatus::Cached, 0, Default::default()),
     }
     while !propose_rules(member, rules).await {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    shared.hub.access.set_default_override(None);
+    hub.access.set_default_override(None);
     adopt_users(member, shared, UsersStatus::Cached);
     tracing::warn!("the default user's password was reset on all nodes");
     match member.dir.run(|dir| dir.remove_file(RESET_FILE.as_ref())) {

@@ -24,10 +24,7 @@ pub struct StartupUsers {
 }
 
 impl StartupUsers {
-    /// Reads the ACL file.
-    ///
-    /// # Errors
-    /// The file exists, but is unreadable or invalid.
+    /// Reads the ACL file. Fails if it exists, but is unreadable or invalid.
     pub fn read(settings: &AccessSettings) -> Result<Self, Failure> {
         let exists = |path: &&Path| {
             !(path.metadata()).is_err_and(|error| error.kind() == ErrorKind::NotFound)
@@ -39,10 +36,7 @@ impl StartupUsers {
         })
     }
 
-    /// Checks that a password or stored users protect the node if the ACL file is missing.
-    ///
-    /// # Errors
-    /// The file is missing, and there is neither a password nor a stored user.
+    /// Fails if the ACL file is missing, and neither a password nor stored users protect the node.
     pub fn check_missing_file(&self, has_stored_users: bool) -> Result<(), Failure> {
         let (Some(path), None) = (&self.settings.aclfile, &self.file) else {
             return Ok(());
@@ -50,10 +44,10 @@ impl StartupUsers {
         if has_stored_users || self.settings.password().is_some() {
             return Ok(());
         }
+        let path = path.display();
         Err(Failure::new(
             format!(
-                "ACL file {} does not exist, and this node has no stored users or password",
-                path.display()
+                "ACL file {path} does not exist, and this node has no stored users or password"
             ),
             "check --aclfile; to start without users and run ACL SAVE later, create an empty file",
         ))
@@ -69,10 +63,8 @@ impl StartupUsers {
             changes = file.clone();
             changes.retain(|name, _| name == DEFAULT_USER || !stored.contains_key(name));
         }
-        if let Some(password) = self
-            .settings
-            .password()
-            .filter(|_| is_open || is_single_node)
+        if let Some(password) = self.settings.password()
+            && (is_open || is_single_node)
         {
             // Change only the password, so that the user's permissions stay restricted.
             let rules = match default_user(&changes).or_else(|| default_user(stored)) {
@@ -104,9 +96,8 @@ impl StartupUsers {
             !is_overridden && users.get(name) != Some(rules)
         };
         let lacks_a_user = |file: &Users| {
-            users
-                .keys()
-                .any(|name| name != DEFAULT_USER && !file.contains_key(name))
+            let mut names = users.keys();
+            names.any(|name| name != DEFAULT_USER && !file.contains_key(name))
         };
         match &self.file {
             None => tracing::warn!(%path, "ACL file does not exist; run ACL SAVE to create it"),
@@ -131,10 +122,8 @@ impl InitialUsers for StartupUsers {
 fn read_file(path: &Path) -> Result<Users, Failure> {
     let remedy = "correct the file, or check --aclfile";
     let users = file::read(path).map_err(|message| {
-        Failure::new(
-            message,
-            advice_if_unreadable(path).unwrap_or_else(|| remedy.to_owned()),
-        )
+        let advice = advice_if_unreadable(path);
+        Failure::new(message, advice.as_deref().unwrap_or(remedy))
     })?;
     if rules_bytes(&users) > MAX_RULES_BYTES {
         let path = path.display();
@@ -168,10 +157,8 @@ mod tests {
     fn users(lines: &[&str]) -> Users {
         let user = |line: &&str| {
             let (name, rules) = line.split_once(' ').unwrap();
-            (
-                name.to_owned(),
-                User::parse(name, rules).unwrap().describe(),
-            )
+            let user = User::parse(name, rules).unwrap();
+            (name.to_owned(), user.describe())
         };
         lines.iter().map(user).collect()
     }
@@ -210,10 +197,8 @@ mod tests {
         };
         assert_eq!(changes(restricted, true), users(&[expected]));
         assert_eq!(changes(restricted, false), users(&[]));
-        assert_eq!(
-            changes("default on nopass ~a +get", false),
-            users(&[expected])
-        );
+        let open = "default on nopass ~a +get";
+        assert_eq!(changes(open, false), users(&[expected]));
     }
 
     #[test]
@@ -228,10 +213,8 @@ mod tests {
     #[test]
     fn the_file_is_enforced_before_the_cluster_has_stored_it() {
         let shared = crate::server::shared::new_shared(config(&[]), 0);
-        shared
-            .hub
-            .access
-            .set_initial_users(Some(Box::new(startup(&[], &[PROTECTED]))));
+        let initial = Box::new(startup(&[], &[PROTECTED]));
+        shared.hub.access.set_initial_users(Some(initial));
         shared.hub.set_users(UsersStatus::Cached, 1, Users::new());
         assert!(!shared.hub.access.is_open());
     }

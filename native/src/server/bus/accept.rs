@@ -1,20 +1,18 @@
 //! Inbound connections, on which this node receives from its peers.
 
 use std::convert::Infallible;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use trilith_cluster::ring::mux::Packet;
 
 use super::address::{has_specific_host, port_of};
-use super::frame::{FrameEncoder, FrameKind, FrameReader};
+use super::frame::{FrameKind, FrameReader, FrameWriter};
 use super::handshake::{self, Session};
 use super::packets::Assembler;
 use super::peer::Peer;
@@ -51,13 +49,7 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener, deliver: 
         };
         while connections.try_join_next().is_some() {}
         let slot = slots.acquire();
-        let task = serve(
-            Arc::clone(&shared),
-            stream,
-            from,
-            slot,
-            Arc::clone(&deliver),
-        );
+        let task = serve(shared.clone(), stream, from, slot, deliver.clone());
         connections.spawn(boxed(task));
     }
 }
@@ -100,21 +92,14 @@ async fn serve(
 }
 
 /// Replies to a probe with the members' addresses.
-async fn serve_probe(shared: &Shared, mut stream: Stream, session: Session) {
+async fn serve_probe(shared: &Shared, stream: Stream, session: Session) {
     if let Some(peer) = shared.peer(session.node).filter(|peer| peer.is_member()) {
         peer.set_announced_address(&session.address);
     }
-    let mut encoder = FrameEncoder::new(session.send_integrity);
     let timeout = shared.limits.handshake_timeout;
-    let sent = send_frame(
-        &mut stream,
-        &mut encoder,
-        FrameKind::Heartbeat,
-        &shared.encode_gossip(),
-        timeout,
-    )
-    .await;
-    if let Err(error) = sent {
+    let mut writer = FrameWriter::new(stream, session.send_integrity, timeout);
+    let gossip = shared.encode_gossip();
+    if let Err(error) = writer.send(FrameKind::Heartbeat, &gossip).await {
         tracing::debug!("cannot send member addresses to peer: {error}");
     }
 }
@@ -158,11 +143,11 @@ async fn receive_loop(
     deliver: &Deliver,
 ) -> Result<Infallible, LinkError> {
     let timeout = shared.limits.read_timeout;
-    let (read, mut write) = tokio::io::split(stream);
+    let (read, write) = tokio::io::split(stream);
     let mut reader = FrameReader::new(read, session.receive_integrity, timeout);
-    let mut encoder = FrameEncoder::new(session.send_integrity);
+    let mut writer = FrameWriter::new(write, session.send_integrity, timeout);
     let mut assembler = Assembler::default();
-    let mut messages = Incoming::new(&peer.cursor, &shared.listener);
+    let mut messages = Incoming::new(&peer.cursor, &shared.message_handler);
     let mut packets = Vec::new();
     let count_bytes = |bytes| {
         peer.received_bytes.fetch_add(bytes as u64, Relaxed);
@@ -172,7 +157,7 @@ async fn receive_loop(
             Some(frame) => frame,
             None => {
                 if let Some(ack) = messages.take_ack() {
-                    send_frame(&mut write, &mut encoder, FrameKind::Ack, &ack, timeout).await?;
+                    writer.send(FrameKind::Ack, &ack).await?;
                 }
                 if !packets.is_empty() {
                     deliver(std::mem::take(&mut packets)).await;
@@ -184,14 +169,8 @@ async fn receive_loop(
         match frame.kind {
             FrameKind::Heartbeat => {
                 shared.receive_gossip(peer.node, &frame.payload);
-                send_frame(
-                    &mut write,
-                    &mut encoder,
-                    FrameKind::Heartbeat,
-                    &shared.encode_gossip(),
-                    timeout,
-                )
-                .await?;
+                let gossip = shared.encode_gossip();
+                writer.send(FrameKind::Heartbeat, &gossip).await?;
             }
             FrameKind::Message | FrameKind::MessagePart | FrameKind::Resume | FrameKind::Ack => {
                 messages.receive(frame)?
@@ -203,33 +182,11 @@ async fn receive_loop(
                     packets.push(packet);
                 }
                 Some(packet) => {
-                    let detail = format!(
-                        "unexpected sender {} or recipient {}",
-                        packet.from, packet.to
-                    );
+                    let Packet { from, to, .. } = packet;
+                    let detail = format!("unexpected sender {from} or recipient {to}");
                     return Err(LinkError::Rejected(Rejection::InvalidPacket, detail));
                 }
             },
         }
-    }
-}
-
-/// Sends a frame to the peer on its inbound connection.
-async fn send_frame(
-    write: &mut (impl AsyncWrite + Unpin),
-    encoder: &mut FrameEncoder,
-    kind: FrameKind,
-    payload: &[u8],
-    timeout: Duration,
-) -> Result<(), LinkError> {
-    let mut frame = Vec::new();
-    encoder.encode(&mut frame, kind, payload);
-    let send = async {
-        write.write_all(&frame).await?;
-        write.flush().await
-    };
-    match tokio::time::timeout(timeout, send).await {
-        Ok(result) => Ok(result?),
-        Err(_elapsed) => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
     }
 }

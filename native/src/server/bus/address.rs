@@ -8,7 +8,6 @@ pub const PORT_OFFSET: u16 = 10_000;
 /// Returns the cluster bus address of the node whose client address is `address` (`HOST:PORT`).
 ///
 /// # Errors
-///
 /// `Invalid` if `address` is not `HOST:PORT`, or if its port is too high to add [`PORT_OFFSET`].
 ///
 /// ```
@@ -19,13 +18,8 @@ pub const PORT_OFFSET: u16 = 10_000;
 /// # Ok::<(), trilith::Error>(())
 /// ```
 pub fn bus_address(address: &str) -> Result<String> {
-    let invalid = |detail: String| {
-        Error::new(
-            ErrorKind::Invalid,
-            "resolving a cluster bus address",
-            detail,
-        )
-    };
+    const ACTION: &str = "resolving a cluster bus address";
+    let invalid = |detail: String| Error::new(ErrorKind::Invalid, ACTION, detail);
     let parts = address.rsplit_once(':');
     let (host, port) = parts
         .and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)))
@@ -62,11 +56,11 @@ pub(super) fn port_of(address: &str) -> Option<u16> {
 
 /// Whether `host` is non-empty and unambiguous before `:PORT`, which requires brackets around an IPv6 address.
 fn is_valid_host(host: &str) -> bool {
-    let inside = host
+    match host
         .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'));
-    match inside {
-        Some(inside) => !inside.is_empty(),
+        .and_then(|rest| rest.strip_suffix(']'))
+    {
+        Some(ipv6) => !ipv6.is_empty(),
         None => !host.is_empty() && !host.contains(':'),
     }
 }

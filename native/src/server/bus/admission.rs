@@ -30,10 +30,7 @@ pub trait Gatekeeper: fmt::Debug + Send + Sync {
     fn on_verdict(&self, witness: NodeId, verdict: Verdict);
 }
 
-/// Exchanges claims and verdicts after the handshake.
-///
-/// # Errors
-/// Either side rejects the other, or has not decided yet.
+/// Exchanges claims and verdicts after the handshake. Fails if either side rejects the other, or has not decided yet.
 pub(super) async fn exchange(
     stream: &mut Stream,
     session: &Session,
@@ -79,18 +76,12 @@ struct Channel<'a> {
 
 impl Channel<'_> {
     /// Sends a value, and receives the other side's. Reads nothing beyond its frame.
-    async fn exchange<T: Serialize + DeserializeOwned>(
-        &mut self,
-        local: &T,
-    ) -> Result<T, LinkError> {
+    async fn exchange<T: Serialize + DeserializeOwned>(&mut self, own: &T) -> Result<T, LinkError> {
         let malformed =
             || LinkError::Rejected(Rejection::Malformed, "invalid claim or verdict".into());
-        let (payload, mut out) = (
-            postcard::to_allocvec(local).map_err(|_| malformed())?,
-            Vec::new(),
-        );
-        self.encoder
-            .encode(&mut out, FrameKind::Admission, &payload);
+        let body = postcard::to_allocvec(own).map_err(|_| malformed())?;
+        let mut out = Vec::new();
+        self.encoder.encode(&mut out, FrameKind::Admission, &body);
         self.stream.write_all(&out).await?;
         self.stream.flush().await?;
 
@@ -103,8 +94,8 @@ impl Channel<'_> {
         let mut buffer = BytesMut::from(&header[..]);
         buffer.resize(HEADER_BYTES + length + self.decoder.trailer_bytes(), 0);
         self.stream.read_exact(&mut buffer[HEADER_BYTES..]).await?;
-        let frame =
-            (self.decoder.decode(&mut buffer)?).filter(|frame| frame.kind == FrameKind::Admission);
+        let frame = self.decoder.decode(&mut buffer)?;
+        let frame = frame.filter(|frame| frame.kind == FrameKind::Admission);
         let value = frame.and_then(|frame| postcard::from_bytes(&frame.payload).ok());
         value.ok_or_else(malformed)
     }

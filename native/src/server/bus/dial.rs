@@ -91,7 +91,7 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
     let mut rng = Random::new(shared.identity.node.0 ^ peer.node.0.rotate_left(32) ^ entropy());
     let mut backoff = shared.limits.min_backoff;
     let mut attempts = 0;
-    let mut already_warned = false;
+    let mut has_warned = false;
     loop {
         let addresses = peer.addresses();
         let Some(address) = addresses.get(attempts % addresses.len().max(1)) else {
@@ -101,8 +101,8 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
         let started = Instant::now();
         peer.set_state(LinkState::Connecting);
         match connect_and_send(&shared, &peer, address).await {
-            Ok(StopReason::Idle) => break,
-            Ok(StopReason::AddressChanged) => {
+            Ok(Stop::Idle) => break,
+            Ok(Stop::AddressChanged) => {
                 // Restart from the preferred address.
                 attempts = 0;
                 continue;
@@ -110,14 +110,9 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
             Err(error) => {
                 peer.is_disconnected.store(true, Relaxed);
                 let was_connected = peer.state() == LinkState::Connected;
-                log_failure(
-                    &shared,
-                    &peer,
-                    address,
-                    &error,
-                    already_warned && !was_connected,
-                );
-                already_warned |= !matches!(error, LinkError::AdmissionPending);
+                let is_repeat = has_warned && !was_connected;
+                log_failure(&shared, &peer, address, &error, is_repeat);
+                has_warned |= !matches!(error, LinkError::AdmissionPending);
                 if was_connected {
                     // Retry the address that has just worked.
                     attempts -= 1;
@@ -146,28 +141,17 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
 
 /// A random value for backoff jitter and for distinguishing processes. Not for cryptographic use.
 pub(super) fn entropy() -> u64 {
-    let mut bytes = [0; 8];
-    match getrandom::fill(&mut bytes) {
-        Ok(()) => u64::from_le_bytes(bytes),
-        Err(_) => 0,
-    }
+    getrandom::u64().unwrap_or(0)
 }
 
-fn log_failure(
-    shared: &Shared,
-    peer: &Peer,
-    address: &str,
-    error: &LinkError,
-    already_warned: bool,
-) {
+fn log_failure(shared: &Shared, peer: &Peer, address: &str, error: &LinkError, is_repeat: bool) {
     let node = format_args!("{:016x}", peer.node);
     if shared.own_address.address().as_deref() == Some(address) {
         return tracing::debug!(%node, address, "this node now has the peer's address");
     }
-    shared
-        .rejections
-        .record(&format_args!("{node} at {address}"), error);
-    if already_warned || matches!(error, LinkError::Rejected(..) | LinkError::AdmissionPending) {
+    let source = format_args!("{node} at {address}");
+    shared.rejections.record(&source, error);
+    if is_repeat || matches!(error, LinkError::Rejected(..) | LinkError::AdmissionPending) {
         tracing::debug!(%node, address, "peer unreachable: {error}");
     } else {
         tracing::warn!(%node, address, "peer unreachable: {error}");
@@ -175,7 +159,7 @@ fn log_failure(
 }
 
 /// The reason why a connection attempt ended without an error.
-enum StopReason {
+enum Stop {
     /// There is nothing to send.
     Idle,
     /// The peer's address may have changed.
@@ -183,11 +167,7 @@ enum StopReason {
 }
 
 /// Connects once and sends until the connection is lost, or the peer is no longer needed.
-async fn connect_and_send(
-    shared: &Shared,
-    peer: &Peer,
-    address: &str,
-) -> Result<StopReason, LinkError> {
+async fn connect_and_send(shared: &Shared, peer: &Peer, address: &str) -> Result<Stop, LinkError> {
     // If this node has taken over the peer's address, it would connect to itself and log a rejection.
     if shared.own_address.address().as_deref() == Some(address) {
         return Err(LinkError::Lost(io::ErrorKind::AddrInUse.into()));
@@ -199,16 +179,12 @@ async fn connect_and_send(
     // An address that is no longer in use may take seconds to fail.
     let (stream, session) = tokio::select! {
         connected = connect(shared, address, request) => connected?,
-        () = peer.address_changed.notified() => return Ok(StopReason::AddressChanged),
+        () = peer.address_changed.notified() => return Ok(Stop::AddressChanged),
     };
     peer.protocol.fetch_max(session.protocol, Relaxed);
     peer.set_state(LinkState::Connected);
     peer.is_disconnected.store(false, Relaxed);
-    tracing::info!(
-        node = %format_args!("{:016x}", peer.node),
-        address,
-        "connected to peer"
-    );
+    tracing::info!(node = %format_args!("{:016x}", peer.node), address, "connected to peer");
     peer.drop_stale();
     peer.published.rewind();
     let (read, write) = tokio::io::split(stream);
@@ -217,12 +193,12 @@ async fn connect_and_send(
         io: write,
         encoder: FrameEncoder::new(session.send_integrity),
         buffer: Vec::new(),
-        sent_gossip_version: 0,
+        gossip_version: 0,
         protocol: session.protocol,
         peer,
     };
     tokio::select! {
-        sent = sender.run(shared) => sent.map(|()| StopReason::Idle),
+        sent = sender.run(shared) => sent.map(|()| Stop::Idle),
         error = receive_responses(shared, peer, &mut reader) => Err(error),
     }
 }
@@ -258,7 +234,7 @@ struct Sender<'a, W> {
     encoder: FrameEncoder,
     buffer: Vec<u8>,
     /// The version of the gossip that was sent last.
-    sent_gossip_version: u64,
+    gossip_version: u64,
     protocol: u16,
     peer: &'a Peer,
 }
@@ -297,9 +273,8 @@ impl<W: AsyncWrite + Unpin> Sender<'_, W> {
                 if !self.peer.is_member() && last_packet.elapsed() > limits.idle_timeout {
                     return Ok(());
                 }
-                let until_heartbeat = limits
-                    .heartbeat_interval
-                    .saturating_sub(last_heartbeat.elapsed());
+                let elapsed = last_heartbeat.elapsed();
+                let until_heartbeat = limits.heartbeat_interval.saturating_sub(elapsed);
                 tokio::select! {
                     () = self.peer.queue.wait_for_push() => {}
                     () = self.peer.published.sendable() => {}
@@ -312,15 +287,12 @@ impl<W: AsyncWrite + Unpin> Sender<'_, W> {
     /// Appends a heartbeat if one is due or the gossip has changed. Its response shows that the peer is alive.
     fn append_heartbeat(&mut self, shared: &Shared, last: &mut Instant) {
         let version = shared.gossip_version.load(Relaxed);
-        if last.elapsed() >= shared.limits.heartbeat_interval || version != self.sent_gossip_version
-        {
+        if last.elapsed() >= shared.limits.heartbeat_interval || version != self.gossip_version {
             *last = Instant::now();
-            self.sent_gossip_version = version;
-            self.encoder.encode(
-                &mut self.buffer,
-                FrameKind::Heartbeat,
-                &shared.encode_gossip(),
-            );
+            self.gossip_version = version;
+            let gossip = shared.encode_gossip();
+            self.encoder
+                .encode(&mut self.buffer, FrameKind::Heartbeat, &gossip);
         }
     }
 

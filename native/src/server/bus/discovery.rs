@@ -11,7 +11,7 @@ use super::address::{bus_address, port_of};
 use super::dial;
 use super::frame::FrameReader;
 use super::handshake::DialRequest;
-use super::peer::LinkState;
+use super::peer::{LinkState, Peer};
 use super::rejection::{LinkError, Rejection};
 use super::shared::Shared;
 use super::version::MIN_GOSSIP_PROTOCOL;
@@ -81,17 +81,12 @@ async fn probe_address(shared: &Shared, address: &str) -> Result<ProbeResult, Li
         is_probe: true,
     };
     let (stream, session) = dial::connect(shared, address, request).await?;
-    let registered = shared.register_peer(session.node, |peer| {
-        peer.set_probed_address(address.to_owned())
-    });
-    if registered.is_none() {
+    let record_address = |peer: &Peer| peer.set_probed_address(address.to_owned());
+    if shared.register_peer(session.node, record_address).is_none() {
         return Err(LinkError::rejected(Rejection::TooManyPeers));
     }
-    let mut reader = FrameReader::new(
-        stream,
-        session.receive_integrity,
-        shared.limits.handshake_timeout,
-    );
+    let timeout = shared.limits.handshake_timeout;
+    let mut reader = FrameReader::new(stream, session.receive_integrity, timeout);
     let gossip = reader.next(|_bytes| ()).await.ok();
     let gossip = gossip.and_then(|frame| shared.receive_gossip(session.node, &frame.payload));
     Ok(match gossip.map(|gossip| gossip.member_of) {
@@ -143,10 +138,8 @@ pub(super) async fn run(shared: Arc<Shared>, contacts: Vec<String>) {
             last_query = Instant::now();
             backoff = (backoff * 2).min(MAX_QUERY_BACKOFF);
         }
-        let overdue = missing
-            .iter()
-            .filter(|(_, since)| since.elapsed() > WARNING_DELAY);
-        let overdue: Vec<NodeId> = overdue.map(|(node, _)| *node).collect();
+        let is_overdue = |(_, since): &(_, &Instant)| since.elapsed() > WARNING_DELAY;
+        let overdue = Vec::from_iter(missing.iter().filter(is_overdue).map(|(node, _)| *node));
         if throttle.is_due(&overdue, now) {
             warn_unreachable(&shared, &overdue, &contacts);
         }
@@ -164,14 +157,13 @@ struct WarningThrottle {
 impl WarningThrottle {
     /// Returns whether a warning about `nodes` is due, and if so records it as logged.
     fn is_due(&mut self, nodes: &[NodeId], now: Instant) -> bool {
+        if nodes.is_empty() {
+            *self = Self::default();
+            return false;
+        }
         let has_new_node = nodes.iter().any(|node| !self.nodes.contains(node));
-        let has_elapsed = self
-            .last_warning
-            .is_none_or(|last| now - last >= self.interval);
-        if nodes.is_empty() || !(has_new_node || has_elapsed) {
-            if nodes.is_empty() {
-                *self = Self::default();
-            }
+        let is_recent = |last| now - last < self.interval;
+        if !has_new_node && self.last_warning.is_some_and(is_recent) {
             return false;
         }
         self.interval = match has_new_node {

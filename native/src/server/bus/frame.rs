@@ -3,12 +3,13 @@
 //! A length above [`MAX_PAYLOAD_BYTES`] is rejected, and memory is allocated for received bytes, not for the announced
 //! length. docs/internals/format.md specifies the layout.
 
+use std::io;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::rejection::{LinkError, Rejection};
 
@@ -23,7 +24,6 @@ const CHECKSUM_BYTES: usize = 4;
 /// The buffer space that a reader reserves before each read.
 const READ_BYTES: usize = 64 << 10;
 
-/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum FrameKind {
@@ -168,11 +168,8 @@ impl FrameDecoder {
         if buffer.len() < frame_len {
             return Ok(None);
         }
-        if !self.integrity.verify(
-            self.sequence,
-            &buffer[..body_len],
-            &buffer[body_len..frame_len],
-        ) {
+        let (body, trailer) = buffer[..frame_len].split_at(body_len);
+        if !self.integrity.verify(self.sequence, body, trailer) {
             return Err(LinkError::rejected(Rejection::Corrupt));
         }
         self.sequence += 1;
@@ -193,10 +190,8 @@ impl FrameDecoder {
         let mut frame = buffer.split_to(frame_len);
         frame.truncate(body_len);
         frame.advance(HEADER_BYTES);
-        Ok(Some(Frame {
-            kind,
-            payload: frame.freeze(),
-        }))
+        let payload = frame.freeze();
+        Ok(Some(Frame { kind, payload }))
     }
 }
 
@@ -244,6 +239,36 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
+/// Writes frames to a connection one at a time, each within a timeout.
+pub(super) struct FrameWriter<W> {
+    io: W,
+    encoder: FrameEncoder,
+    timeout: Duration,
+}
+
+impl<W: AsyncWrite + Unpin> FrameWriter<W> {
+    pub(super) fn new(io: W, integrity: Integrity, timeout: Duration) -> Self {
+        Self {
+            io,
+            encoder: FrameEncoder::new(integrity),
+            timeout,
+        }
+    }
+
+    pub(super) async fn send(&mut self, kind: FrameKind, payload: &[u8]) -> Result<(), LinkError> {
+        let mut frame = Vec::new();
+        self.encoder.encode(&mut frame, kind, payload);
+        let send = async {
+            self.io.write_all(&frame).await?;
+            self.io.flush().await
+        };
+        match tokio::time::timeout(self.timeout, send).await {
+            Ok(result) => Ok(result?),
+            Err(_elapsed) => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -260,8 +285,8 @@ mod tests {
         decoder.decode(&mut BytesMut::from(bytes))
     }
 
-    fn rejection(result: Result<Option<Frame>, LinkError>) -> Option<Rejection> {
-        match result {
+    fn rejection(decoder: &mut FrameDecoder, bytes: &[u8]) -> Option<Rejection> {
+        match decode(decoder, bytes) {
             Err(LinkError::Rejected(rejection, _)) => Some(rejection),
             _ => None,
         }
@@ -270,28 +295,23 @@ mod tests {
     #[test]
     fn frames_round_trip() {
         for integrity in integrity_checks() {
-            let (mut encoder, mut decoder) = (
-                FrameEncoder::new(integrity()),
-                FrameDecoder::new(integrity()),
-            );
+            let mut encoder = FrameEncoder::new(integrity());
+            let mut decoder = FrameDecoder::new(integrity());
+            let sent = [
+                (FrameKind::PacketPart, Bytes::from("one")),
+                (FrameKind::Packet, Bytes::from("two")),
+                (FrameKind::Heartbeat, Bytes::new()),
+            ];
             let mut bytes = Vec::new();
-            encoder.encode(&mut bytes, FrameKind::PacketPart, b"one");
-            encoder.encode(&mut bytes, FrameKind::Packet, b"two");
-            encoder.encode(&mut bytes, FrameKind::Heartbeat, b"");
+            for (kind, payload) in &sent {
+                encoder.encode(&mut bytes, *kind, payload);
+            }
             let mut buffer = BytesMut::from(&bytes[..]);
             let mut frames = Vec::new();
             while let Some(frame) = decoder.decode(&mut buffer).unwrap() {
                 frames.push((frame.kind, frame.payload));
             }
-            let expected: [(FrameKind, &'static [u8]); 3] = [
-                (FrameKind::PacketPart, b"one"),
-                (FrameKind::Packet, b"two"),
-                (FrameKind::Heartbeat, b""),
-            ];
-            assert_eq!(
-                frames,
-                expected.map(|(kind, bytes)| (kind, Bytes::from(bytes)))
-            );
+            assert_eq!(frames, sent);
         }
     }
 
@@ -301,10 +321,8 @@ mod tests {
             let mut bytes = Vec::new();
             FrameEncoder::new(integrity()).encode(&mut bytes, FrameKind::Packet, b"payload");
             for end in 0..bytes.len() {
-                assert_eq!(
-                    decode(&mut FrameDecoder::new(integrity()), &bytes[..end]).unwrap(),
-                    None
-                );
+                let mut decoder = FrameDecoder::new(integrity());
+                assert_eq!(decode(&mut decoder, &bytes[..end]).unwrap(), None);
             }
         }
     }
@@ -333,22 +351,16 @@ mod tests {
             encoder.encode(&mut second, FrameKind::Packet, b"same");
             let mut decoder = FrameDecoder::new(integrity());
             assert!(decode(&mut decoder, &first).unwrap().is_some());
-            assert_eq!(
-                rejection(decode(&mut decoder, &first)),
-                Some(Rejection::Corrupt)
-            );
+            assert_eq!(rejection(&mut decoder, &first), Some(Rejection::Corrupt));
             let mut decoder = FrameDecoder::new(integrity());
-            assert_eq!(
-                rejection(decode(&mut decoder, &second)),
-                Some(Rejection::Corrupt)
-            );
+            assert_eq!(rejection(&mut decoder, &second), Some(Rejection::Corrupt));
         }
     }
 
     #[test]
     fn an_oversized_frame_is_rejected_by_its_header() {
         let header = [0xff, 0xff, 0xff, 0xff, FrameKind::Packet as u8];
-        let result = decode(&mut FrameDecoder::new(Integrity::Checksum), &header);
-        assert_eq!(rejection(result), Some(Rejection::FrameTooLarge));
+        let reason = rejection(&mut FrameDecoder::new(Integrity::Checksum), &header);
+        assert_eq!(reason, Some(Rejection::FrameTooLarge));
     }
 }

@@ -10,8 +10,7 @@ use super::frame::{FrameDecoder, FrameEncoder, FrameKind, Integrity};
 use super::gossip::Gossip;
 use super::handshake::Hello;
 use super::packets::{self, Assembler};
-use super::published;
-use super::published::{DeliveryCursor, Incoming, MessageHandler, Outgoing};
+use super::published::{self, DeliveryCursor, Incoming, MessageHandler, Outgoing};
 use super::version::OLDEST_PROTOCOL;
 use crate::block_on;
 

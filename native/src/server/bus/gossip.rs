@@ -13,13 +13,13 @@
 //! it as an unknown node.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Buf;
 use trilith_cluster::ring::{Mode, NodeId};
 
 use super::address::bus_address;
 use super::shared::Shared;
+use crate::server::process::unix_time_ms;
 
 const FORMAT_VERSION: u8 = 1;
 
@@ -118,13 +118,11 @@ impl Shared {
         });
         let peers = self.peers();
         let members = peers.iter().filter(|peer| peer.is_member());
+        let others = members.filter_map(|peer| peer.address_record());
         let gossip = Gossip {
             member_of: self.member_of.get().copied(),
-            clock_ms: Some(now_ms()),
-            records: own
-                .into_iter()
-                .chain(members.filter_map(|peer| peer.address_record()))
-                .collect(),
+            clock_ms: Some(unix_time_ms()),
+            records: own.into_iter().chain(others).collect(),
         };
         gossip.encode()
     }
@@ -133,7 +131,7 @@ impl Shared {
     pub(super) fn receive_gossip(&self, from: NodeId, payload: &[u8]) -> Option<Gossip> {
         let gossip = Gossip::decode(payload)?;
         if let (Some(clock_ms), Some(peer)) = (gossip.clock_ms, self.peer(from)) {
-            peer.record_clock_offset(clock_ms.wrapping_sub(now_ms()) as i64);
+            peer.record_clock_offset(clock_ms.wrapping_sub(unix_time_ms()) as i64);
         }
         for record in &gossip.records {
             let has_changed = if record.node == self.identity.node {
@@ -150,11 +148,6 @@ impl Shared {
         }
         Some(gossip)
     }
-}
-
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.map_or(0, |now| now.as_millis() as u64)
 }
 
 #[cfg(test)]
@@ -177,12 +170,8 @@ mod tests {
         assert_eq!(Gossip::decode(&bytes), Some(gossip));
         let boundaries = [2, 2 + 17, 2 + 17 + 17 + 8, bytes.len()];
         for len in 0..bytes.len() {
-            let is_boundary = boundaries.contains(&len);
-            assert_eq!(
-                Gossip::decode(&bytes[..len]).is_some(),
-                is_boundary,
-                "{len}"
-            );
+            let is_valid = Gossip::decode(&bytes[..len]).is_some();
+            assert_eq!(is_valid, boundaries.contains(&len), "{len}");
         }
         // A heartbeat from a version without gossip, and one in a newer format.
         assert_eq!(Gossip::decode(b""), None);

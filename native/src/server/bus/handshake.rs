@@ -99,9 +99,7 @@ pub(super) struct Session {
     pub(super) is_probe: bool,
     /// Whether claims and verdicts must be exchanged next.
     pub(super) needs_admission: bool,
-    /// The integrity check for sent frames.
     pub(super) send_integrity: Integrity,
-    /// The integrity check for received frames.
     pub(super) receive_integrity: Integrity,
 }
 
@@ -119,10 +117,8 @@ impl Hello {
     fn new(identity: &Identity, protocol: u16, is_probe: bool) -> Result<Self, LinkError> {
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
-        let length = u8::try_from(identity.announce.len()).map_err(|_too_long| {
-            let detail = "this node's address is longer than 255 bytes";
-            LinkError::Rejected(Rejection::Malformed, detail.into())
-        })?;
+        let length = u8::try_from(identity.announce.len())
+            .map_err(|_| malformed("this node's address is longer than 255 bytes"))?;
         let mut flags = 0;
         if identity.secret.is_some() {
             flags |= FLAG_SECRET;
@@ -249,6 +245,11 @@ impl Transcript<'_> {
     }
 }
 
+async fn send(io: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> std::io::Result<()> {
+    io.write_all(bytes).await?;
+    io.flush().await
+}
+
 /// Reads the other side's status and proof; the proof is empty without a secret.
 async fn read_proof(
     io: &mut (impl AsyncRead + Unpin),
@@ -293,12 +294,9 @@ async fn reject(
     let LinkError::Rejected(rejection, _) = &error else {
         return error;
     };
-    let send = async {
-        io.write_all(&encode_status(*rejection as u8)).await?;
-        io.flush().await
-    };
+    let status = encode_status(*rejection as u8);
     // Delivery is best effort.
-    if matches!(tokio::time::timeout(LINGER_TIMEOUT, send).await, Ok(Ok(()))) {
+    if let Ok(Ok(())) = tokio::time::timeout(LINGER_TIMEOUT, send(io, &status)).await {
         linger(io).await;
     }
     error
@@ -324,8 +322,7 @@ pub(super) async fn dial(
     request: DialRequest,
 ) -> Result<Session, LinkError> {
     let local = Hello::new(identity, identity.protocol, request.is_probe)?;
-    io.write_all(&local.bytes).await?;
-    io.flush().await?;
+    send(io, &local.bytes).await?;
     let remote = Hello::read(io, identity.oldest_protocol).await?;
     if let Err(error) = check_hello(&local, &remote, request.node) {
         return Err(reject(io, |status| vec![status], error).await);
@@ -335,8 +332,7 @@ pub(super) async fn dial(
         dialler: &local,
         acceptor: &remote,
     };
-    io.write_all(&transcript.proof(DIALLER_PROOF_LABEL)).await?;
-    io.flush().await?;
+    send(io, &transcript.proof(DIALLER_PROOF_LABEL)).await?;
     let proof = read_proof(io, local.has(FLAG_SECRET)).await?;
     if !transcript.verify(ACCEPTOR_PROOF_LABEL, &proof) {
         return Err(LinkError::rejected(Rejection::WrongSecret));
@@ -378,22 +374,19 @@ pub(super) async fn accept(io: &mut Stream, identity: &Identity) -> Result<Sessi
             false => rejected,
         });
     }
-    io.write_all(&local.bytes).await?;
-    io.flush().await?;
+    send(io, &local.bytes).await?;
     let proof = read_proof(io, local.has(FLAG_SECRET)).await?;
-    let transcripts = identity.keys().into_iter().map(|key| Transcript {
+    let mut transcripts = identity.keys().into_iter().map(|key| Transcript {
         key,
         dialler: &remote,
         acceptor: &local,
     });
     let is_proved = |transcript: &Transcript<'_>| transcript.verify(DIALLER_PROOF_LABEL, &proof);
-    let Some(transcript) = transcripts.into_iter().find(is_proved) else {
+    let Some(transcript) = transcripts.find(is_proved) else {
         let error = LinkError::rejected(Rejection::WrongSecret);
         return Err(reject(io, |status| vec![status], error).await);
     };
-    io.write_all(&transcript.proof(ACCEPTOR_PROOF_LABEL))
-        .await?;
-    io.flush().await?;
+    send(io, &transcript.proof(ACCEPTOR_PROOF_LABEL)).await?;
     Ok(Session {
         node: remote.node,
         protocol: remote.protocol,

@@ -40,6 +40,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use parking_lot::Mutex;
+use tokio::net::TcpListener as AsyncTcpListener;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use trilith::{Error, ErrorKind, Result};
@@ -144,7 +145,7 @@ struct Inner {
     shared: Arc<Shared>,
     local: SocketAddr,
     last_map: Option<Arc<LastMap>>,
-    listener_state: Mutex<ListenerState>,
+    listener: Mutex<ListenerState>,
 }
 
 enum ListenerState {
@@ -158,12 +159,9 @@ impl Bus {
     /// Binds the port. Connections are not accepted until [`start`](Self::start) is called.
     ///
     /// # Errors
-    ///
-    /// Fails if the port cannot be bound, or if the address is not a loopback address and neither a secret nor TLS is
     /// configured.
     ///
     /// # Panics
-    ///
     /// Panics if called outside a tokio runtime.
     pub fn bind(config: BusConfig) -> Result<Self, Failure> {
         // Validate before binding the port.
@@ -176,11 +174,9 @@ impl Bus {
     /// Like [`bind`](Self::bind), but uses an existing listener.
     ///
     /// # Errors
-    ///
     /// See [`bind`](Self::bind).
     ///
     /// # Panics
-    ///
     /// Panics if called outside a tokio runtime.
     pub fn from_listener(listener: TcpListener, config: BusConfig) -> Result<Self, Failure> {
         config.check()?;
@@ -199,12 +195,8 @@ impl Bus {
         if identity.announce.is_empty() {
             identity.announce = client_address(local).unwrap_or_default();
         }
-        let shared = Shared::new(
-            identity,
-            config.limits,
-            config.gatekeeper,
-            Handle::current(),
-        );
+        let handle = Handle::current();
+        let shared = Shared::new(identity, config.limits, config.gatekeeper, handle);
         if let Some(mode) = config.member_of {
             shared.member_of.get_or_init(|| mode);
         }
@@ -212,7 +204,7 @@ impl Bus {
             shared: Arc::new(shared),
             local,
             last_map: config.last_map,
-            listener_state: Mutex::new(ListenerState::Bound(listener)),
+            listener: Mutex::new(ListenerState::Bound(listener)),
         })))
     }
 
@@ -224,20 +216,17 @@ impl Bus {
     where
         D: Future<Output = ()> + Send + 'static,
     {
-        let mut listener_state = self.0.listener_state.lock();
-        let ListenerState::Bound(listener) = &*listener_state else {
+        let mut state = self.0.listener.lock();
+        let ListenerState::Bound(listener) = &*state else {
             return;
         };
         let shared = &self.0.shared;
         let _runtime_guard = shared.handle.enter();
-        let listener = listener
-            .try_clone()
-            .and_then(tokio::net::TcpListener::from_std);
-        match listener {
+        match listener.try_clone().and_then(AsyncTcpListener::from_std) {
             Ok(listener) => {
                 let deliver: Deliver = Arc::new(move |packets| Box::pin(deliver(packets)));
                 let task = accept::listen(Arc::clone(shared), listener, deliver);
-                *listener_state = ListenerState::Started(shared.handle.spawn(boxed(task)));
+                *state = ListenerState::Started(shared.handle.spawn(boxed(task)));
             }
             Err(error) => tracing::error!(%error, "cannot listen on the cluster bus"),
         }
@@ -250,7 +239,7 @@ impl Bus {
         on_message: impl Fn(PubSubMessage) + Send + Sync + 'static,
         on_gap: impl Fn(&Gap) + Send + Sync + 'static,
     ) {
-        self.0.shared.listener.set(on_message, on_gap);
+        self.0.shared.message_handler.set(on_message, on_gap);
     }
 
     /// Queues a message of at most [`PubSubMessage::MAX_BYTES`] for the other members.
@@ -275,7 +264,6 @@ impl Bus {
     /// remembered, so packets can then be sent to that node.
     ///
     /// # Errors
-    ///
     /// `Invalid` if the address is malformed or either node rejects the other. `Failed` if the node is unreachable,
     /// which may be temporary.
     pub async fn meet(&self, address: &str) -> Result<NodeId> {
@@ -284,11 +272,9 @@ impl Bus {
             ProbeResult::ThisNode => {
                 let error = LinkError::rejected(Rejection::SameNodeId);
                 self.0.shared.rejections.record(&address, &error);
-                let detail = format!("{address}: {error}");
-                Err(Error::new(
+                Err(connect_error(
                     ErrorKind::Invalid,
-                    "connecting to a node",
-                    detail,
+                    format!("{address}: {error}"),
                 ))
             }
         }
@@ -313,27 +299,18 @@ impl Bus {
                         (ErrorKind::Invalid, format!("{address}: {error}"))
                     }
                 };
-                Error::new(kind, "connecting to a node", detail)
+                connect_error(kind, detail)
             })
         });
-        let shutdown_error = |_| {
-            Error::new(
-                ErrorKind::Closed,
-                "connecting to a node",
-                "the runtime is shutting down",
-            )
-        };
+        let shutdown_error = |_| connect_error(ErrorKind::Closed, "the runtime is shutting down");
         task.await.map_err(shutdown_error)?
     }
 
     /// Starts monitoring for unreachable members. Their current addresses are requested from the nodes at `contacts`
     /// (each `HOST:PORT`), and members that stay unreachable are logged.
     pub fn start_discovery(&self, contacts: Vec<String>) {
-        let shared = Arc::clone(&self.0.shared);
-        self.0
-            .shared
-            .handle
-            .spawn(boxed(discovery::run(shared, contacts)));
+        let task = discovery::run(Arc::clone(&self.0.shared), contacts);
+        self.0.shared.handle.spawn(boxed(task));
     }
 
     /// The state of the link to each known peer.
@@ -366,16 +343,13 @@ impl Bus {
     /// Waits up to 500 ms for queued packets to be sent, then closes all connections and releases the port.
     pub async fn close(&self) {
         let shared = Arc::clone(&self.0.shared);
-        let listener_state =
-            std::mem::replace(&mut *self.0.listener_state.lock(), ListenerState::Closed);
+        let state = std::mem::replace(&mut *self.0.listener.lock(), ListenerState::Closed);
         let closing = self.0.shared.handle.spawn(boxed(async move {
-            let timed_out = tokio::time::timeout(DRAIN_TIMEOUT, drain(&shared))
-                .await
-                .is_err();
-            if timed_out {
+            let drained = tokio::time::timeout(DRAIN_TIMEOUT, drain(&shared)).await;
+            if drained.is_err() {
                 tracing::debug!("closed the cluster bus with unsent packets");
             }
-            if let ListenerState::Started(task) = listener_state {
+            if let ListenerState::Started(task) = state {
                 task.abort();
                 // The expected result is a cancellation error.
                 let _aborted = task.await;
@@ -411,10 +385,8 @@ impl Transport for Bus {
     }
 
     fn is_disconnected(&self, node: NodeId) -> bool {
-        self.0
-            .shared
-            .peer(node)
-            .is_some_and(|peer| peer.is_disconnected.load(Relaxed))
+        let peer = self.0.shared.peer(node);
+        peer.is_some_and(|peer| peer.is_disconnected.load(Relaxed))
     }
 
     fn own_address(&self) -> Option<String> {
@@ -453,22 +425,22 @@ async fn drain(shared: &Shared) {
 
 /// Derives the client address from the bus's listen address. Its host may be a wildcard.
 fn client_address(local: SocketAddr) -> Option<String> {
-    let port = local
-        .port()
-        .checked_sub(PORT_OFFSET)
-        .filter(|port| *port > 0)?;
-    Some(SocketAddr::new(local.ip(), port).to_string())
+    let port = local.port().checked_sub(PORT_OFFSET)?;
+    (port > 0).then(|| SocketAddr::new(local.ip(), port).to_string())
+}
+
+fn connect_error(kind: ErrorKind, detail: impl Into<String>) -> Error {
+    Error::new(kind, "connecting to a node", detail)
 }
 
 fn bind_error(error: &io::Error, listen: SocketAddr) -> Failure {
     if error.kind() != io::ErrorKind::AddrInUse {
         return Failure::from_bind(error, listen, "--port", "--bind");
     }
+    let (port, ip) = (listen.port(), listen.ip());
     Failure::new(
         format!(
-            "cluster bus port {} on {} (client port + {PORT_OFFSET}) is in use by another program",
-            listen.port(),
-            listen.ip()
+            "cluster bus port {port} on {ip} (client port + {PORT_OFFSET}) is in use by another program"
         ),
         "stop that program, or choose another client port with --port, or another address with --bind",
     )

@@ -2,11 +2,11 @@
 //! connections to authenticated peers.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 
 use super::address::{has_specific_host, port_of, strip_wildcard_host};
+use crate::server::process::unix_time_ms;
 
 /// The address that this node advertises, and its gossip version.
 pub(super) struct OwnAddress {
@@ -28,12 +28,11 @@ impl OwnAddress {
             configured: strip_wildcard_host(configured),
             learned: Mutex::new(Learned {
                 ip: None,
-                version: wall_ms(),
+                version: unix_time_ms(),
             }),
         }
     }
 
-    /// The address, if it is known.
     pub(super) fn address(&self) -> Option<String> {
         if has_specific_host(&self.configured) {
             return Some(self.configured.clone());
@@ -74,7 +73,7 @@ impl OwnAddress {
         });
         if is_better {
             learned.ip = Some(ip);
-            learned.version = wall_ms().max(learned.version + 1);
+            learned.version = unix_time_ms().max(learned.version + 1);
         }
         is_better
     }
@@ -116,11 +115,6 @@ fn is_connectable(ip: IpAddr) -> bool {
 /// Whether `ip` is assigned to this machine. No packet is sent.
 fn is_local(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
-}
-
-fn wall_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as u64)
 }
 
 #[cfg(test)]

@@ -180,18 +180,13 @@ mod tests {
     #[test]
     fn a_large_packet_with_several_messages_is_split() {
         let sent = packet(1, 2, &[700 << 10, 700 << 10, 10, 20]);
-        let pieces: Vec<Packet> = encoded(sent.clone())
-            .iter()
-            .map(|bytes| {
-                assert!(bytes.len() <= SPLIT_BYTES);
-                reassemble(bytes).0
-            })
-            .collect();
+        let pieces = encoded(sent.clone());
         assert!(pieces.len() > 1);
-        let messages: Vec<_> = pieces
-            .into_iter()
-            .flat_map(|piece| piece.messages)
-            .collect();
+        let mut messages = Vec::new();
+        for bytes in pieces {
+            assert!(bytes.len() <= SPLIT_BYTES);
+            messages.extend(reassemble(&bytes).0.messages);
+        }
         assert_eq!(messages, sent.messages);
     }
 
@@ -208,106 +203,82 @@ mod tests {
         let sent = numbered_packet(1, 2, 7);
         let bytes = encoded(sent.clone()).remove(0);
         let (front, back) = bytes.split_at(bytes.len() / 2);
-        let frame = |kind, bytes: &[u8]| Frame {
-            kind,
-            payload: Bytes::copy_from_slice(bytes),
-        };
         let mut assembler = Assembler::default();
-        assert!(
-            assembler
-                .push(frame(FrameKind::PacketPart, front))
-                .unwrap()
-                .is_none()
-        );
-        assert!(
-            assembler
-                .push(frame(FrameKind::Heartbeat, b""))
-                .unwrap()
-                .is_none()
-        );
-        assert_eq!(
-            assembler.push(frame(FrameKind::Packet, back)).unwrap(),
-            Some(sent)
-        );
+        let mut push = |kind, bytes: &[u8]| {
+            let payload = Bytes::copy_from_slice(bytes);
+            assembler.push(Frame { kind, payload }).unwrap()
+        };
+        assert_eq!(push(FrameKind::PacketPart, front), None);
+        assert_eq!(push(FrameKind::Heartbeat, b""), None);
+        assert_eq!(push(FrameKind::Packet, back), Some(sent));
     }
 
-    fn is_rejected(bytes: &[u8]) -> bool {
+    fn is_invalid<T>(result: Result<T, LinkError>) -> bool {
         matches!(
-            decode(bytes),
+            result,
             Err(LinkError::Rejected(Rejection::InvalidPacket, _))
         )
     }
 
-    #[test]
-    fn an_oversized_packet_with_several_messages_is_rejected() {
-        let greetings = |count| Packet {
-            messages: vec![PeerMessage::MapGossip; count],
+    fn encode_messages(messages: Vec<PeerMessage>) -> Vec<u8> {
+        let packet = Packet {
+            messages,
             ..packet(1, 2, &[])
         };
+        postcard::to_allocvec(&packet).unwrap()
+    }
+
+    fn encode_array_response(items: Vec<Reply>) -> Vec<u8> {
+        let outcome = Outcome::Done {
+            reply: Reply::Array(items),
+            at: LogId::default(),
+        };
+        encode_messages(vec![PeerMessage::Response {
+            request: 1,
+            outcome,
+        }])
+    }
+
+    #[test]
+    fn an_oversized_packet_with_several_messages_is_rejected() {
         for (count, rejected) in [(SPLIT_BYTES / 2, false), (SPLIT_BYTES, true)] {
-            let bytes = postcard::to_allocvec(&greetings(count)).unwrap();
-            assert_eq!(is_rejected(&bytes), rejected, "{count}");
+            let bytes = encode_messages(vec![PeerMessage::MapGossip; count]);
+            assert_eq!(is_invalid(decode(&bytes)), rejected, "{count}");
         }
     }
 
     #[test]
     fn a_packet_over_the_structure_limit_is_rejected() {
-        let response = |nulls| Packet {
-            messages: vec![PeerMessage::Response {
-                request: 1,
-                outcome: Outcome::Done {
-                    reply: Reply::Array(vec![Reply::Null; nulls]),
-                    at: LogId::default(),
-                },
-            }],
-            ..packet(1, 2, &[])
-        };
         for (nulls, rejected) in [(1 << 20, false), (MAX_STRUCTURE_BYTES, true)] {
-            let bytes = postcard::to_allocvec(&response(nulls)).unwrap();
-            assert_eq!(is_rejected(&bytes), rejected, "{nulls}");
+            let bytes = encode_array_response(vec![Reply::Null; nulls]);
+            assert_eq!(is_invalid(decode(&bytes)), rejected, "{nulls}");
         }
     }
 
     #[test]
     fn a_deeply_nested_reply_is_rejected() {
-        let message = PeerMessage::Response {
-            request: 1,
-            outcome: Outcome::Done {
-                reply: Reply::Array(vec![]),
-                at: LogId::default(),
-            },
-        };
-        let packet = Packet {
-            messages: vec![message],
-            ..packet(1, 2, &[])
-        };
-        let mut bytes = postcard::to_allocvec(&packet).unwrap();
+        let mut bytes = encode_array_response(vec![]);
         // The encoding ends with the empty array and the entry's ID.
         let array = bytes.len() - 4;
         assert_eq!(bytes[array..], [6, 0, 0, 0]);
         bytes.splice(array.., [6, 1].repeat(400_000));
-        assert!(is_rejected(&bytes));
+        assert!(is_invalid(decode(&bytes)));
     }
 
     #[test]
     fn trailing_bytes_are_rejected() {
         let mut bytes = postcard::to_allocvec(&numbered_packet(1, 2, 7)).unwrap();
-        assert!(!is_rejected(&bytes));
+        assert!(!is_invalid(decode(&bytes)));
         bytes.push(0);
-        assert!(is_rejected(&bytes));
+        assert!(is_invalid(decode(&bytes)));
     }
 
     #[test]
     fn a_malformed_packet_is_rejected() {
-        let payload = Bytes::from_static(&[0xff; 40]);
         let frame = Frame {
             kind: FrameKind::Packet,
-            payload,
+            payload: Bytes::from_static(&[0xff; 40]),
         };
-        let result = Assembler::default().push(frame);
-        assert!(matches!(
-            result,
-            Err(LinkError::Rejected(Rejection::InvalidPacket, _))
-        ));
+        assert!(is_invalid(Assembler::default().push(frame)));
     }
 }

@@ -219,13 +219,11 @@ impl Peer {
     /// Whether the peer is a member, has been probed, or has a connection.
     pub(super) fn is_needed(&self) -> bool {
         let inner = self.inner.lock();
+        let inbound = inner.receive_guard.as_ref();
         inner.addresses.map.is_some()
             || inner.addresses.probed.is_some()
             || is_running(&inner.send_task)
-            || inner
-                .receive_guard
-                .as_ref()
-                .is_some_and(|guard| !guard.is_closed())
+            || inbound.is_some_and(|guard| !guard.is_closed())
     }
 
     /// Calls `start` to spawn the send task, unless it is running. Returns whether the peer has a usable address.
@@ -280,21 +278,16 @@ impl Peer {
 
     /// Records a clock offset from a heartbeat: how far the peer's clock is ahead, minus the transit time.
     pub(super) fn record_clock_offset(&self, ahead_ms: i64) {
-        let clock_offsets_ms = &mut self.inner.lock().clock_offsets_ms;
-        clock_offsets_ms.truncate(MAX_CLOCK_SAMPLES - 1);
-        clock_offsets_ms.push_front(ahead_ms);
+        let offsets = &mut self.inner.lock().clock_offsets_ms;
+        offsets.truncate(MAX_CLOCK_SAMPLES - 1);
+        offsets.push_front(ahead_ms);
     }
 
     /// How far the peer's clock is ahead of this node's, by the fastest recent heartbeat. `None` without a connection.
     pub(super) fn clock_ahead_ms(&self) -> Option<i64> {
         let inner = self.inner.lock();
-        let is_connected = inner.state == LinkState::Connected;
-        inner
-            .clock_offsets_ms
-            .iter()
-            .copied()
-            .max()
-            .filter(|_| is_connected)
+        let offset = inner.clock_offsets_ms.iter().copied().max();
+        offset.filter(|_| inner.state == LinkState::Connected)
     }
 
     pub(super) fn state(&self) -> LinkState {
@@ -303,13 +296,9 @@ impl Peer {
 
     pub(super) fn link(&self) -> Link {
         let inner = self.inner.lock();
-        let Addresses {
-            announced,
-            map,
-            probed,
-            ..
-        } = &inner.addresses;
-        let address = map.as_ref().or(announced.as_ref()).or(probed.as_ref());
+        let known = &inner.addresses;
+        let sources = [&known.map, &known.announced, &known.probed];
+        let address = sources.into_iter().flatten().next();
         let since = inner.connected_since;
         Link {
             node: self.node,

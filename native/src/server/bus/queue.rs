@@ -44,10 +44,8 @@ impl QueueState {
 
     /// Drops the oldest packet of a size class.
     fn evict_oldest(&mut self, class: usize) {
-        let oldest = self
-            .packets
-            .iter()
-            .position(|(_, packet)| size_class(packet) == class);
+        let is_in_class = |(_, packet): &(_, Vec<u8>)| size_class(packet) == class;
+        let oldest = self.packets.iter().position(is_in_class);
         if let Some((_, packet)) = oldest.and_then(|index| self.packets.remove(index)) {
             self.bytes[class] -= packet.len();
             self.dropped += 1;
@@ -122,12 +120,10 @@ impl Queue {
         }
     }
 
-    /// Returns the total size of the queued packets.
     pub(super) fn bytes(&self) -> u64 {
         self.state.lock().bytes.iter().sum::<usize>() as u64
     }
 
-    /// Returns the number of dropped packets.
     pub(super) fn dropped(&self) -> u64 {
         self.state.lock().dropped
     }

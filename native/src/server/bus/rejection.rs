@@ -138,9 +138,7 @@ impl Rejection {
     }
 
     pub(super) fn from_code(code: u8) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|rejection| *rejection as u8 == code)
+        Self::ALL.into_iter().find(|&reason| reason as u8 == code)
     }
 }
 
@@ -233,7 +231,6 @@ impl RejectionStats {
         }
     }
 
-    /// Returns the number of rejections for each reason.
     pub(super) fn counts(&self) -> Vec<(Rejection, u64)> {
         let counts = self.counts.iter().map(|count| count.load(Relaxed));
         Rejection::ALL.into_iter().zip(counts).collect()
@@ -260,11 +257,8 @@ mod tests {
             rejections.record(&"somebody", &LinkError::rejected(Rejection::InvalidPacket));
         }
         rejections.record(&"somebody", &LinkError::closed());
-        let counted: Vec<_> = rejections
-            .counts()
-            .into_iter()
-            .filter(|(_, n)| *n > 0)
-            .collect();
+        let mut counted = rejections.counts();
+        counted.retain(|(_, count)| *count > 0);
         assert_eq!(counted, [(Rejection::InvalidPacket, 3)]);
     }
 }

@@ -34,7 +34,6 @@ impl Secret {
     /// accepts any of them, which allows rotation without downtime.
     ///
     /// # Errors
-    ///
     /// Fails if there is no secret or more than four, or if a line is shorter than 16 bytes, a comment or a PEM
     /// header.
     pub fn new(text: &[u8]) -> Result<Self, Failure> {
@@ -45,7 +44,6 @@ impl Secret {
     /// Reads secrets from a file in the format of [`new`](Self::new).
     ///
     /// # Errors
-    ///
     /// Fails if the file cannot be read or its contents are invalid.
     pub fn read(file: &Path) -> Result<Self, Failure> {
         let reloadable = Reloadable::read("cluster bus", vec![file.to_owned()], parse_file)?;
@@ -65,7 +63,6 @@ impl Secret {
 }
 
 impl Key {
-    /// Returns a new HMAC instance for this key.
     pub(super) fn mac(&self) -> Hmac<Sha256> {
         new_hmac(&self.0)
     }
@@ -92,23 +89,19 @@ fn parse_keys(text: &[u8]) -> Result<Vec<Key>, Failure> {
         if line.len() >= MIN_SECRET_BYTES {
             return Ok(Key(Arc::new(Zeroizing::new(line.to_vec()))));
         }
-        Err(Failure::new(
-            format!(
-                "the cluster secret is too short: {} bytes, minimum {MIN_SECRET_BYTES}",
-                line.len()
-            ),
+let len = line.len();
+Err(Failure::new(
+format!("the cluster secret is too short: {len} bytes, minimum {MIN_SECRET_BYTES}"),
             "generate one with `openssl rand -hex 32`",
         ))
     });
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    if keys.len() <= MAX_KEYS {
+    let count = keys.len();
+    if count <= MAX_KEYS {
         return Ok(keys);
     }
     Err(Failure::new(
-        format!(
-            "too many cluster secrets: {}, maximum {MAX_KEYS}",
-            keys.len()
-        ),
+        format!("too many cluster secrets: {count}, maximum {MAX_KEYS}"),
         "put the active secret on the first line, followed only by those still accepted during a rotation",
     ))
 }
@@ -174,10 +167,8 @@ mod tests {
     #[test]
     fn several_secrets_are_parsed_one_per_line() {
         let secret = Secret::new(b"the one that is used\r\n  the one that goes\n").unwrap();
-        assert_eq!(
-            key_strings(&secret),
-            ["the one that is used", "the one that goes"]
-        );
+        let expected = ["the one that is used", "the one that goes"];
+        assert_eq!(key_strings(&secret), expected);
         let too_many = b"a long enough secret\n".repeat(MAX_KEYS + 1);
         assert!(Secret::new(&too_many).is_err());
         assert!(Secret::new(b"a long enough secret\nshort").is_err());

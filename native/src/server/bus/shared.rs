@@ -80,7 +80,7 @@ pub(super) struct Shared {
     /// The number of packets for nodes whose address is unknown.
     pub(super) unaddressed: AtomicU64,
     /// Receives the Pub/Sub messages that clients of other nodes publish.
-    pub(super) listener: MessageHandler,
+    pub(super) message_handler: MessageHandler,
     pub(super) handle: Handle,
     /// Dropped when the bus is closed, because it holds the driver.
     gatekeeper: Mutex<Option<Arc<dyn Gatekeeper>>>,
@@ -120,7 +120,7 @@ impl Shared {
             limits,
             rejections: RejectionStats::default(),
             unaddressed: AtomicU64::new(0),
-            listener: MessageHandler::default(),
+            message_handler: MessageHandler::default(),
             handle,
             gatekeeper: Mutex::new(gatekeeper),
             registry: Mutex::default(),
@@ -145,11 +145,8 @@ impl Shared {
         if !session.needs_admission {
             return Ok(());
         }
-        let gatekeeper = self
-            .gatekeeper
-            .lock()
-            .clone()
-            .ok_or_else(LinkError::closed)?;
+        let gatekeeper = self.gatekeeper.lock().clone();
+        let gatekeeper = gatekeeper.ok_or_else(LinkError::closed)?;
         admission::exchange(stream, session, &*gatekeeper).await
     }
 

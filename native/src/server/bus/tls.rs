@@ -54,7 +54,6 @@ impl Tls {
     /// certificates.
     ///
     /// # Errors
-    ///
     /// Fails if a file cannot be read or parsed, or if the key does not match the certificate.
     pub fn read(certificate: &Path, key: &Path, authority: &Path) -> Result<Self, Failure> {
         let files = [certificate, key, authority].map(PathBuf::from);

@@ -31,10 +31,9 @@ pub(super) fn semantics_of(protocol: u16) -> u8 {
 
 /// Returns the oldest protocol version whose nodes support `semantics`.
 pub(super) fn min_protocol_for(semantics: u8) -> u16 {
-    let mut older = OLDEST_PROTOCOL..PROTOCOL;
-    older
-        .find(|&protocol| semantics_of(protocol) >= semantics)
-        .unwrap_or(PROTOCOL)
+    let supports = |&protocol: &u16| semantics_of(protocol) >= semantics;
+    let older = (OLDEST_PROTOCOL..PROTOCOL).find(supports);
+    older.unwrap_or(PROTOCOL)
 }
 
 /// Rejects a protocol version that this node does not support, or that is older than the cluster allows.

@@ -19,43 +19,37 @@ const NOT_OPEN: Reply = Reply::error(
 );
 
 /// Handles RING BACKUP. `args` are the arguments after BACKUP.
-pub async fn handle(
-    args: &[Bytes],
-    cluster_session: &mut ClusterSession,
-    member: &Member,
-) -> Reply {
+pub async fn handle(args: &[Bytes], session: &mut ClusterSession, member: &Member) -> Reply {
     let is_keyword = |arg: &Bytes, keyword: &str| arg.eq_ignore_ascii_case(keyword.as_bytes());
     let reply = match args {
-        [arg] if is_keyword(arg, "pin") => pin(cluster_session, member).await,
-        [arg, range_arg] if is_keyword(arg, "open") => {
-            open(range_arg, cluster_session, member).await
+        [arg] if is_keyword(arg, "pin") => pin(session, member).await,
+        [arg, range] if is_keyword(arg, "open") => open(range, session, member).await,
+        [arg, range, source] if is_keyword(arg, "open") && is_keyword(source, "pinned") => {
+            open_pinned(range, session)
         }
-        [arg, range_arg, source] if is_keyword(arg, "open") && is_keyword(source, "pinned") => {
-            open_pinned(range_arg, cluster_session)
+        [arg, range, source] if is_keyword(arg, "open") && is_keyword(source, "kept") => {
+            spans::open_kept(range, session, member)
         }
-        [arg, range_arg, source] if is_keyword(arg, "open") && is_keyword(source, "kept") => {
-            spans::open_kept(range_arg, cluster_session, member)
-        }
-        [arg] if is_keyword(arg, "split") => spans::split(cluster_session, member),
-        [arg, boundary] if is_keyword(arg, "seek") => spans::seek(boundary, cluster_session),
+        [arg] if is_keyword(arg, "split") => spans::split(session, member),
+        [arg, boundary] if is_keyword(arg, "seek") => spans::seek(boundary, session),
         [arg] if is_keyword(arg, "next") || is_keyword(arg, "rdb") => {
-            next_part(is_keyword(arg, "rdb"), cluster_session, member).await
+            next_part(is_keyword(arg, "rdb"), session, member).await
         }
         [arg] if is_keyword(arg, "close") => {
-            cluster_session.backup = None;
+            session.backup = None;
             Reply::OK
         }
         _ => Reply::SYNTAX,
     };
-    if let Some(pinned) = &mut cluster_session.pinned {
+    if let Some(pinned) = &mut session.pinned {
         pinned.renew();
     }
     reply
 }
 
 /// Pins all ranges and replies 1, or replies 0 if the cluster has other members.
-async fn pin(cluster_session: &mut ClusterSession, member: &Member) -> Reply {
-    (cluster_session.backup, cluster_session.pinned) = (None, None);
+async fn pin(session: &mut ClusterSession, member: &Member) -> Reply {
+    (session.backup, session.pinned) = (None, None);
     let pinning = async {
         let permit = member.backups.try_acquire()?;
         let backup = member.backup_all().await?;
@@ -63,16 +57,16 @@ async fn pin(cluster_session: &mut ClusterSession, member: &Member) -> Reply {
     };
     match pinning.await {
         Ok(pinned) => {
-            cluster_session.pinned = pinned;
-            Reply::Int(cluster_session.pinned.is_some().into())
+            session.pinned = pinned;
+            Reply::Int(session.pinned.is_some().into())
         }
         Err(error) => rejection(format!("cannot pin the ranges ({error}); try again")),
     }
 }
 
-async fn open(range_arg: &Bytes, cluster_session: &mut ClusterSession, member: &Member) -> Reply {
-    cluster_session.backup = None;
-    let range = match parse_range(range_arg) {
+async fn open(range: &Bytes, session: &mut ClusterSession, member: &Member) -> Reply {
+    session.backup = None;
+    let range = match parse_range(range) {
         Ok(range) => range,
         Err(reply) => return reply,
     };
@@ -82,7 +76,7 @@ async fn open(range_arg: &Bytes, cluster_session: &mut ClusterSession, member: &
         Ok::<_, Error>(member.backups.open(permit, range, backup))
     };
     match opening.await {
-        Ok(open) => cluster_session.backup.insert(open).header(),
+        Ok(open) => session.backup.insert(open).header(),
         Err(error) => rejection(format!(
             "cannot read range {range} on this node ({error}); try another node that has a replica (see RING \
              RANGES)"
@@ -90,38 +84,37 @@ async fn open(range_arg: &Bytes, cluster_session: &mut ClusterSession, member: &
     }
 }
 
-fn open_pinned(range_arg: &Bytes, cluster_session: &mut ClusterSession) -> Reply {
-    cluster_session.backup = None;
-    let Some(pinned) = &cluster_session.pinned else {
+fn open_pinned(range: &Bytes, session: &mut ClusterSession) -> Reply {
+    session.backup = None;
+    let Some(pinned) = &session.pinned else {
         return rejection(
             "no ranges are pinned on this connection; run RING BACKUP PIN first (a pin expires after 60 seconds \
              idle)",
         );
     };
-    match parse_range(range_arg).map(|range| pinned.open(range)) {
-        Ok(Ok(open)) => cluster_session.backup.insert(open).header(),
+    match parse_range(range).map(|range| pinned.open(range)) {
+        Ok(Ok(open)) => session.backup.insert(open).header(),
         Ok(Err(error)) => rejection(error.to_string()),
         Err(reply) => reply,
     }
 }
 
-async fn next_part(as_rdb: bool, cluster_session: &mut ClusterSession, member: &Member) -> Reply {
+async fn next_part(as_rdb: bool, session: &mut ClusterSession, member: &Member) -> Reply {
     let view = member.view();
-    let rebalancing = view.map.as_ref().map(|map| map.moving);
-    let rate = rebalancing.map_or(u64::MAX, |rebalancing| rebalancing.bytes_per_second);
-    let Some(open) = &mut cluster_session.backup else {
+    let map = view.map.as_ref();
+    let rate = map.map_or(u64::MAX, |map| map.moving.bytes_per_second);
+    let Some(open) = &mut session.backup else {
         return NOT_OPEN;
     };
-    let part = open.next_part(as_rdb, rate).await;
-    match part {
+    match open.next_part(as_rdb, rate).await {
         Ok((reply, false)) => reply,
         Ok((reply, true)) => {
             member.backups.resume.release(open.backup.position());
-            cluster_session.backup = None;
+            session.backup = None;
             reply
         }
         Err(error) => {
-            cluster_session.backup = None;
+            session.backup = None;
             rejection(format!("cannot continue reading the range: {error}"))
         }
     }

@@ -11,11 +11,8 @@ use trilith_redis::slot::{SLOTS, slot_of};
 use super::topology::SlotRun;
 use super::{ClusterSession, Topology, long_id, parse_id, ring_command};
 use crate::server::Member;
-use crate::server::bus::{Link, LinkState};
-use crate::server::process::unix_time_us;
-
-/// The offset of a node's cluster bus port from its client port.
-const BUS_PORT_OFFSET: u32 = 10_000;
+use crate::server::bus::{Link, LinkState, PORT_OFFSET};
+use crate::server::process::unix_time_ms;
 
 /// The COUNT of each SCAN that searches for the keys of a slot.
 const SCAN_COUNT: u64 = 1000;
@@ -24,24 +21,24 @@ const SCAN_COUNT: u64 = 1000;
 pub async fn handle(
     session: Session,
     args: &[Bytes],
-    cluster_session: &mut ClusterSession,
+    state: &mut ClusterSession,
     member: &Member,
 ) -> Reply {
     let view = member.view();
     match session {
-        Session::Ring => ring_command::handle(args, cluster_session, member).await,
+        Session::Ring => ring_command::handle(args, state, member).await,
         Session::Asking => Reply::error(
             "ERR ASKING is not supported: Trilith never sends ASK redirections, so send the command without \
              ASKING",
         ),
         Session::ReadOnly | Session::ReadWrite => {
-            cluster_session.reads_replicas = session == Session::ReadOnly;
+            state.reads_replicas = session == Session::ReadOnly;
             Reply::OK
         }
         _ => {
-            let rewriter = cluster_session.rewriter.clone();
+            let rewriter = state.rewriter.clone();
             let topology = Topology::new(&view, member.address(), &rewriter);
-            let result = handle_cluster(args, cluster_session, &topology, member).await;
+            let result = handle_cluster(args, state, &topology, member).await;
             result.unwrap_or_else(|error| error)
         }
     }
@@ -49,7 +46,7 @@ pub async fn handle(
 
 async fn handle_cluster(
     args: &[Bytes],
-    cluster_session: &mut ClusterSession,
+    state: &mut ClusterSession,
     topology: &Topology<'_>,
     member: &Member,
 ) -> Result<Reply, Reply> {
@@ -57,7 +54,7 @@ async fn handle_cluster(
         return Err(rejection);
     }
     let spec = subcommand(args)?;
-    cluster_session.is_cluster_aware |= matches!(spec.name, "slots" | "shards" | "nodes");
+    state.is_cluster_aware |= matches!(spec.name, "slots" | "shards" | "nodes");
     Ok(match (spec.name, &args[2..]) {
         ("countkeysinslot", [slot]) => {
             let slot = parse_slot(slot).ok_or(Reply::error("ERR Invalid slot"))?;
@@ -72,13 +69,13 @@ async fn handle_cluster(
             Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
         }
         ("links", _) => links(&member.bus.links()),
-        (name, arguments) => describe(name, arguments, topology).unwrap_or_else(|| spec.help()),
+        (name, args) => describe(name, args, topology).unwrap_or_else(|| spec.help()),
     })
 }
 
 /// Handles the CLUSTER subcommands that need only the topology.
-pub(super) fn describe(name: &str, arguments: &[Bytes], topology: &Topology<'_>) -> Option<Reply> {
-    Some(match (name, arguments) {
+pub(super) fn describe(name: &str, args: &[Bytes], topology: &Topology<'_>) -> Option<Reply> {
+    Some(match (name, args) {
         ("slots", _) => slots(topology),
         ("shards", _) => shards(topology),
         ("nodes", _) => Reply::Verbatim(nodes(topology)),
@@ -95,32 +92,31 @@ pub(super) fn describe(name: &str, arguments: &[Bytes], topology: &Topology<'_>)
 
 /// Returns the error for an unsupported administrative subcommand of Redis Cluster, which names the alternative.
 fn reject_unsupported(subcommand: &[u8]) -> Option<Reply> {
-    Some(Reply::error(
-        match subcommand.to_ascii_lowercase().as_slice() {
-            b"meet" => {
-                "ERR CLUSTER MEET is not supported: start the new node with `trilith serve --join HOST:PORT` and \
+    let message = match subcommand.to_ascii_lowercase().as_slice() {
+        b"meet" => {
+            "ERR CLUSTER MEET is not supported: start the new node with `trilith serve --join HOST:PORT` and \
                  the address of any member"
-            }
-            b"forget" | b"reset" => {
-                "ERR this subcommand is not supported: to remove a node, use RING DRAIN and then RING REMOVE"
-            }
-            b"addslots" | b"addslotsrange" | b"delslots" | b"delslotsrange" | b"flushslots"
-            | b"setslot" => {
-                "ERR slots are assigned automatically: use RING DRAIN to empty a node, or RING TRANSFER to \
+        }
+        b"forget" | b"reset" => {
+            "ERR this subcommand is not supported: to remove a node, use RING DRAIN and then RING REMOVE"
+        }
+        b"addslots" | b"addslotsrange" | b"delslots" | b"delslotsrange" | b"flushslots"
+        | b"setslot" => {
+            "ERR slots are assigned automatically: use RING DRAIN to empty a node, or RING TRANSFER to \
                  change the leader of a range"
-            }
-            b"failover" => {
-                "ERR failover is automatic: use RING TRANSFER to change the leader of a range"
-            }
-            b"replicate" => {
-                "ERR replicas are placed automatically: use RING QUORUM to set the replication factor"
-            }
-            b"saveconfig" | b"bumpepoch" | b"set-config-epoch" => {
-                "ERR this subcommand is not needed: the cluster map is saved and versioned automatically"
-            }
-            _ => return None,
-        },
-    ))
+        }
+        b"failover" => {
+            "ERR failover is automatic: use RING TRANSFER to change the leader of a range"
+        }
+        b"replicate" => {
+            "ERR replicas are placed automatically: use RING QUORUM to set the replication factor"
+        }
+        b"saveconfig" | b"bumpepoch" | b"set-config-epoch" => {
+            "ERR this subcommand is not needed: the cluster map is saved and versioned automatically"
+        }
+        _ => return None,
+    };
+    Some(Reply::error(message))
 }
 
 fn parse_slot(arg: &[u8]) -> Option<u16> {
@@ -162,11 +158,8 @@ fn shards(topology: &Topology<'_>) -> Reply {
         let slots = runs_of(&runs, node)
             .flat_map(|run| [Reply::Int(run.first.into()), Reply::Int(run.last.into())]);
         let endpoint = topology.endpoint(node);
-        let health = if topology.is_silent(node) {
-            "fail"
-        } else {
-            "online"
-        };
+        let is_down = topology.is_unreachable(node);
+        let health = if is_down { "fail" } else { "online" };
         let node_info = map_reply([
             ("id", Reply::text(long_id(node))),
             ("port", Reply::Int(endpoint.port.into())),
@@ -190,12 +183,11 @@ fn nodes(topology: &Topology<'_>) -> String {
     let mut text = String::new();
     for node in topology.nodes() {
         let endpoint = topology.endpoint(node);
-        let bus_port = u32::from(endpoint.port) + BUS_PORT_OFFSET;
+        let bus_port = u32::from(endpoint.port) + u32::from(PORT_OFFSET);
         let myself = if node == topology.me() { "myself," } else { "" };
-        let (suspected, link) = if topology.is_silent(node) {
-            (",fail?", "disconnected")
-        } else {
-            ("", "connected")
+        let (suspected, link) = match topology.is_unreachable(node) {
+            true => (",fail?", "disconnected"),
+            false => ("", "connected"),
         };
         text += &format!(
             "{} {endpoint}@{bus_port} {myself}master{suspected} - 0 0 {epoch} {link}",
@@ -212,12 +204,11 @@ fn nodes(topology: &Topology<'_>) -> String {
 
 fn info(topology: &Topology<'_>) -> String {
     let (runs, nodes) = (topology.runs(), topology.nodes());
-    let leaders = nodes
-        .iter()
-        .filter(|&&node| runs_of(&runs, node).next().is_some());
+    let is_leader = |&&node: &&NodeId| runs_of(&runs, node).next().is_some();
+    let leaders = nodes.iter().filter(is_leader);
     let suspected: u16 = runs
         .iter()
-        .filter(|run| topology.is_silent(run.node))
+        .filter(|run| topology.is_unreachable(run.node))
         .map(|run| run.last - run.first + 1)
         .sum();
     let lines = [
@@ -242,11 +233,9 @@ fn info(topology: &Topology<'_>) -> String {
 /// Builds the reply to CLUSTER LINKS from the established outbound connections, one per peer.
 pub(super) fn links(links: &[Link]) -> Reply {
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
-    let now_ms = u64::try_from(unix_time_us() / 1000).unwrap_or(0);
-    let links = links
-        .iter()
-        .filter(|link| link.state == LinkState::Connected);
-    let links = links.map(|link| {
+    let now_ms = unix_time_ms();
+    let is_connected = |link: &&Link| link.state == LinkState::Connected;
+    let links = links.iter().filter(is_connected).map(|link| {
         let created_ms = now_ms.saturating_sub(link.connected_for_ms);
         map_reply([
             ("direction", Reply::fixed("to")),
@@ -305,10 +294,8 @@ fn parse_scan_reply(replies: Vec<Reply>) -> Result<(u64, Vec<Bytes>), Reply> {
     let Ok([Reply::Bulk(cursor), Reply::Array(keys)]) = <[Reply; 2]>::try_from(parts) else {
         return Err(UNEXPECTED_REPLY);
     };
-    let cursor = std::str::from_utf8(&cursor).ok();
-    let cursor = cursor
-        .and_then(|cursor| cursor.parse().ok())
-        .ok_or(UNEXPECTED_REPLY)?;
+    let cursor = str::from_utf8(&cursor).map_err(|_| UNEXPECTED_REPLY)?;
+    let cursor = cursor.parse().map_err(|_| UNEXPECTED_REPLY)?;
     let keys = keys.into_iter().filter_map(|key| match key {
         Reply::Bulk(key) => Some(key),
         _ => None,

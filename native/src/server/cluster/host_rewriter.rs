@@ -26,9 +26,8 @@ impl Default for HostRewriter {
 impl HostRewriter {
     /// Creates the rewriter for a connection to `local_address`, which is `None` for a Unix socket.
     pub fn new(local_address: Option<SocketAddr>, client_host: Option<&str>) -> Self {
-        let local_ip = local_address.map_or(Ipv4Addr::LOCALHOST.into(), |address| {
-            address.ip().to_canonical()
-        });
+        let local_ip = local_address.map(|address| address.ip().to_canonical());
+        let local_ip = local_ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
         Self {
             local_ip,
             local_host: local_ip.to_string().into(),

@@ -19,17 +19,17 @@ const CROSSSLOT: Reply = Reply::error("CROSSSLOT Keys in request don't hash to t
 /// `view` caches the view that earlier commands of the batch were checked against, and is filled on first use.
 pub fn redirect(
     command: &Command,
-    cluster_session: &ClusterSession,
+    session: &ClusterSession,
     member: &Member,
     view: &mut Option<Arc<View>>,
 ) -> Option<Reply> {
-    if !cluster_session.is_cluster_aware || member.mode() == Mode::Standalone {
+    if !session.is_cluster_aware || member.mode() == Mode::Standalone {
         return None;
     }
     let view = view.get_or_insert_with(|| member.view());
-    let topology = Topology::new(view, member.address(), &cluster_session.rewriter);
+    let topology = Topology::new(view, member.address(), &session.rewriter);
     let leads = |range| member.leads(range);
-    moved(command, &topology, cluster_session.reads_replicas, leads)
+    moved(command, &topology, session.reads_replicas, leads)
 }
 
 /// Returns the redirection for a cluster-aware client. `leads` is more current than `topology`.

@@ -26,23 +26,19 @@ pub(super) enum Operation {
 }
 
 /// Handles RING. `args` includes the command name.
-pub async fn handle(
-    args: &[Bytes],
-    cluster_session: &mut ClusterSession,
-    member: &Member,
-) -> Reply {
+pub async fn handle(args: &[Bytes], session: &mut ClusterSession, member: &Member) -> Reply {
     let spec = match subcommand(args) {
         Ok(spec) => spec,
         Err(reply) => return reply,
     };
     let (view, args) = (member.view(), &args[2..]);
-    let rewriter = cluster_session.rewriter.clone();
+    let rewriter = session.rewriter.clone();
     let topology = Topology::new(&view, member.address(), &rewriter);
     match spec.name {
         "help" => spec.help(),
         "status" => Reply::text(status::status(&view, &topology, NodeHealth::of(member))),
         "ranges" => Reply::text(status::ranges(&member.ranges())),
-        "backup" => backup::handle(args, cluster_session, member).await,
+        "backup" => backup::handle(args, session, member).await,
         name => match parse_operation(name, args, &view, &topology, &member.ranges()) {
             Ok(operation) => run(operation, member).await,
             Err(reply) => reply,
@@ -120,13 +116,16 @@ fn parse_proposal(name: &str, args: &[Bytes], view: &View) -> Result<Proposal, R
             }
             Ok(Proposal::Remove(node))
         }
-        ("quorum", [n, w, r]) => Ok(Proposal::Quorum(
-            Quorum::new(parse_number(n)?, parse_number(w)?, parse_number(r)?)
-                .map_err(|error| Reply::from(&error))?,
-        )),
-        ("replace-after", [seconds]) => Ok(Proposal::ReplaceAfter(
-            1000 * u64::from(parse_number::<u32>(seconds)?),
-        )),
+        ("quorum", [n, w, r]) => {
+            let quorum = Quorum::new(parse_number(n)?, parse_number(w)?, parse_number(r)?);
+            Ok(Proposal::Quorum(
+                quorum.map_err(|error| Reply::from(&error))?,
+            ))
+        }
+        ("replace-after", [seconds]) => {
+            let seconds: u32 = parse_number(seconds)?;
+            Ok(Proposal::ReplaceAfter(1000 * u64::from(seconds)))
+        }
         ("moving", args) => parse_moving(args, map.moving).map(Proposal::MoveSettings),
         _ => Err(Reply::SYNTAX),
     }
@@ -138,15 +137,10 @@ fn parse_number<T: TryFrom<i64>>(arg: &[u8]) -> Result<T, Reply> {
 }
 
 fn parse_moving(args: &[Bytes], current: MoveSettings) -> Result<MoveSettings, Reply> {
+    let with_paused = |paused| Ok(MoveSettings { paused, ..current });
     match args {
-        [arg] if arg.eq_ignore_ascii_case(b"pause") => Ok(MoveSettings {
-            paused: true,
-            ..current
-        }),
-        [arg] if arg.eq_ignore_ascii_case(b"resume") => Ok(MoveSettings {
-            paused: false,
-            ..current
-        }),
+        [arg] if arg.eq_ignore_ascii_case(b"pause") => with_paused(true),
+        [arg] if arg.eq_ignore_ascii_case(b"resume") => with_paused(false),
         [arg, bytes, concurrency] if arg.eq_ignore_ascii_case(b"rate") => {
             let (bytes_per_second, at_once) = (parse_number(bytes)?, parse_number(concurrency)?);
             if bytes_per_second == 0 || at_once == 0 {
@@ -216,22 +210,15 @@ fn parse_transfer(
     };
     let local = replicas.iter().find(|row| row.range == range);
     let Some(replica) = local.filter(|replica| replica.role == "master") else {
-        let data_range = u16::try_from(range)
-            .ok()
-            .filter(|number| *number < RANGE_COUNT);
-        let leader = data_range
-            .map(|number| topology.leader_of_range(number))
-            .filter(|&node| node != view.me);
-        let hint = leader.map_or_else(
-            || "run RING RANGES on the other nodes to find it".to_owned(),
-            |node| {
-                format!(
-                    "send the command to node {} at {}",
-                    short_id(node),
-                    topology.endpoint(node)
-                )
-            },
-        );
+        let data_range = u16::try_from(range).ok().filter(|&id| id < RANGE_COUNT);
+        let leader = data_range.map(|range| topology.leader_of_range(range));
+        let hint = match leader.filter(|&node| node != view.me) {
+            Some(node) => {
+                let (id, endpoint) = (short_id(node), topology.endpoint(node));
+                format!("send the command to node {id} at {endpoint}")
+            }
+            None => "run RING RANGES on the other nodes to find it".to_owned(),
+        };
         return Err(rejection(format!(
             "this node is not the leader of the range: {hint}"
         )));

@@ -11,7 +11,7 @@ use trilith_cluster::ring::{Mode, NodeId, Quorum, RangeId};
 use super::{StorageFailure, Topology, short_id};
 use crate::server::Member;
 use crate::server::member::diagnosis::explain;
-use crate::server::process::unix_time_us;
+use crate::server::process::unix_time_ms;
 
 #[derive(Serialize)]
 struct Status {
@@ -135,7 +135,7 @@ pub fn status(view: &View, topology: &Topology<'_>, health: NodeHealth) -> Strin
         },
         replace_after_s: map.map_or(0, |map| map.replacements.after_ms / 1000),
         health,
-        clock_ms: u64::try_from(unix_time_us() / 1000).unwrap_or(0),
+        clock_ms: unix_time_ms(),
     })
 }
 
@@ -149,16 +149,12 @@ fn quorum(quorum: Quorum) -> QuorumStatus {
 
 fn members(map: &ClusterMap, view: &View, topology: &Topology<'_>) -> Vec<MemberStatus> {
     let leaders = |node: NodeId| {
-        let ranges = 0..map.mode.range_count();
-        ranges
-            .filter(|&range| topology.leader_of_range(range) == node)
-            .count()
+        let is_led = |&range: &u16| topology.leader_of_range(range) == node;
+        (0..map.mode.range_count()).filter(is_led).count()
     };
     let replicas = |node: NodeId| {
-        let ranges = map.mode.ranges();
-        ranges
-            .filter(|&range| map.target_placement(range).0.contains(&node))
-            .count()
+        let is_held = |&range: &RangeId| map.target_placement(range).0.contains(&node);
+        map.mode.ranges().filter(is_held).count()
     };
     let member = |(&node, info): (&NodeId, &MemberInfo)| MemberStatus {
         id: short_id(node),
@@ -170,7 +166,7 @@ fn members(map: &ClusterMap, view: &View, topology: &Topology<'_>) -> Vec<Member
             State::Active => "active",
             State::Draining => "draining",
         },
-        silent: topology.is_silent(node),
+        silent: topology.is_unreachable(node),
         condition: view.conditions.get(&node).map(|condition| condition.name()),
         on_probation: view.on_probation.contains(&node),
         leaders: leaders(node),
@@ -182,26 +178,23 @@ fn members(map: &ClusterMap, view: &View, topology: &Topology<'_>) -> Vec<Member
 /// Returns the reply to RING RANGES.
 pub fn ranges(ranges: &[RangeStatus]) -> String {
     let ids = |nodes: &[NodeId]| nodes.iter().copied().map(short_id).collect();
-    let rows: Vec<_> = ranges
-        .iter()
-        .map(|range| RangeRow {
-            range: range.range,
-            role: &range.role,
-            leader: range.leader.map(short_id),
-            term: range.term,
-            last: range.last,
-            commit: range.commit,
-            applied: range.applied,
-            voters: ids(&range.voters),
-            learners: ids(&range.learners),
-            n: range.n,
-            w: range.w,
-            r: range.r,
-            writes: range.writes,
-            reads: range.reads,
-        })
-        .collect();
-    json(&rows)
+    let rows = ranges.iter().map(|range| RangeRow {
+        range: range.range,
+        role: &range.role,
+        leader: range.leader.map(short_id),
+        term: range.term,
+        last: range.last,
+        commit: range.commit,
+        applied: range.applied,
+        voters: ids(&range.voters),
+        learners: ids(&range.learners),
+        n: range.n,
+        w: range.w,
+        r: range.r,
+        writes: range.writes,
+        reads: range.reads,
+    });
+    json(&Vec::from_iter(rows))
 }
 
 fn json(value: &impl Serialize) -> String {

@@ -32,15 +32,13 @@ pub fn map() -> ClusterMap {
 
 /// Returns a view on node A in which adjacent ranges have different leaders.
 pub fn interleaved() -> View {
-    let nodes = [A, B, C];
+    let leader_of = |range: u16| [A, B, C][usize::from(range % 3)];
     View {
         conditions: Default::default(),
         on_probation: Vec::new(),
         me: A,
         map: Some(map()),
-        routes: (0..RANGE_COUNT)
-            .map(|range| nodes[usize::from(range % 3)])
-            .collect(),
+        routes: (0..RANGE_COUNT).map(leader_of).collect(),
         has_leader: vec![true; usize::from(RANGE_COUNT)],
         unreachable: [].into(),
         progress: MoveProgress::default(),

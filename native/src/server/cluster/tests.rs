@@ -25,6 +25,19 @@ const A_ID: &str = "00000000000000000000000000000000000000a1";
 const B_ID: &str = "00000000000000000000000000000000000000b2";
 const C_ID: &str = "00000000000000000000000000000000000000c3";
 
+/// Returns `view` with node C unreachable.
+fn without_c(mut view: View) -> View {
+    view.unreachable = [C].into();
+    view
+}
+
+/// Encodes one row of the reply to CLUSTER SLOTS.
+fn slot_row(first: usize, last: usize, port: u16, id: &str) -> String {
+    format!(
+        "*3\r\n:{first}\r\n:{last}\r\n*4\r\n$9\r\n127.0.0.1\r\n:{port}\r\n$40\r\n{id}\r\n*0\r\n"
+    )
+}
+
 /// Expands a reply to CLUSTER SLOTS into the address of each slot.
 fn slot_addresses(slots: &Reply) -> Vec<(u16, String)> {
     let Reply::Array(rows) = slots else {
@@ -54,10 +67,7 @@ fn cluster_slots_lists_only_the_leader_of_each_slot_run() {
     let mut expected = "*256\r\n".to_owned();
     for range in 0..256 {
         let (port, id) = [(7000, A_ID), (7001, B_ID), (7002, C_ID)][range % 3];
-        let (first, last) = (range * 64, range * 64 + 63);
-        expected += &format!(
-            "*3\r\n:{first}\r\n:{last}\r\n*4\r\n$9\r\n127.0.0.1\r\n:{port}\r\n$40\r\n{id}\r\n*0\r\n"
-        );
+        expected += &slot_row(range * 64, range * 64 + 63, port, id);
     }
     assert_eq!(resp2(&reply), expected);
 }
@@ -65,16 +75,11 @@ fn cluster_slots_lists_only_the_leader_of_each_slot_run() {
 #[test]
 fn adjacent_ranges_with_the_same_leader_are_merged() {
     let reply = cluster(&contiguous(), "slots");
-    let run = |first, last, port, id| {
-        format!(
-            "*3\r\n:{first}\r\n:{last}\r\n*4\r\n$9\r\n127.0.0.1\r\n:{port}\r\n$40\r\n{id}\r\n*0\r\n"
-        )
-    };
     let expected = [
         "*3\r\n".to_owned(),
-        run(0, 8191, 7000, A_ID),
-        run(8192, 12287, 7001, B_ID),
-        run(12288, 16383, 7002, C_ID),
+        slot_row(0, 8191, 7000, A_ID),
+        slot_row(8192, 12287, 7001, B_ID),
+        slot_row(12288, 16383, 7002, C_ID),
     ];
     assert_eq!(resp2(&reply), expected.concat());
 }
@@ -110,11 +115,9 @@ fn every_slot_is_covered_even_with_an_incomplete_view() {
         let slots = slot_addresses(&cluster(&view, "slots"));
         assert!((0..SLOTS).eq(slots.iter().map(|(slot, _)| *slot)));
         let addresses = ["127.0.0.1:7000", "127.0.0.1:7001", "127.0.0.1:7002"];
-        assert!(
-            slots
-                .iter()
-                .all(|(_, address)| addresses.contains(&&**address))
-        );
+        for (_, address) in &slots {
+            assert!(addresses.contains(&address.as_str()));
+        }
         let nodes = text(cluster(&view, "nodes"));
         assert_eq!(nodes.matches("myself,").count(), 1, "{nodes}");
     }
@@ -122,10 +125,7 @@ fn every_slot_is_covered_even_with_an_incomplete_view() {
 
 #[test]
 fn cluster_nodes_lists_slots_and_flags_unreachable_nodes() {
-    let view = View {
-        unreachable: [C].into(),
-        ..contiguous()
-    };
+    let view = without_c(contiguous());
     assert_eq!(
         text(cluster(&view, "nodes")),
         format!(
@@ -151,11 +151,7 @@ fn cluster_shards_has_one_shard_per_node() {
 
 #[test]
 fn cluster_state_is_ok_even_with_an_unreachable_leader() {
-    let view = View {
-        unreachable: [C].into(),
-        ..contiguous()
-    };
-    let info = text(cluster(&view, "info"));
+    let info = text(cluster(&without_c(contiguous()), "info"));
     assert!(info.starts_with("cluster_state:ok\r\n"), "{info}");
     for line in [
         "cluster_slots_assigned:16384",
@@ -308,10 +304,8 @@ async fn redis_cluster_admin_commands_are_rejected_with_a_remedy() {
     }
     let no_replicas = cluster(&interleaved(), &format!("replicas {B_ID}"));
     assert_eq!(no_replicas, Reply::Array(Vec::new()));
-    assert!(matches!(
-        query(client, "CLUSTER HELP").await,
-        Reply::Array(_)
-    ));
+    let help = query(client, "CLUSTER HELP").await;
+    assert!(matches!(help, Reply::Array(_)));
 }
 
 #[tokio::test]
@@ -319,20 +313,15 @@ async fn hello_and_info_report_cluster_mode() {
     let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"HELLO 2\r\n").await;
-    expect(
-        &mut client,
-        "*14\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.4.0\r\n$5\r\nproto\r\n:2\r\n\
-         $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n",
-    )
-    .await;
+    let hello = "*14\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.4.0\r\n$5\r\nproto\r\n:2\r\n\
+                 $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n";
+    expect(&mut client, hello).await;
     let info = text(query(&mut client, "INFO replication cluster").await);
     let replication =
         "# Replication\r\nrole:master\r\nconnected_slaves:0\r\nmaster_repl_offset:0\r\nquorum_n:";
     assert!(info.starts_with(replication), "{info}");
-    assert!(
-        info.contains("\r\n\r\n# Cluster\r\ncluster_enabled:1\r\nmap_version:"),
-        "{info}"
-    );
+    let cluster = "\r\n\r\n# Cluster\r\ncluster_enabled:1\r\nmap_version:";
+    assert!(info.contains(cluster), "{info}");
 }
 
 #[test]
@@ -396,9 +385,7 @@ fn wait_counts_the_followers_guaranteed_to_have_the_writes() {
     session.record_write();
     assert_eq!(followers(session, &replicas), 2);
     for line in ["x 0", "1 x", "1 -1"] {
-        assert!(
-            consistency::WaitRequest::parse(&split(line)).is_err(),
-            "{line}"
-        );
+        let request = consistency::WaitRequest::parse(&split(line));
+        assert!(request.is_err(), "{line}");
     }
 }

@@ -36,12 +36,9 @@ impl<'a> Endpoint<'a> {
     /// Parses `host:port` or `[host]:port`.
     fn new(address: &'a str) -> Self {
         let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
-        let host = host
-            .strip_prefix('[')
-            .and_then(|host| host.strip_suffix(']'))
-            .unwrap_or(host);
+        let unbracketed = host.strip_prefix('[').and_then(|ip| ip.strip_suffix(']'));
         Self {
-            host,
+            host: unbracketed.unwrap_or(host),
             port: port.parse().unwrap_or(0),
         }
     }
@@ -65,18 +62,14 @@ impl<'a> Topology<'a> {
         }
     }
 
-    /// Returns this node's ID.
     pub fn me(&self) -> NodeId {
         self.view.me
     }
 
     /// Returns the cluster's mode, or the default if the node has no cluster map.
     pub fn mode(&self) -> Mode {
-        self.view
-            .map
-            .as_ref()
-            .map(|map| map.mode)
-            .unwrap_or_default()
+        let map = self.view.map.as_ref();
+        map.map(|map| map.mode).unwrap_or_default()
     }
 
     /// Returns the version of the cluster map, or 0 if the node has none.
@@ -105,10 +98,8 @@ impl<'a> Topology<'a> {
             return *route;
         }
         let mut holders = map.holders(range.into()).iter();
-        holders
-            .find(|node| is_addressable(node) && !view.unreachable.contains(node))
-            .copied()
-            .unwrap_or(view.me)
+        let holder = holders.find(|node| is_addressable(node) && !view.unreachable.contains(node));
+        holder.copied().unwrap_or(view.me)
     }
 
     /// Whether the advertised leader of `slot` is confirmed, rather than a fallback.
@@ -119,11 +110,9 @@ impl<'a> Topology<'a> {
 
     /// Whether the cluster map places a replica of the slot's range on this node.
     pub fn has_local_replica(&self, slot: u16) -> bool {
+        let range = range_of_slot(slot).into();
         let map = self.view.map.as_ref();
-        map.is_none_or(|map| {
-            map.holders(range_of_slot(slot).into())
-                .contains(&self.view.me)
-        })
+        map.is_none_or(|map| map.holders(range).contains(&self.view.me))
     }
 
     /// Returns all slots in order, merging adjacent slots with the same leader.
@@ -187,7 +176,7 @@ impl<'a> Topology<'a> {
     }
 
     /// Whether no message has been received from `node` recently.
-    pub fn is_silent(&self, node: NodeId) -> bool {
+    pub fn is_unreachable(&self, node: NodeId) -> bool {
         self.view.unreachable.contains(&node)
     }
 }
@@ -198,16 +187,14 @@ mod tests {
 
     #[test]
     fn an_address_is_split_at_its_last_colon() {
-        let parse = |address| {
+        for (address, host, port, displayed) in [
+            ("a.b:7000", "a.b", 7000, "a.b:7000"),
+            ("[::1]:7000", "::1", 7000, "::1:7000"),
+            ("nowhere", "nowhere", 0, "nowhere:0"),
+        ] {
             let endpoint = Endpoint::new(address);
-            (
-                endpoint.host.to_owned(),
-                endpoint.port,
-                endpoint.to_string(),
-            )
-        };
-        assert_eq!(parse("a.b:7000"), ("a.b".into(), 7000, "a.b:7000".into()));
-        assert_eq!(parse("[::1]:7000"), ("::1".into(), 7000, "::1:7000".into()));
-        assert_eq!(parse("nowhere"), ("nowhere".into(), 0, "nowhere:0".into()));
+            assert_eq!(endpoint, Endpoint { host, port });
+            assert_eq!(endpoint.to_string(), displayed);
+        }
     }
 }

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use trilith_redis::archive::{ArchiveOptions, Fsync};
-
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::units::{parse_size, parse_time_with_unit};
+use trilith_redis::archive::{ArchiveOptions, Fsync};
+
+use super::yes_no;
 
 /// Settings of the archive: the AOF and RDB snapshots.
 #[derive(Args, Clone, Debug)]
@@ -130,28 +131,18 @@ impl ArchiveSettings {
 
     /// Returns the settings as CONFIG GET reports them.
     pub(in crate::server) fn settings(&self) -> Vec<(&'static str, String)> {
-        let switch = match self.appendonly {
-            Switch::Yes => "yes",
-            Switch::No => "no",
-        };
         let Retention { max_age, max_bytes } = self.archive_retain;
+        let retention = format!("{}s,{max_bytes}b", max_age.as_secs());
+        let min_size = self.auto_aof_rewrite_min_size.to_string();
+        let percentage = self.auto_aof_rewrite_percentage.to_string();
         vec![
             ("appenddirname", "appendonlydir".to_owned()),
             ("appendfilename", "appendonly.aof".to_owned()),
-            ("appendonly", switch.to_owned()),
+            ("appendonly", yes_no(self.appendonly == Switch::Yes)),
             ("archive-fsync", self.archive_fsync.name().to_owned()),
-            (
-                "archive-retain",
-                format!("{}s,{max_bytes}b", max_age.as_secs()),
-            ),
-            (
-                "auto-aof-rewrite-min-size",
-                self.auto_aof_rewrite_min_size.to_string(),
-            ),
-            (
-                "auto-aof-rewrite-percentage",
-                self.auto_aof_rewrite_percentage.to_string(),
-            ),
+            ("archive-retain", retention),
+            ("auto-aof-rewrite-min-size", min_size),
+            ("auto-aof-rewrite-percentage", percentage),
             ("dbfilename", "dump.rdb".to_owned()),
         ]
     }

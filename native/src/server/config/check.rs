@@ -4,23 +4,20 @@ use trilith_frontend::info::format_size;
 
 use super::Config;
 use crate::server::failure::Failure;
+use crate::server::process::physical_bytes;
 
 /// A smaller memory budget is most likely a number without its unit.
 const MIN_PLAUSIBLE_MEMORY_BYTES: u64 = 1 << 20;
 
 impl Config {
-    /// Validates the settings before the node starts, and returns any warnings.
-    ///
-    /// # Errors
-    /// Fails if the node would not work, or not as configured.
+    /// Returns warnings about the settings. Fails if the node would not work, or not as configured.
     pub(crate) fn check(&self) -> Result<Vec<String>, Failure> {
-        let membership = &self.membership;
-        let files = [
-            &membership.bus_tls_cert,
-            &membership.bus_tls_key,
-            &membership.bus_tls_ca,
-        ];
-        let given = files.into_iter().flatten().count();
+        let given = self
+            .membership
+            .bus_tls_files()
+            .into_iter()
+            .flatten()
+            .count();
         // clap enforces this for flags, but not for values from a configuration file.
         if !matches!(given, 0 | 3) {
             return Err(Failure::new(
@@ -82,27 +79,15 @@ fn memory_warning(budget: u64, available: Option<u64>) -> Option<String> {
     ))
 }
 
-/// Returns the machine's physical memory, if the OS reports it.
-pub(crate) fn physical_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib * 1024)
-}
-
 /// Returns the lesser of physical memory and the container's cgroup limit, if the OS reports either.
 fn available_memory_bytes() -> Option<u64> {
-    let read = |path: &str| std::fs::read_to_string(path).ok();
-    let limits = [
+    let read = |path| std::fs::read_to_string(path).ok()?.trim().parse().ok();
+    let files = [
         "/sys/fs/cgroup/memory.max",
         "/sys/fs/cgroup/memory/memory.limit_in_bytes",
     ];
     // Without a limit, the file contains `max` or does not exist.
-    let limits = limits
-        .into_iter()
-        .filter_map(|path| read(path)?.trim().parse().ok());
+    let limits = files.into_iter().filter_map(read);
     physical_bytes().into_iter().chain(limits).min()
 }
 
@@ -119,10 +104,8 @@ mod tests {
         let missing_unit = memory_warning(512, Some(gb)).unwrap();
         assert!(missing_unit.contains("512 bytes"), "{missing_unit}");
         let large = memory_warning(64 * gb, Some(8 * gb)).unwrap();
-        assert!(
-            large.contains("64.00G") && large.contains("8.00G"),
-            "{large}"
-        );
+        assert!(large.contains("64.00G"), "{large}");
+        assert!(large.contains("8.00G"), "{large}");
     }
 
     #[cfg(target_os = "linux")]

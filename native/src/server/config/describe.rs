@@ -1,6 +1,7 @@
 //! Describes an option from its definition, for `--help`, the configuration template and the reference.
 
 use clap::Arg;
+use clap::builder::PossibleValue;
 
 /// An option's help text, with the final full stop that clap removes.
 pub fn description(arg: &Arg) -> String {
@@ -27,14 +28,12 @@ pub fn value_list(arg: &Arg) -> Option<String> {
 
 /// The possible values of an option that have a description, each with that description.
 pub fn described_values(arg: &Arg) -> Vec<(String, String)> {
+    let describe = |value: &PossibleValue| {
+        let help = value.get_help()?;
+        Some((value.get_name().to_owned(), format!("{help}.")))
+    };
     let values = arg.get_possible_values();
-    values
-        .iter()
-        .filter_map(|value| {
-            let help = value.get_help()?;
-            Some((value.get_name().to_owned(), format!("{help}.")))
-        })
-        .collect()
+    values.iter().filter_map(describe).collect()
 }
 
 /// Formats [`described_values`] as an indented table of at most `width` columns.
@@ -55,13 +54,13 @@ pub fn value_lines(arg: &Arg, width: usize) -> Vec<String> {
 /// Breaks ASCII text into lines of at most `width` columns.
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
-    for arg in text.split_whitespace() {
+    for word in text.split_whitespace() {
         match lines.last_mut() {
-            Some(line) if line.len() + 1 + arg.len() <= width => {
+            Some(line) if line.len() + 1 + word.len() <= width => {
                 line.push(' ');
-                line.push_str(arg);
+                line.push_str(word);
             }
-            _ => lines.push(arg.to_owned()),
+            _ => lines.push(word.to_owned()),
         }
     }
     lines

@@ -1,7 +1,6 @@
 //! The `serve` options that can be changed at runtime.
 
 use clap::Args;
-
 use trilith_frontend::live_settings::{
     DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits, Percentiles, parse_repl_rdb_version,
 };

@@ -115,7 +115,6 @@ pub(crate) fn mode_parser() -> impl TypedValueParser<Value = Mode> {
         .map(|name| Mode::from_name(name.as_bytes()).unwrap_or_default())
 }
 
-/// Returns the help text of a mode.
 fn mode_help(mode: Mode) -> &'static str {
     match mode {
         Mode::Cluster => {
@@ -151,10 +150,13 @@ impl Membership {
 
     /// The certificate, key and CA files for the cluster bus, if all three are set.
     pub fn bus_tls(&self) -> Option<[&Path; 3]> {
-        let files = [&self.bus_tls_cert, &self.bus_tls_key, &self.bus_tls_ca];
-        let [Some(certificate), Some(key), Some(ca)] = files else {
+        let [Some(certificate), Some(key), Some(ca)] = self.bus_tls_files() else {
             return None;
         };
         Some([certificate, key, ca])
+    }
+
+    pub(super) fn bus_tls_files(&self) -> [&Option<PathBuf>; 3] {
+        [&self.bus_tls_cert, &self.bus_tls_key, &self.bus_tls_ca]
     }
 }

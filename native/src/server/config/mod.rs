@@ -199,7 +199,6 @@ pub struct Config {
     /// Limits on clients and scripts.
     #[command(flatten)]
     pub limits: LimitSettings,
-
     /// Eviction settings.
     #[command(flatten)]
     pub eviction: EvictionSettings,
@@ -318,6 +317,10 @@ fn parse_mode(text: &str) -> Result<u32, String> {
         .ok_or_else(|| "expected octal permissions, such as 770".to_owned())
 }
 
+fn yes_no(is_on: bool) -> String {
+    if is_on { "yes" } else { "no" }.to_owned()
+}
+
 /// Returns the number of CPUs that this process may use.
 pub(crate) fn cpu_count() -> usize {
     std::thread::available_parallelism().map_or(1, |count| count.get())
@@ -340,27 +343,18 @@ impl Config {
 
     /// The immutable settings, as CONFIG GET reports them.
     pub fn settings(&self, mode: Mode) -> Vec<(&'static str, String)> {
+        let is_cluster = mode == Mode::Cluster;
+        let replaces = self.membership.replace == Switch::Yes;
         let mut settings = vec![
             ("appendfsync", self.appendfsync.name().to_owned()),
             ("bind", self.bind.to_string()),
-            (
-                "cluster-enabled",
-                if mode == Mode::Cluster { "yes" } else { "no" }.to_owned(),
-            ),
+            ("cluster-enabled", yes_no(is_cluster)),
             ("daemonize", "no".to_owned()),
             ("databases", "16".to_owned()),
             ("dir", self.data.display().to_string()),
             ("mode", mode.to_string()),
             ("port", self.port.to_string()),
-            (
-                "replace",
-                if self.membership.replace == Switch::Yes {
-                    "yes"
-                } else {
-                    "no"
-                }
-                .to_owned(),
-            ),
+            ("replace", yes_no(replaces)),
             ("stall-timeout", self.stall_timeout.as_secs().to_string()),
             ("threads", self.thread_count().to_string()),
             ("tls-protocols", self.tls.tls_protocols.name().to_owned()),
@@ -385,22 +379,12 @@ mod tests {
         let cli = Cli::try_parse_from(["trilith", "--port", "7000"]).unwrap();
         assert!(cli.action.is_none());
         assert_eq!(cli.serve.port, 7000);
-        let cli = Cli::try_parse_from([
-            "trilith",
-            "serve",
-            "--port",
-            "7000",
-            "--appendfsync",
-            "always",
-        ])
-        .unwrap();
-        let Some(Action::Serve(config)) = cli.action else {
+        let args = "trilith serve --port 7000 --appendfsync always".split(' ');
+        let Some(Action::Serve(config)) = Cli::try_parse_from(args).unwrap().action else {
             panic!("not serve");
         };
-        assert_eq!(
-            (config.port, config.appendfsync),
-            (7000, AppendFsync::Always)
-        );
+        assert_eq!(config.port, 7000);
+        assert_eq!(config.appendfsync, AppendFsync::Always);
     }
 
     #[test]
@@ -414,11 +398,9 @@ mod tests {
     #[test]
     fn the_thread_count_defaults_to_one_less_than_the_cpus() {
         let parse = |threads| Cli::try_parse_from(["trilith", "--threads", threads]);
-        assert_eq!(parse("3").unwrap().serve.thread_count(), 3);
-        assert_eq!(
-            parse("0").unwrap().serve.thread_count(),
-            cpu_count().max(2) - 1
-        );
+        let count = |threads| parse(threads).unwrap().serve.thread_count();
+        assert_eq!(count("3"), 3);
+        assert_eq!(count("0"), cpu_count().max(2) - 1);
         assert!(parse("1025").is_err());
     }
 
@@ -442,13 +424,9 @@ mod tests {
             }
         };
         assert_eq!(recover_when(&[]), None);
-        assert_eq!(
-            recover_when(&["--recover-from-archive"]),
-            Some(RecoverWhen::Open)
-        );
-        assert_eq!(
-            recover_when(&["--recover-from-archive=verify", "--port", "1"]),
-            Some(RecoverWhen::Verify)
-        );
+        let without_value = recover_when(&["--recover-from-archive"]);
+        assert_eq!(without_value, Some(RecoverWhen::Open));
+        let with_value = recover_when(&["--recover-from-archive=verify", "--port", "1"]);
+        assert_eq!(with_value, Some(RecoverWhen::Verify));
     }
 }

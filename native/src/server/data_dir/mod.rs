@@ -1,9 +1,7 @@
 //! The data directory of a node: opening and recovering its store, its free space, and the files beside the store.
 
 pub(crate) mod disk_space;
-#[cfg(feature = "server")]
 pub(crate) mod node_files;
 pub(crate) mod recovery;
-#[cfg(feature = "server")]
 pub(crate) mod saved_map;
 pub(crate) mod store;

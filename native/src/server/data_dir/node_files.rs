@@ -11,17 +11,11 @@ use trilith::Durability;
 use crate::embedded::files::{DataDir, NODE_FILES};
 use crate::embedded::sys::OpenMode;
 
-/// Reads `name`.json in `data_dir`. Returns `None` if the file is missing or invalid. An invalid file is logged as a
-/// warning that names it by `description`.
-pub(crate) fn read<T: DeserializeOwned>(
-    data_dir: &Path,
-    name: &str,
-    description: &str,
-) -> Option<T> {
-    let path = data_dir.join(format!("{name}.json"));
+/// Reads `name`.json in `data`. Returns `None` if the file is missing or invalid; the latter is logged with `label`.
+pub(crate) fn read<T: DeserializeOwned>(data: &Path, name: &str, label: &str) -> Option<T> {
+    let path = data.join(format!("{name}.json"));
     let parsed = serde_json::from_slice(&fs::read(&path).ok()?);
-    let warn =
-        |error: &_| tracing::warn!(path = %path.display(), %error, "cannot parse {description}");
+    let warn = |error: &_| tracing::warn!(path = %path.display(), %error, "cannot parse {label}");
     parsed.inspect_err(warn).ok()
 }
 

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::Path;
 
+use trilith_frontend::live_settings::{OUTPUT_LIMITS, PASSWORD, SAVE, is_quoted};
 use trilith_redis::command::Reply;
 use trilith_store::sorted::{sort_cold, sort_cold_by_key};
 
@@ -15,7 +16,6 @@ use crate::server::config::Password;
 use crate::server::config::file::{TextFile, override_path, parse};
 use crate::server::config::live::{initial, option_of};
 use crate::server::shared::Shared;
-use trilith_frontend::live_settings::{OUTPUT_LIMITS, PASSWORD, SAVE, is_quoted};
 
 /// Saves the settings that have changed since startup, or that an earlier rewrite saved.
 pub(crate) fn rewrite(
@@ -59,10 +59,8 @@ fn current_password(
         let user = shared.hub.access.user("default");
         user.is_some_and(|user| !user.has_password(&digest))
     };
-    let after_restart =
-        runtime_password
-            .as_ref()
-            .or(shared.extension.config.access.requirepass.as_ref());
+    let startup_password = shared.extension.config.access.requirepass.as_ref();
+    let after_restart = runtime_password.as_ref().or(startup_password);
     if !after_restart.is_some_and(is_revoked) {
         return Ok(runtime_password);
     }
@@ -95,17 +93,13 @@ fn password_entry(
         return Ok(None);
     }
     let text = password.reveal();
-    if text.contains(|character: char| {
-        character.is_control() || character == char::REPLACEMENT_CHARACTER
-    }) {
+    if text.contains(char::is_control) || text.contains(char::REPLACEMENT_CHARACTER) {
         return Err(io::Error::other(
             "the new password has unprintable characters and cannot be saved; remove requirepass from the file",
         ));
     }
-    Ok(Some((
-        PASSWORD,
-        text.replace('\\', "\\\\").replace('"', "\\\""),
-    )))
+    let escaped = text.replace('\\', "\\\\").replace('"', "\\\"");
+    Ok(Some((PASSWORD, escaped)))
 }
 
 /// Writes to the configuration file, or to `override_file` if the configuration file is read-only. An existing
@@ -120,13 +114,9 @@ fn write(path: &Path, override_file: &Path, changed: &[(&str, String)]) -> io::R
             path = %override_file.display(),
             "configuration file is read-only, saving changes in the data directory"
         );
-        TextFile::create(
-            override_file,
-            &format!(
-                "# Written by CONFIG REWRITE. These settings override {}.\n",
-                path.display()
-            ),
-        )?;
+        let path = path.display();
+        let header = format!("# Written by CONFIG REWRITE. These settings override {path}.\n");
+        TextFile::create(override_file, &header)?;
     }
     update_file(override_file, changed, true)
 }
@@ -165,13 +155,11 @@ fn without_password(mut text: String) -> Result<String, String> {
 /// Removes `user` lines. Redis repeats `requirepass` as a `user default` line, which would contradict a new password.
 fn without_user_lines(text: &str) -> String {
     let is_user = |line: &str| {
-        line.split_ascii_whitespace()
-            .next()
-            .is_some_and(|word| word.eq_ignore_ascii_case("user"))
+        let first = line.split_ascii_whitespace().next();
+        first.is_some_and(|word| word.eq_ignore_ascii_case("user"))
     };
-    text.split_inclusive(['\n', '\r'])
-        .filter(|line| !is_user(line))
-        .collect()
+    let lines = text.split_inclusive(['\n', '\r']);
+    lines.filter(|line| !is_user(line)).collect()
 }
 
 /// Returns `text` with the `changed` settings. Each replaces its existing value, or else is inserted after its
@@ -201,13 +189,12 @@ fn with_settings(text: &str, changed: &[(&str, String)]) -> Result<String, Strin
             let earlier = entry.earlier_spans.iter();
             edits.extend(earlier.map(|span| (enclosing_line(text, span), String::new())));
         }
-        edits.push(match (entry, after_commented_default(text, name)) {
-            (Some(entry), _) => (entry.span.clone(), value),
-            (None, Some(at)) => (at..at, format!("{name}{separator}{value}{line_end}")),
-            (None, None) => (
-                new.len()..new.len(),
-                format!("{name}{separator}{value}{line_end}"),
-            ),
+        edits.push(match entry {
+            Some(entry) => (entry.span.clone(), value),
+            None => {
+                let at = after_commented_default(text, name).unwrap_or(new.len());
+                (at..at, format!("{name}{separator}{value}{line_end}"))
+            }
         });
     }
     // Edit from the end, so that offsets stay valid. Insertions at the same offset stay sorted by name.
@@ -223,13 +210,11 @@ fn with_settings(text: &str, changed: &[(&str, String)]) -> Result<String, Strin
 fn enclosing_line(text: &str, span: &Range<usize>) -> Range<usize> {
     let start = text[..span.start].rfind(['\n', '\r']);
     let rest = &text[span.end..];
-    let end = rest.find(['\n', '\r']).map_or(rest.len(), |end| {
-        end + if rest[end..].starts_with("\r\n") {
-            2
-        } else {
-            1
-        }
-    });
+    let end = match rest.find(['\n', '\r']) {
+        Some(at) if rest[at..].starts_with("\r\n") => at + 2,
+        Some(at) => at + 1,
+        None => rest.len(),
+    };
     start.map_or(0, |start| start + 1)..span.end + end
 }
 
@@ -312,11 +297,8 @@ mod tests {
             update_file(&path, entry.as_slice(), false).unwrap();
             let parsed = parse(&std::fs::read_to_string(&path).unwrap()).unwrap();
             let found = parsed.entries.iter().find(|entry| entry.name == PASSWORD);
-            assert_eq!(
-                found.map_or("", |entry| &entry.value),
-                if had_password { new } else { "" },
-                "{text}"
-            );
+            let expected = if had_password { new } else { "" };
+            assert_eq!(found.map_or("", |entry| &entry.value), expected, "{text}");
         }
     }
 

@@ -18,10 +18,9 @@ use trilith_session::access::Users;
 use trilith_session::clients::Origin;
 
 use super::cluster::{self, ClusterSession};
-use super::config::check::physical_bytes;
 use super::config::{Password, live};
 use super::member::mode;
-use super::process::{cpu_seconds, notify, resident_bytes};
+use super::process::{cpu_seconds, notify, physical_bytes, resident_bytes};
 use super::shared::{Extension, Shared};
 use super::{Member, Stats, access, sentinel};
 use crate::resp::ForeignProtocol;
@@ -100,9 +99,8 @@ impl Host for Member {
     }
 
     fn handle_peer_request(&self, request: &[u8], shared: &Shared) -> Reply {
-        postcard::from_bytes(request).map_or(Reply::Null, |request: sentinel::Request| {
-            request.execute(shared, self)
-        })
+        let request = postcard::from_bytes::<sentinel::Request>(request);
+        request.map_or(Reply::Null, |request| request.execute(shared, self))
     }
 
     #[inline]
@@ -132,11 +130,7 @@ impl Host for Member {
 
     fn relay(&self, published: &PubSubMessage) -> Backpressure {
         let backlog = self.bus.publish(published);
-        if backlog.is_empty() {
-            None
-        } else {
-            Some(Box::pin(backlog.wait()))
-        }
+        (!backlog.is_empty()).then(|| Box::pin(backlog.wait()) as _)
     }
 
     fn fixed_settings(&self, shared: &Shared) -> InfoFields {
@@ -154,20 +148,13 @@ impl Host for Member {
     fn rewrite_config(&self, shared: &Shared) -> Option<Reply> {
         let path = shared.extension.config.config.as_deref()?;
         let is_single_node = (self.view().map.as_ref()).is_none_or(|map| map.members.len() == 1);
-        Some(
-            config_rewrite::rewrite(shared, &self.dir, path, is_single_node)
-                .unwrap_or_else(|error| error),
-        )
+        let result = config_rewrite::rewrite(shared, &self.dir, path, is_single_node);
+        Some(result.unwrap_or_else(|error| error))
     }
 
     fn read_acl_file(shared: &Shared) -> Option<Result<Users, String>> {
-        shared
-            .extension
-            .config
-            .access
-            .aclfile
-            .as_deref()
-            .map(access::read_users)
+        let path = shared.extension.config.access.aclfile.as_deref()?;
+        Some(access::read_users(path))
     }
 
     fn write_acl_file(shared: &Shared, users: &Users) -> Option<io::Result<()>> {

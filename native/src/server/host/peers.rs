@@ -12,6 +12,7 @@ use trilith_redis::command::{Reply, Task};
 
 use crate::block_on;
 use crate::embedded::io_pool::Workers;
+use crate::server::Member;
 use crate::server::shared::Shared;
 
 const STOPPING: Reply =
@@ -24,7 +25,7 @@ const MAX_THREADS: usize = 8;
 static THREADS: LazyLock<Workers> = LazyLock::new(|| Workers::new("trilith-script", MAX_THREADS));
 
 /// Runs a slow script, or another long task that a client waits for.
-pub fn spawn_slow(runtime: tokio::runtime::Handle, task: Pin<Box<dyn Task>>) {
+pub fn spawn_slow(runtime: Handle, task: Pin<Box<dyn Task>>) {
     THREADS.queue().submit(move || {
         let _guard = runtime.enter();
         block_on(task);
@@ -59,6 +60,12 @@ impl PeerService {
     }
 }
 
+/// Returns the server's state and its node, unless the server has stopped.
+fn with_member(shared: &Option<Arc<Shared>>) -> Option<(&Arc<Shared>, &Member)> {
+    let shared = shared.as_ref()?;
+    Some((shared, shared.extension.member.get()?))
+}
+
 impl Service for PeerService {
     fn spawn(&self, task: Pin<Box<dyn Task>>) -> Option<Pin<Box<dyn Task>>> {
         spawn_slow(self.runtime.clone(), task);
@@ -68,10 +75,7 @@ impl Service for PeerService {
     fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
         let shared = self.shared.upgrade();
         self.within_runtime(async move {
-            match shared
-                .as_ref()
-                .and_then(|shared| Some((shared, shared.extension.member.get()?)))
-            {
+            match with_member(&shared) {
                 Some((shared, member)) => scripting::import(&exported, shared, member).await,
                 None => ImportResult::Rejected(STOPPING),
             }
@@ -81,14 +85,12 @@ impl Service for PeerService {
     fn handle_query(&self, request: Bytes) -> Pin<Box<dyn Task<Reply>>> {
         let shared = self.shared.upgrade();
         self.within_runtime(async move {
-            let node = shared
-                .as_ref()
-                .and_then(|shared| Some((shared, shared.extension.member.get()?)));
-            match (node, postcard::from_bytes::<Broadcast>(&request)) {
-                (Some((shared, member)), Ok(broadcast)) => {
+            let broadcast = postcard::from_bytes::<Broadcast>(&request).ok();
+            match with_member(&shared).zip(broadcast) {
+                Some(((shared, member), broadcast)) => {
                     peers::handle(broadcast, shared, member).await
                 }
-                _ => Reply::Null,
+                None => Reply::Null,
             }
         })
     }

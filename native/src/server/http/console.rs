@@ -31,7 +31,7 @@ use super::text_response;
 use crate::server::Member;
 use crate::server::listen::{self, AcceptedSocket};
 use crate::server::net::stream::Stream;
-use crate::server::process::task::boxed;
+use crate::server::process::task::spawn;
 use crate::server::shared::Shared;
 
 /// The endpoint's path, optionally followed by `/` and the ID of another node.
@@ -61,16 +61,14 @@ pub fn upgrade(
     member: &Member,
     shared: &Arc<Shared>,
 ) -> Response<Full<Bytes>> {
-    let Handshake {
-        accept_key,
-        proxy_target,
-    } = match validate_upgrade(&request, member, shared) {
+    let handshake = match validate_upgrade(&request, member, shared) {
         Ok(handshake) => handshake,
         Err((status, reason)) => {
             tracing::debug!(from = %origin, why = reason, "rejected console connection");
             return text_response(status, format!("{reason}\n"));
         }
     };
+    let (accept_key, proxy_target) = (handshake.accept_key, handshake.proxy_target);
     let accepted = AcceptedSocket::WebSocket(hyper::upgrade::on(request));
     let (member, client_shared) = (member.clone(), Arc::clone(shared));
     let serve = |stream, entry: Arc<ClientEntry>| async move {
@@ -84,7 +82,7 @@ pub fn upgrade(
     };
     let task = listen::serve_or_reject(accepted, origin.clone(), Arc::clone(shared), serve);
     // The upgrade completes only after the response below is sent.
-    tokio::spawn(boxed(task));
+    spawn(task);
 
     let mut response = Response::new(Full::default());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -152,10 +150,8 @@ async fn proxy(
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
     let mut node = match connected {
         Ok(Ok(node)) => node,
-        Ok(Err(error)) => {
-            return send_connect_error(&mut browser, address, &error.to_string()).await;
-        }
-        Err(_) => return send_connect_error(&mut browser, address, "connection timed out").await,
+        Ok(Err(error)) => return reject(&mut browser, address, &error.to_string()).await,
+        Err(_) => return reject(&mut browser, address, "connection timed out").await,
     };
     node.set_nodelay(true)?;
     tokio::select! {
@@ -165,7 +161,7 @@ async fn proxy(
     }
 }
 
-async fn send_connect_error(browser: &mut Stream, address: &str, reason: &str) -> io::Result<()> {
+async fn reject(browser: &mut Stream, address: &str, reason: &str) -> io::Result<()> {
     let reply = format!("-ERR cannot connect to the node at {address}: {reason}\r\n");
     browser.write_all(reply.as_bytes()).await?;
     browser.flush().await
@@ -174,10 +170,8 @@ async fn send_connect_error(browser: &mut Stream, address: &str, reason: &str) -
 /// Returns the `Sec-WebSocket-Accept` value, or `None` if the headers are not those of a WebSocket upgrade.
 fn websocket_accept_key(headers: &HeaderMap) -> Option<HeaderValue> {
     let has_token = |name: HeaderName, expected: &str| {
-        let tokens = header(headers, name).unwrap_or_default().split(',');
-        tokens
-            .map(str::trim)
-            .any(|token| token.eq_ignore_ascii_case(expected))
+        let mut tokens = header(headers, name).unwrap_or_default().split(',');
+        tokens.any(|token| token.trim().eq_ignore_ascii_case(expected))
     };
     let is_upgrade = has_token(CONNECTION, "upgrade")
         && has_token(UPGRADE, "websocket")
@@ -199,9 +193,7 @@ fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), &'static str> 
     let host = header(headers, HOST).unwrap_or_default();
     let origin_host = headers.get(ORIGIN).map(|origin| {
         let origin = origin.to_str().unwrap_or_default();
-        origin
-            .split_once("://")
-            .map_or("", |(_, origin_host)| origin_host)
+        origin.split_once("://").map_or("", |(_, host)| host)
     });
     if origin_host.is_some_and(|origin_host| !origin_host.eq_ignore_ascii_case(host)) {
         return Err(
@@ -243,24 +235,16 @@ mod tests {
     fn cross_origin_requests_are_rejected() {
         for host in ["127.0.0.1:6380", "[::1]:6380", "localhost:6380"] {
             assert!(is_allowed(host, None, true), "{host}: not a browser");
-            assert!(
-                !is_allowed(host, Some("https://example.com"), true),
-                "{host}"
-            );
-            assert!(
-                !is_allowed(host, Some("null"), false),
-                "{host}: an opaque origin"
-            );
-            assert!(
-                !is_allowed(host, Some("http://127.0.0.1:8080"), true),
-                "{host}"
-            );
+            for (origin, is_open) in [
+                ("https://example.com", true),
+                ("null", false),
+                ("http://127.0.0.1:8080", true),
+            ] {
+                assert!(!is_allowed(host, Some(origin), is_open), "{host}: {origin}");
+            }
         }
-        assert!(is_allowed(
-            "127.0.0.1:6380",
-            Some("http://127.0.0.1:6380"),
-            true
-        ));
+        let (host, origin) = ("127.0.0.1:6380", Some("http://127.0.0.1:6380"));
+        assert!(is_allowed(host, origin, true));
         assert!(is_allowed("[::1]:6380", Some("http://[::1]:6380"), true));
     }
 

@@ -1,7 +1,7 @@
 //! Prometheus metrics for resources that a node depends on but does not manage: free disk space and certificate expiry.
 
 use std::fmt::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,8 +26,9 @@ pub async fn metrics(shared: &Arc<Shared>) -> String {
 }
 
 fn render(shared: &Shared) -> String {
+    let config = &shared.extension.config;
     let mut page = String::new();
-    if let Ok(Some(bytes)) = crate::embedded::sys::free_bytes(&shared.extension.config.data) {
+    if let Ok(Some(bytes)) = crate::embedded::sys::free_bytes(&config.data) {
         let name = "trilith_disk_free_bytes";
         // Writing to a String cannot fail.
         let _ = writeln!(
@@ -36,21 +37,15 @@ fn render(shared: &Shared) -> String {
              # TYPE {name} gauge\n{name} {bytes}"
         );
     }
-    let (client_tls, membership) = (
-        &shared.extension.config.tls,
-        &shared.extension.config.membership,
-    );
     let files = [
-        ("tls-cert-file", &client_tls.tls_cert_file),
-        ("tls-ca-cert-file", &client_tls.tls_ca_cert_file),
-        ("bus-tls-cert", &membership.bus_tls_cert),
-        ("bus-tls-ca", &membership.bus_tls_ca),
+        ("tls-cert-file", &config.tls.tls_cert_file),
+        ("tls-ca-cert-file", &config.tls.tls_ca_cert_file),
+        ("bus-tls-cert", &config.membership.bus_tls_cert),
+        ("bus-tls-ca", &config.membership.bus_tls_ca),
     ];
-    let expiries = files.into_iter().filter_map(|(setting, file)| {
-        let expiry_s = expiry_s(file.as_deref()?)?;
-        Some((setting, expiry_s))
-    });
-    let expiries: Vec<_> = expiries.collect();
+    let expiry =
+        |(setting, file): (_, &Option<PathBuf>)| Some((setting, expiry_s(file.as_ref()?)?));
+    let expiries: Vec<_> = files.into_iter().filter_map(expiry).collect();
     if !expiries.is_empty() {
         let name = "trilith_certificate_expiry_time_seconds";
         let _ = writeln!(
@@ -81,13 +76,10 @@ fn not_after(certificate: &[u8]) -> Option<Duration> {
     fields.retain(|field| field.tag() == Tag::Sequence);
     let validity: Vec<AnyRef<'_>> = fields.get(2)?.decode_as().ok()?;
     let time = validity.get(1)?;
-    match time.tag() {
-        Tag::UtcTime => time
-            .decode_as()
-            .map(|time: UtcTime| time.to_unix_duration()),
-        _ => (time.decode_as()).map(|time: GeneralizedTime| time.to_unix_duration()),
-    }
-    .ok()
+    Some(match time.tag() {
+        Tag::UtcTime => time.decode_as::<UtcTime>().ok()?.to_unix_duration(),
+        _ => time.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
+    })
 }
 
 #[cfg(test)]
@@ -112,10 +104,7 @@ mod tests {
         config.tls.tls_cert_file = Some(file);
         config.membership.bus_tls_ca = Some(directory.path().join("missing"));
         let page = render(&crate::server::shared::new_shared(config, 0));
-        let expiries: Vec<_> = page
-            .lines()
-            .filter(|line| line.contains("setting="))
-            .collect();
+        let expiries = Vec::from_iter(page.lines().filter(|line| line.contains("setting=")));
         // 2030-01-01.
         let expected =
             "trilith_certificate_expiry_time_seconds{setting=\"tls-cert-file\"} 1893456000";
@@ -139,9 +128,8 @@ mod tests {
             let mut config = config(&[]);
             config.data = data.to_owned();
             let page = render(&crate::server::shared::new_shared(config, 0));
-            let line = page
-                .lines()
-                .find_map(|line| line.strip_prefix("trilith_disk_free_bytes "));
+            let mut lines = page.lines();
+            let line = lines.find_map(|line| line.strip_prefix("trilith_disk_free_bytes "));
             line.map(|bytes| bytes.parse::<u64>().unwrap())
         };
         assert!(free(directory.path()).is_some_and(|bytes| bytes > 0));

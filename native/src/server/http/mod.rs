@@ -31,7 +31,7 @@ use trilith_session::clients::Origin;
 use super::member::diagnosis::explain;
 use super::shared::Shared;
 use super::{Member, health};
-use crate::server::process::task::boxed;
+use crate::server::process::task::spawn;
 
 const MAX_CONNECTIONS: usize = 64;
 
@@ -100,12 +100,12 @@ where
             continue;
         };
         let connection = serve_one(stream, origin);
-        tokio::spawn(boxed(async move {
+        spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "HTTP connection failed");
             }
             drop(permit);
-        }));
+        });
     }
 }
 
@@ -116,10 +116,8 @@ async fn handle_request(
     shared: &Arc<Shared>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut response = text_response(
-            StatusCode::METHOD_NOT_ALLOWED,
-            "method not allowed: use GET or HEAD\n",
-        );
+        let message = "method not allowed: use GET or HEAD\n";
+        let mut response = text_response(StatusCode::METHOD_NOT_ALLOWED, message);
         let allowed = HeaderValue::from_static("GET, HEAD");
         response.headers_mut().insert(ALLOW, allowed);
         return Ok(response);

@@ -10,7 +10,7 @@ use trilith_frontend::command_stats::PipelineStats;
 use trilith_redis::command::table::find;
 use trilith_session::CommandId;
 
-use crate::server::tests::{config, start};
+use crate::server::tests::{assert_generated_file, config, start};
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -113,10 +113,10 @@ async fn all_metrics() -> String {
     let shared = Arc::new(crate::server::shared::new_shared(config, 0));
 
     let args = [Bytes::from_static(b"get")];
-    let mut round = PipelineStats::default();
-    round.begin(Duration::ZERO);
-    round.begin_command(Some(CommandId::new(find(b"get").unwrap(), &args)));
-    round.end(&shared.command_stats, Duration::ZERO);
+    let mut pipeline = PipelineStats::default();
+    pipeline.begin(Duration::ZERO);
+    pipeline.begin_command(Some(CommandId::new(find(b"get").unwrap(), &args)));
+    pipeline.end(&shared.command_stats, Duration::ZERO);
 
     // Metrics that are read from files are omitted while the disk is slow.
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -174,14 +174,5 @@ fn markdown(page: &str) -> String {
 
 #[tokio::test]
 async fn metrics_reference_is_current() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
-    let generated = markdown(&all_metrics().await);
-    if std::env::var_os("TRILITH_WRITE_DOCS").is_some() {
-        std::fs::write(path, &generated).unwrap();
-    }
-    let committed = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(
-        committed.replace("\r\n", "\n") == generated,
-        "docs/reference/metrics.md is out of date: run this test with TRILITH_WRITE_DOCS=1"
-    );
+    assert_generated_file("docs/reference/metrics.md", &markdown(&all_metrics().await));
 }

@@ -85,9 +85,8 @@ async fn connect_from(port: u16, site: &str) -> Result<WebSocketStream<TcpStream
     let origin = HeaderValue::from_str(site).unwrap();
     request.headers_mut().insert(hyper::header::ORIGIN, origin);
     let stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-    client_async(request, stream)
-        .await
-        .map(|(socket, _)| socket)
+    let (socket, _) = client_async(request, stream).await?;
+    Ok(socket)
 }
 
 /// Sends `commands`, and asserts that the replies are `expected`. They may span several WebSocket messages.
@@ -106,12 +105,8 @@ async fn the_console_is_an_ordinary_client() {
     let (_server, port) = start(&["--requirepass", "pw"]).await;
     let same_origin = format!("http://127.0.0.1:{port}");
     let mut socket = connect_from(port, &same_origin).await.unwrap();
-    assert_replies(
-        &mut socket,
-        "GET k\r\n",
-        "-NOAUTH Authentication required.\r\n",
-    )
-    .await;
+    let no_auth = "-NOAUTH Authentication required.\r\n";
+    assert_replies(&mut socket, "GET k\r\n", no_auth).await;
     // A command may be split across messages at any byte.
     assert_replies(&mut socket, "AUTH pw\r\nSET k v\r\nGE", "+OK\r\n+OK\r\n").await;
     assert_replies(&mut socket, "T k\r\n", "$1\r\nv\r\n").await;

@@ -85,11 +85,11 @@ async fn probe_seeds(bus: &Bus, seeds: &[String]) -> SeedProbes {
 }
 
 fn log_waiting(probes: &SeedProbes, may_bootstrap: bool) {
-    let reason = probes.failures.iter().map(trilith::Error::detail);
-    let reason = reason.collect::<Vec<_>>().join("; ");
+    let details = probes.failures.iter().map(trilith::Error::detail);
+    let why = details.collect::<Vec<_>>().join("; ");
     if may_bootstrap {
         tracing::info!(
-            why = reason,
+            why,
             "waiting for every --join node to reply before bootstrapping, in case one already belongs to a cluster"
         );
     } else if probes.new_nodes > 0 {
@@ -98,10 +98,7 @@ fn log_waiting(probes: &SeedProbes, may_bootstrap: bool) {
              its --join nodes are running; if there is no such node, start one with that flag or without --join"
         );
     } else {
-        tracing::info!(
-            why = reason,
-            "waiting for a --join node to become reachable"
-        );
+        tracing::info!(why, "waiting for a --join node to become reachable");
     }
 }
 

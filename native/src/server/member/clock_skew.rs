@@ -43,10 +43,8 @@ impl SkewWarning {
                 .then(|| "this node's clock is back in sync with the other nodes".to_owned());
         }
         let since = *self.skewed_since.get_or_insert(now);
-        let is_due = self
-            .last_logged
-            .is_none_or(|logged_at| now >= logged_at + WARNING_INTERVAL);
-        if now < since + MIN_SKEW_DURATION || !is_due {
+        let is_recent = |logged_at| now < logged_at + WARNING_INTERVAL;
+        if now < since + MIN_SKEW_DURATION || self.last_logged.is_some_and(is_recent) {
             return None;
         }
         self.last_logged = Some(now);
@@ -76,12 +74,8 @@ mod tests {
         let seconds: Vec<_> = messages.iter().map(|(second, _)| *second).collect();
         assert_eq!(seconds, [105, 3_705, 7_305, 7_500]);
         let text = &messages[0].1;
-        assert!(
-            text.starts_with(
-                "this node's clock is 60.0 s behind the other nodes; the node cannot lead"
-            ),
-            "{text}"
-        );
+        let expected = "this node's clock is 60.0 s behind the other nodes; the node cannot lead";
+        assert!(text.starts_with(expected), "{text}");
         assert!(messages[3].1.ends_with("back in sync with the other nodes"));
     }
 }

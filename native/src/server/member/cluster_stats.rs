@@ -13,7 +13,7 @@ pub struct ClusterStats {
     pub version: u64,
     semantics: u8,
     members: u64,
-    silent_members: u64,
+    unreachable_members: u64,
     quorum: Quorum,
     ranges_held: u64,
     ranges_led: u64,
@@ -35,16 +35,14 @@ impl ClusterStats {
             let data_ranges = ranges.iter().filter(|range| range.range != META);
             data_ranges.filter(|range| predicate(range)).count() as u64
         };
-        let connected = links
-            .iter()
-            .filter(|link| link.state == LinkState::Connected);
+        let is_connected = |link: &&Link| link.state == LinkState::Connected;
         let sum = |field: fn(&Link) -> u64| -> u64 { links.iter().map(field).sum() };
         let map = view.map.as_ref();
         Self {
             version: map.map_or(0, |map| map.version),
             semantics: map.map_or(0, |map| map.semantics),
             members: map.map_or(0, |map| map.members.len() as u64),
-            silent_members: view.unreachable.len() as u64,
+            unreachable_members: view.unreachable.len() as u64,
             quorum: map.map_or(Quorum::SINGLE, |map| map.quorum),
             ranges_held: count(|_| true),
             ranges_led: count(|range| range.role == "master"),
@@ -53,7 +51,7 @@ impl ClusterStats {
             ranges_in_place: view.progress.in_place as u64,
             ranges_moving: view.progress.moving as u64,
             snapshot_bytes: view.progress.sent_bytes,
-            links: connected.count() as u64,
+            links: links.iter().filter(is_connected).count() as u64,
             sent_bytes: sum(|link| link.sent_bytes),
             received_bytes: sum(|link| link.received_bytes),
             dropped_packets: sum(|link| link.dropped),
@@ -63,7 +61,7 @@ impl ClusterStats {
     /// Returns the fields of INFO's `Replication` section that follow the role.
     pub fn replication(&self) -> Vec<(&'static str, String)> {
         let quorum = self.quorum;
-        let lines = [
+        let lines: [(_, u64); _] = [
             ("quorum_n", quorum.replicas().into()),
             ("quorum_w", quorum.acknowledge().into()),
             ("quorum_r", quorum.read().into()),
@@ -77,9 +75,7 @@ impl ClusterStats {
             ("ranges_learning", self.learner_ranges),
             ("ranges_without_master", self.leaderless_ranges),
         ];
-        lines
-            .map(|(name, value): (_, u64)| (name, value.to_string()))
-            .into()
+        lines.map(|(name, value)| (name, value.to_string())).into()
     }
 
     /// Returns the fields of INFO's `Cluster` section, except the first.
@@ -88,7 +84,7 @@ impl ClusterStats {
             ("map_version", self.version),
             ("semantics", self.semantics.into()),
             ("members", self.members),
-            ("members_silent", self.silent_members),
+            ("members_silent", self.unreachable_members),
             ("ranges_in_place", self.ranges_in_place),
             ("ranges_moving", self.ranges_moving),
             ("snapshot_sent_bytes", self.snapshot_bytes),
@@ -97,7 +93,6 @@ impl ClusterStats {
         lines.map(|(name, value)| (name, value.to_string())).into()
     }
 
-    /// Returns the statistics as Prometheus metrics.
     pub fn metrics(&self) -> Vec<Metric> {
         Vec::from(metrics! {
             /// Version of the cluster map on this node, or 0 before it has joined.
@@ -105,7 +100,7 @@ impl ClusterStats {
             /// Nodes in the cluster map.
             gauge members = self.members,
             /// Members that this node has not heard from recently.
-            gauge members_silent = self.silent_members,
+            gauge members_silent = self.unreachable_members,
             /// Data ranges with a replica on this node.
             gauge ranges_held = self.ranges_held,
             /// Data ranges that this node leads.

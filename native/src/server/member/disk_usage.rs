@@ -25,7 +25,7 @@ fn directory_size(directory: &Path) -> io::Result<u64> {
         };
         bytes += match metadata.is_dir() {
             true => directory_size(&entry.path()).unwrap_or(0),
-            false => size_of(&metadata),
+            false => allocated_bytes(&metadata),
         };
     }
     Ok(bytes)
@@ -33,14 +33,14 @@ fn directory_size(directory: &Path) -> io::Result<u64> {
 
 /// Returns a file's size on disk, including preallocated space.
 #[cfg(unix)]
-fn size_of(metadata: &Metadata) -> u64 {
+fn allocated_bytes(metadata: &Metadata) -> u64 {
     /// The unit of `blocks`, regardless of the file system's block size.
     const BLOCK_BYTES: u64 = 512;
     std::os::unix::fs::MetadataExt::blocks(metadata) * BLOCK_BYTES
 }
 
 #[cfg(not(unix))]
-fn size_of(metadata: &Metadata) -> u64 {
+fn allocated_bytes(metadata: &Metadata) -> u64 {
     metadata.len()
 }
 

@@ -2,10 +2,12 @@
 //! cluster bus (ring rule 18).
 
 use std::fmt;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use trilith::Durability;
 use trilith_cluster::ring::NodeId;
@@ -56,23 +58,18 @@ impl LineageFiles {
         store: &OpenedStore<FileStorage, NativeRuntime>,
     ) -> Result<Self, Failure> {
         let (data, node) = (dir.path(), store.id());
-        let mut lineage = contents_if_own(
+        let mut lineage = read(
+            data,
             node,
-            node_files::read(data, LINEAGE_FILE, "the lineage of the data directory"),
+            LINEAGE_FILE,
+            "the lineage of the data directory",
         );
-        let sightings = contents_if_own(
-            node,
-            node_files::read(data, SIGHTINGS_FILE, "the sightings of other members"),
-        );
+        let sightings = read(data, node, SIGHTINGS_FILE, "the sightings of other members");
         store.record_start(&mut lineage);
         let contents = &lineage;
-        node_files::write(
-            &dir,
-            LINEAGE_FILE,
-            &NodeTagged { node, contents },
-            Durability::Synced,
-        )
-        .map_err(|error| Failure::from_open(&failure("recording this start", &error), data))?;
+        let file = NodeTagged { node, contents };
+        node_files::write(&dir, LINEAGE_FILE, &file, Durability::Synced)
+            .map_err(|error| Failure::from_open(&failure("recording this start", &error), data))?;
         Ok(Self {
             dir,
             node,
@@ -81,7 +78,6 @@ impl LineageFiles {
         })
     }
 
-    /// Returns the last saved sightings.
     pub fn sightings(&self) -> Sightings {
         self.saved.lock().clone()
     }
@@ -91,12 +87,8 @@ impl LineageFiles {
         let (node, mut saved) = (self.node, self.saved.lock());
         if *saved != sightings {
             let contents = &sightings;
-            node_files::write(
-                &self.dir,
-                SIGHTINGS_FILE,
-                &NodeTagged { node, contents },
-                Durability::Written,
-            )?;
+            let file = NodeTagged { node, contents };
+            node_files::write(&self.dir, SIGHTINGS_FILE, &file, Durability::Written)?;
             *saved = sightings;
         }
         Ok(())
@@ -120,7 +112,9 @@ impl LineageFiles {
     }
 }
 
-fn contents_if_own<T: Default>(node: NodeId, file: Option<NodeTagged<T>>) -> T {
+/// Reads a file of `node`. A file that is missing, invalid or from another node counts as empty.
+fn read<T: Default + DeserializeOwned>(data: &Path, node: NodeId, name: &str, label: &str) -> T {
+    let file: Option<NodeTagged<T>> = node_files::read(data, name, label);
     let own = file.filter(|file| file.node == node);
     own.map(|file| file.contents).unwrap_or_default()
 }
@@ -165,10 +159,8 @@ impl fmt::Debug for DriverGatekeeper {
 
 /// Returns the error that explains why the other members expelled a node.
 pub fn expulsion(verdict: &Verdict, node: NodeId, dir: &DataDir) -> Failure {
-    let (data, empty_dir_advice) = (
-        dir.path().display(),
-        "start this node with an empty data directory",
-    );
+    let data = dir.path().display();
+    let empty_dir_advice = "start this node with an empty data directory";
     let clone_advice = "to clone a cluster, use `trilith backup` and `trilith restore`";
     let (problem, remedy) = match verdict {
         Verdict::Duplicate(address) => (

@@ -13,6 +13,7 @@ mod stats;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::Deref;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -33,12 +34,12 @@ use crate::embedded::single_node::Node;
 use crate::server::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, strip_wildcard_host};
 use crate::server::data_dir::saved_map::LastMap;
 use crate::server::failure::Failure;
-use crate::server::process::task::boxed;
+use crate::server::process::task::spawn;
 use crate::{FileStorage, NativeRuntime};
 use backups::Backups;
+use lineage::{DriverGatekeeper, LineageFiles};
 
 pub use cluster_stats::ClusterStats;
-use lineage::{DriverGatekeeper, LineageFiles};
 
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -100,7 +101,7 @@ impl Member {
             None => SocketAddr::new(config.bind, port).to_string(),
         };
         let address = strip_wildcard_host(&address);
-        let bootstrap_options = DriverOptions {
+        let options = DriverOptions {
             store: store_options(config),
             zone: membership.zone.clone(),
             weight: membership.weight,
@@ -114,8 +115,8 @@ impl Member {
             },
             ..DriverOptions::new(address, StartMode::Bootstrap { quorum })
         };
-        let opened = recovery::open(config, &bootstrap_options).await?;
-        let mut this = Self::start(config, port, bus, &bootstrap_options, opened).await?;
+        let opened = recovery::open(config, &options).await?;
+        let mut this = Self::start(config, port, bus, &options, opened).await?;
         // The log has been applied by now, which reads SSTables and may have found corruption.
         if let Some(error) = this.driver.failure()
             && recovery::should_recover(config, &error).await
@@ -124,32 +125,26 @@ impl Member {
                 tracing::debug!(%error, "cannot close the corrupt store cleanly");
             }
             drop(this);
-            let opened = recovery::recover_and_open(config, &bootstrap_options, error).await?;
-            this = Self::start(config, port, None, &bootstrap_options, opened).await?;
+            let opened = recovery::recover_and_open(config, &options, error).await?;
+            this = Self::start(config, port, None, &options, opened).await?;
         }
         this.set_data_limit(eviction::data_limit(
             config.eviction.max_data,
             config.eviction.maxmemory_policy,
             &config.archive.options(),
         ));
-        let db = this.driver.store().db();
+        let store = this.driver.store();
         // Save points have no effect on a store without an archive.
-        this.driver
-            .store()
+        let save = &config.archive.save;
+        store
             .archiver()
-            .set_save_points(config.archive.save.points(), config.archive.save.is_auto);
-        let db_handle = db.clone();
-        let unflushed_bytes = move || db_handle.unflushed_bytes() as u64;
-        tokio::spawn(boxed(
-            Arc::clone(&this.free_space).run(Arc::clone(&this.dir), unflushed_bytes),
-        ));
-        tokio::spawn(boxed(
-            Arc::clone(&this.lineage).save_periodically(this.driver.clone()),
-        ));
+            .set_save_points(save.points(), save.is_auto);
+        let db = store.db().clone();
+        let unflushed_bytes = move || db.unflushed_bytes() as u64;
+        spawn(Arc::clone(&this.free_space).run(Arc::clone(&this.dir), unflushed_bytes));
+        spawn(Arc::clone(&this.lineage).save_periodically(this.driver.clone()));
         let driver = this.driver.clone();
-        tokio::spawn(boxed(
-            Arc::clone(&this.last_map).keep_updated(move || driver.view()),
-        ));
+        spawn(Arc::clone(&this.last_map).keep_updated(move || driver.view()));
         Ok(this)
     }
 
@@ -158,30 +153,26 @@ impl Member {
         config: &Config,
         port: u16,
         bus: Option<TcpListener>,
-        bootstrap_options: &DriverOptions,
+        options: &DriverOptions,
         opened: NodeStore,
     ) -> Result<Self, Failure> {
-        let NodeStore {
-            store,
-            dir,
-            recovery_report,
-        } = opened;
-        let address = bootstrap_options.address.clone();
+        let (store, dir) = (opened.store, opened.dir);
+        let address = options.address.clone();
         let (last_map, saved_map) = LastMap::open(Arc::clone(&dir), store.id());
         let last_map = Arc::new(last_map);
         let store_mode = store.mode().or(saved_map.as_ref().map(|map| map.mode));
         let choose_mode =
-            |cluster_mode| mode::choose(&config.membership, &config.data, store_mode, cluster_mode);
-        let lineage =
-            match choose_mode(None).and_then(|_| LineageFiles::open(Arc::clone(&dir), &store)) {
-                Ok(lineage) => Arc::new(lineage),
-                Err(failure) => {
-                    if let Err(error) = store.close().await {
-                        tracing::warn!(%error, "cannot close the store cleanly");
-                    }
-                    return Err(failure);
+            |joined| mode::choose(&config.membership, &config.data, store_mode, joined);
+        let lineage = choose_mode(None).and_then(|_| LineageFiles::open(Arc::clone(&dir), &store));
+        let lineage = match lineage {
+            Ok(lineage) => Arc::new(lineage),
+            Err(failure) => {
+                if let Err(error) = store.close().await {
+                    tracing::warn!(%error, "cannot close the store cleanly");
                 }
-            };
+                return Err(failure);
+            }
+        };
         let gatekeeper = Arc::new(DriverGatekeeper {
             driver: OnceLock::new(),
             lineage: lineage.lineage.clone(),
@@ -207,10 +198,8 @@ impl Member {
             }
         });
         let (start, cluster_mode) = match store.is_member() {
-            true => (bootstrap_options.start.clone(), None),
-            false => {
-                bootstrap::choose_start(&bus, &config.membership, &bootstrap_options.start).await?
-            }
+            true => (options.start.clone(), None),
+            false => bootstrap::choose_start(&bus, &config.membership, &options.start).await?,
         };
         let mode = choose_mode(cluster_mode)?;
         config.sentinel.check_mode(mode)?;
@@ -221,9 +210,9 @@ impl Member {
             health: HealthOptions {
                 lineage: lineage.lineage.clone(),
                 sightings: lineage.sightings(),
-                ..bootstrap_options.health.clone()
+                ..options.health.clone()
             },
-            ..bootstrap_options.clone()
+            ..options.clone()
         };
         let driver = Driver::start(store, Arc::new(bus.clone()), options).await;
         let driver = driver.map_err(|error| Failure::from_open(&error, &config.data))?;
@@ -238,7 +227,7 @@ impl Member {
             bus,
             address: address.into(),
             dir,
-            recovery_report: recovery_report.map(Into::into),
+            recovery_report: opened.recovery_report.map(Into::into),
             backups: Backups::default(),
             last_map,
             lineage,
@@ -266,11 +255,8 @@ impl Member {
 
     /// The reason why the other members have expelled this node, if they have.
     pub fn expulsion(&self) -> Option<Failure> {
-        Some(lineage::expulsion(
-            self.driver.expulsion()?,
-            self.id(),
-            &self.dir,
-        ))
+        let verdict = self.driver.expulsion()?;
+        Some(lineage::expulsion(verdict, self.id(), &self.dir))
     }
 
     /// Syncs and closes the store, then closes the cluster bus.
@@ -342,15 +328,14 @@ fn open_bus(
     let listen = bus_address(config, port)?;
     let secret = config.membership.secret_file.as_deref();
     let tls = config.membership.bus_tls();
+    let read_tls = |[certificate, key, ca]: [&Path; 3]| Tls::read(certificate, key, ca);
     let bus = BusConfig {
         announce: Some(address.into()),
         member_of: store.mode().filter(|_| store.is_member()),
         last_map: Some(Arc::clone(last_map)),
         gatekeeper: Some(Arc::clone(gatekeeper) as _),
         secret: secret.map(Secret::read).transpose()?,
-        tls: tls
-            .map(|[certificate, key, ca]| Tls::read(certificate, key, ca))
-            .transpose()?,
+        tls: tls.map(read_tls).transpose()?,
         ..BusConfig::new(store.id(), listen)
     };
     match listener {
@@ -366,26 +351,20 @@ mod tests {
     use super::*;
     use crate::cli::Cli;
 
-    fn bus_address_for(options: &str) -> String {
-        let args = ["trilith"].into_iter().chain(options.split_whitespace());
-        let config = Cli::try_parse_from(args).unwrap().serve;
-        bus_address(&config, 7000).unwrap().to_string()
-    }
-
     #[test]
     fn bus_binds_to_loopback_without_credentials_or_seeds() {
-        assert_eq!(bus_address_for(""), "127.0.0.1:17000");
-        assert_eq!(bus_address_for("--bind 0.0.0.0"), "127.0.0.1:17000");
-        assert_eq!(bus_address_for("--bind ::"), "[::1]:17000");
-        assert_eq!(bus_address_for("--bind 127.0.0.7"), "127.0.0.7:17000");
-        assert_eq!(
-            bus_address_for("--bind 10.0.0.1 --secret-file s"),
-            "10.0.0.1:17000"
-        );
-        // The bus later rejects this address, with an explanation.
-        assert_eq!(
-            bus_address_for("--bind 10.0.0.1 --join a:1"),
-            "10.0.0.1:17000"
-        );
+        for (options, expected) in [
+            ("", "127.0.0.1:17000"),
+            ("--bind 0.0.0.0", "127.0.0.1:17000"),
+            ("--bind ::", "[::1]:17000"),
+            ("--bind 127.0.0.7", "127.0.0.7:17000"),
+            ("--bind 10.0.0.1 --secret-file s", "10.0.0.1:17000"),
+            // The bus later rejects this address, with an explanation.
+            ("--bind 10.0.0.1 --join a:1", "10.0.0.1:17000"),
+        ] {
+            let args = ["trilith"].into_iter().chain(options.split_whitespace());
+            let config = Cli::try_parse_from(args).unwrap().serve;
+            assert_eq!(bus_address(&config, 7000).unwrap().to_string(), expected);
+        }
     }
 }

@@ -39,10 +39,8 @@ pub(crate) fn warn_on_crossslot() {
     );
 }
 
-/// Returns a node's mode: that of the store in `data`, else that of the cluster it joins, else the configured one.
-///
-/// # Errors
-/// Fails if the store's mode, the cluster's mode and `--mode` disagree.
+/// Returns a node's mode: that of the store in `data`, else that of the cluster it joins, else the configured one. Fails if
+/// the store's mode, the cluster's mode and `--mode` disagree.
 pub(crate) fn choose(
     membership: &Membership,
     data: &Path,
@@ -87,28 +85,16 @@ mod tests {
     use crate::server::tests::config;
     use Mode::{Cluster, Standalone};
 
-    fn chosen(
-        options: &[&str],
-        store_mode: Option<Mode>,
-        cluster_mode: Option<Mode>,
-    ) -> Option<Mode> {
-        choose(
-            &config(options).membership,
-            Path::new("d"),
-            store_mode,
-            cluster_mode,
-        )
-        .ok()
+    fn chosen(options: &[&str], stored: Option<Mode>, joined: Option<Mode>) -> Option<Mode> {
+        choose(&config(options).membership, Path::new("d"), stored, joined).ok()
     }
 
     #[test]
     fn only_a_new_cluster_takes_its_mode_from_the_options() {
         let disabled = ["--cluster-enabled", "no"];
         assert_eq!(chosen(&[], None, None), Some(Cluster));
-        assert_eq!(
-            chosen(&["--mode", "standalone"], None, None),
-            Some(Standalone)
-        );
+        let standalone = ["--mode", "standalone"];
+        assert_eq!(chosen(&standalone, None, None), Some(Standalone));
         assert_eq!(chosen(&disabled, None, None), Some(Standalone));
         assert_eq!(chosen(&disabled, Some(Cluster), None), Some(Cluster));
         assert_eq!(chosen(&disabled, None, Some(Cluster)), Some(Cluster));

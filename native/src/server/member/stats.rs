@@ -1,6 +1,5 @@
 //! Collects the statistics of a node.
 
-use trilith_cluster::ring::driver::DriverStats;
 use trilith_cluster::ring::health::Condition;
 use trilith_frontend::stats::{Metric, Stats, StorageFailure, describe_corruption, metrics};
 
@@ -23,9 +22,7 @@ impl Member {
         if self.stall().is_none() {
             self.add_disk_usage(stats).await;
         }
-        stats
-            .metrics
-            .extend(self.replication_metrics(&self.driver.stats()));
+        stats.metrics.extend(self.replication_metrics());
         stats.metrics.extend(self.health_metrics());
     }
 
@@ -34,9 +31,8 @@ impl Member {
         if let Some(bytes) = disk_usage::used_bytes(self.dir.path()).await {
             stats.disk_bytes = bytes;
         }
-        stats.space.archived = disk_usage::used_bytes(&self.dir.path().join("archive"))
-            .await
-            .unwrap_or(0);
+        let archived = disk_usage::used_bytes(&self.dir.path().join("archive")).await;
+        stats.space.archived = archived.unwrap_or(0);
     }
 
     fn health_metrics(&self) -> Vec<Metric> {
@@ -65,38 +61,39 @@ impl Member {
         })
     }
 
-    fn replication_metrics(&self, driver_stats: &DriverStats) -> Vec<Metric> {
+    fn replication_metrics(&self) -> Vec<Metric> {
+        let stats = self.driver.stats();
         let rejections = self.bus.rejections().into_iter();
         let rejections = rejections.map(|(_, count)| count).sum();
         Vec::from(metrics! {
             /// 1 if the store was recovered from its archive at startup.
             gauge recovered_from_archive = self.recovery_report.is_some().into(),
             /// Times this node became the leader of a range.
-            counter elections = driver_stats.elections,
+            counter elections = stats.elections,
             /// Appends to range logs. One append can contain many records.
-            counter range_appends = driver_stats.appends,
+            counter range_appends = stats.appends,
             /// Retries because a range had no leader or too few reachable replicas.
-            counter quorum_waits = driver_stats.quorum_waits,
+            counter quorum_waits = stats.quorum_waits,
             /// Requests forwarded to other nodes.
-            counter forwards = driver_stats.forwards,
+            counter forwards = stats.forwards,
             /// Writes rejected without being applied, for example with NOREPLICAS or TRYAGAIN.
-            counter refused_writes = driver_stats.rejected,
+            counter refused_writes = stats.rejected,
             /// Writes that returned UNKNOWN and may or may not have been applied.
-            counter unknown_writes = driver_stats.unknown,
+            counter unknown_writes = stats.unknown,
             /// Cluster bus connections that this node rejected or dropped. The log gives the reason.
             counter bus_refused = rejections,
             /// Pub/Sub messages dropped because the receiving node was stalled or unreachable.
             counter bus_dropped_messages = self.bus.dropped_messages(),
             /// Range snapshot transfers started to other nodes.
-            counter snapshots_sent = driver_stats.snapshots,
+            counter snapshots_sent = stats.snapshots,
             /// Bytes of old WAL segments that are kept for replicas that lag (`wal-retention`).
-            gauge retained_wal_bytes = driver_stats.retained_wal_bytes,
+            gauge retained_wal_bytes = stats.retained_wal_bytes,
             /// Replicas of ranges led by this node that diverged from the majority and were rebuilt.
-            counter replaced_copies = driver_stats.replaced_replicas,
+            counter replaced_copies = stats.replaced_replicas,
             /// Consistency checks in which replicas diverged with no majority, so none was rebuilt.
-            counter undecided_ranges = driver_stats.undecided_ranges,
+            counter undecided_ranges = stats.undecided_ranges,
             /// Writes accepted by this node and later discarded. See archive/lost-writes.txt.
-            counter lost_writes = driver_stats.lost_writes,
+            counter lost_writes = stats.lost_writes,
         })
     }
 
@@ -122,8 +119,7 @@ impl Member {
 
     /// A warning that the unflushed data or the AOF lacks disk space.
     pub fn warning(&self) -> Option<String> {
-        let archive_warning =
-            || disk_space::archive_warning(&self.driver.store().archiver().stats());
-        self.free_space.warning().or_else(archive_warning)
+        let archive = || disk_space::archive_warning(&self.driver.store().archiver().stats());
+        self.free_space.warning().or_else(archive)
     }
 }

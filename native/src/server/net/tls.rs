@@ -18,7 +18,7 @@ use crate::server::net::stream::Stream;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-const PEM_FILES: PemLoader = PemLoader {
+const PEM_LOADER: PemLoader = PemLoader {
     component: "client TLS",
     remedy: "provide PEM files: the server certificate (--tls-cert-file), its unencrypted key (--tls-key-file) \
              and the CA that signs client certificates (--tls-ca-cert-file)",
@@ -64,11 +64,11 @@ pub enum Protocols {
 
 impl Protocols {
     fn parse(text: &str) -> Result<Self, String> {
-        let (mut has_12, mut has_13) = (false, false);
+        let (mut has_tls12, mut has_tls13) = (false, false);
         for word in text.split_ascii_whitespace() {
             match word.to_ascii_lowercase().as_str() {
-                "tlsv1.2" => has_12 = true,
-                "tlsv1.3" => has_13 = true,
+                "tlsv1.2" => has_tls12 = true,
+                "tlsv1.3" => has_tls13 = true,
                 // A redis.conf may allow these too. They are never offered.
                 "tlsv1" | "tlsv1.1" => {}
                 _ => {
@@ -78,7 +78,7 @@ impl Protocols {
                 }
             }
         }
-        match (has_12, has_13) {
+        match (has_tls12, has_tls13) {
             (true, false) => Ok(Self::Tls12),
             (false, true) => Ok(Self::Tls13),
             (false, false) if !text.is_empty() => {
@@ -122,9 +122,6 @@ pub struct ClientTls(Reloadable<TlsAcceptor>);
 
 impl ClientTls {
     /// Loads the certificate files. Returns `None` if client TLS is disabled.
-    ///
-    /// # Errors
-    /// Fails if a file is missing, unreadable or invalid.
     pub fn read(settings: &TlsSettings) -> Result<Option<Self>, Failure> {
         if settings.tls_port.is_none() {
             return Ok(None);
@@ -133,7 +130,7 @@ impl ClientTls {
         else {
             return Err(Failure::new(
                 "--tls-port requires --tls-cert-file and --tls-key-file",
-                PEM_FILES.remedy,
+                PEM_LOADER.remedy,
             ));
         };
         let mut files = vec![certificate.clone(), key.clone()];
@@ -148,8 +145,7 @@ impl ClientTls {
             (_, Some(ca)) => files.push(ca.clone()),
         }
         let (client_auth, protocols) = (settings.tls_auth_clients, settings.tls_protocols);
-        let build =
-            move |contents: &[FileContent]| build_acceptor(contents, client_auth, protocols);
+        let build = move |files: &[FileContent]| build_acceptor(files, client_auth, protocols);
         let reloadable = Reloadable::read("client TLS", files, build)?;
         warn_if_open_to_others(key);
         Ok(Some(Self(reloadable)))
@@ -174,14 +170,14 @@ fn build_acceptor(
         unreachable!("the certificate and key files are always read")
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let key_pair_error = |error| PEM_FILES.load_error("certificate or key", certificate, &error);
+    let key_pair_error = |error| PEM_LOADER.load_error("certificate or key", certificate, &error);
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&protocols.versions())
         .map_err(key_pair_error)?;
     let builder = match contents.get(2) {
         None => builder.with_no_client_auth(),
         Some(ca) => {
-            let roots = Arc::new(PEM_FILES.root_store(ca)?);
+            let roots = Arc::new(PEM_LOADER.root_store(ca)?);
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider);
             let verifier = match client_auth {
                 ClientCertificates::Optional => verifier.allow_unauthenticated(),
@@ -189,12 +185,12 @@ fn build_acceptor(
             };
             let verifier = verifier
                 .build()
-                .map_err(|error| PEM_FILES.load_error("CA certificate", ca, &error))?;
+                .map_err(|error| PEM_LOADER.load_error("CA certificate", ca, &error))?;
             builder.with_client_cert_verifier(verifier)
         }
     };
     let config = builder
-        .with_single_cert(PEM_FILES.certificates(certificate)?, PEM_FILES.key(key)?)
+        .with_single_cert(PEM_LOADER.certificates(certificate)?, PEM_LOADER.key(key)?)
         .map_err(key_pair_error)?;
     Ok(Arc::new(config).into())
 }

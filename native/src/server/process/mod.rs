@@ -19,7 +19,7 @@ pub struct SystemHost(Instant);
 
 impl SystemHost {
     /// Creates a host whose monotonic clock starts at zero now.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Instant::now())
     }
 }
@@ -30,9 +30,7 @@ impl Host for SystemHost {
     }
 
     fn unix_time(&self) -> Duration {
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
+        unix_time()
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> bool {
@@ -40,11 +38,13 @@ impl Host for SystemHost {
     }
 }
 
-/// Microseconds since the Unix epoch.
-pub fn unix_time_us() -> u128 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |time| time.as_micros())
+fn unix_time() -> Duration {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
+    elapsed.unwrap_or_default()
+}
+
+pub(crate) fn unix_time_ms() -> u64 {
+    unix_time().as_millis() as u64
 }
 
 /// Returns the user and system CPU time of this process in seconds, if the OS reports them.
@@ -66,15 +66,21 @@ pub fn cpu_seconds() -> Option<(f64, f64)> {
 
 /// Returns the resident set size of this process, if the OS reports it.
 pub fn resident_bytes() -> Option<u64> {
-    #[cfg(target_os = "linux")]
-    {
-        let status = std::fs::read_to_string("/proc/self/status").ok()?;
-        let line = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmRSS:"))?;
-        let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-        Some(kib * 1024)
+    if !cfg!(target_os = "linux") {
+        return None;
     }
-    #[cfg(not(target_os = "linux"))]
-    None
+    proc_bytes("/proc/self/status", "VmRSS:")
+}
+
+/// Returns the machine's physical memory, if the OS reports it.
+pub(crate) fn physical_bytes() -> Option<u64> {
+    proc_bytes("/proc/meminfo", "MemTotal:")
+}
+
+/// Reads the size that follows `label` in a file under `/proc`.
+fn proc_bytes(path: &str, label: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(path).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(label))?;
+    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    Some(kib * 1024)
 }

@@ -21,7 +21,6 @@ const SIGTERM: i32 = 15;
 /// A shell reports the exit status of a process killed by a signal as this base plus the signal number.
 const SIGNAL_STATUS_BASE: i32 = 128;
 
-/// Whether the handlers are installed.
 static IS_INSTALLED: Mutex<bool> = Mutex::new(false);
 
 /// Notifies the callers of [`signalled`]; `None` until the first call.

@@ -40,8 +40,8 @@ impl Standby {
     /// Builds a runtime with `workers` active workers and one standby worker.
     pub fn build(builder: &mut Builder, workers: usize) -> io::Result<(Runtime, Self)> {
         let runtime = builder.worker_threads(workers + 1).build()?;
-        let ((release_on_drop, released), (started, has_started)) =
-            (mpsc::channel(), mpsc::channel::<()>());
+        let (release_on_drop, released) = mpsc::channel();
+        let (started, has_started) = mpsc::channel::<()>();
         runtime.spawn(async move {
             drop(started);
             let _dropped = released.recv();

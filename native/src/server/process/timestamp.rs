@@ -5,9 +5,8 @@
 pub fn parse_time(text: &str) -> Result<u64, String> {
     let text = text.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return text
-            .parse()
-            .map_err(|_| "Unix timestamp is out of range".to_owned());
+        let out_of_range = |_| "Unix timestamp is out of range".to_owned();
+        return text.parse().map_err(out_of_range);
     }
     parse_rfc3339(text).ok_or_else(|| {
         "expected an RFC 3339 time or Unix timestamp, such as 2026-11-22T10:00:00Z, 2026-11-22T11:00:00+01:00 or \
@@ -169,12 +168,8 @@ mod tests {
             1_795_341_600,
             253_402_300_799,
         ] {
-            assert_eq!(
-                parse_time(&format_time(seconds)),
-                Ok(seconds),
-                "{}",
-                format_time(seconds)
-            );
+            let text = format_time(seconds);
+            assert_eq!(parse_time(&text), Ok(seconds), "{text}");
         }
         let mut seconds = 1;
         while seconds < 253_402_300_799 {

@@ -54,10 +54,7 @@ pub async fn execute(
             Err(reply) => return reply,
         },
     };
-    if matches!(
-        action,
-        "failover" | "get-master-addr-by-name" | "master" | "masters"
-    ) {
+    if let "failover" | "get-master-addr-by-name" | "master" | "masters" = action {
         await_election(shared, member).await;
     }
     let view = &*member.view();
@@ -72,12 +69,11 @@ pub async fn execute(
         "ckquorum" => builder.check_quorum(),
         "failover" => failover::run(member).await,
         "get-master-addr-by-name" => builder.address(),
-        "info" => Reply::Verbatim(info::render_sentinel(
-            &args[1..],
-            shared,
-            shared.extension.config.sentinel.sentinel_port,
-            builder.info(),
-        )),
+        "info" => {
+            let port = shared.extension.config.sentinel.sentinel_port;
+            let text = info::render_sentinel(&args[1..], shared, port, builder.info());
+            Reply::Verbatim(text)
+        }
         "master" => builder.master(),
         "masters" => Reply::Array(vec![builder.master()]),
         "myid" => Reply::text(long_id(view.me)),
@@ -93,11 +89,8 @@ async fn await_election(shared: &Shared, member: &Member) {
     while leader(&member.view()).is_none() {
         let Leadership { lost_at, .. } = *changes.borrow_and_update();
         let waited = lost_at.map_or(Duration::ZERO, |at| at.elapsed());
-        let remaining = ELECTION_WAIT.saturating_sub(waited);
-        if tokio::time::timeout(remaining, changes.changed())
-            .await
-            .is_err()
-        {
+        let changed = tokio::time::timeout(ELECTION_WAIT.saturating_sub(waited), changes.changed());
+        if changed.await.is_err() {
             return;
         }
     }
@@ -129,6 +122,9 @@ impl ReplyBuilder<'_> {
             false => "master",
         };
         let term = self.member.inspect(0, |replica| replica.term());
+        let others = self.other_sentinel_count();
+        let quorum = majority(&failover::voters(self.member));
+        let timeout_ms = failover::TIMEOUT.as_millis();
         fields([
             ("name", self.name.to_owned()),
             ("ip", host.to_owned()),
@@ -138,18 +134,9 @@ impl ReplyBuilder<'_> {
             ("role-reported", "master".to_owned()),
             ("config-epoch", term.unwrap_or(0).to_string()),
             ("num-slaves", "0".to_owned()),
-            (
-                "num-other-sentinels",
-                self.other_sentinel_count().to_string(),
-            ),
-            (
-                "quorum",
-                majority(&failover::voters(self.member)).to_string(),
-            ),
-            (
-                "failover-timeout",
-                failover::TIMEOUT.as_millis().to_string(),
-            ),
+            ("num-other-sentinels", others.to_string()),
+            ("quorum", quorum.to_string()),
+            ("failover-timeout", timeout_ms.to_string()),
         ])
     }
 
@@ -162,7 +149,7 @@ impl ReplyBuilder<'_> {
             let host = self.topology.endpoint(node).host;
             let is_ready = (self.view.conditions.get(&node))
                 .is_none_or(|condition| *condition == Condition::Ready);
-            let flags = match (self.topology.is_silent(node), is_ready) {
+            let flags = match (self.topology.is_unreachable(node), is_ready) {
                 (true, _) => "s_down,sentinel,disconnected",
                 (false, false) => "s_down,sentinel",
                 (false, true) => "sentinel",
@@ -219,7 +206,7 @@ impl ReplyBuilder<'_> {
         let can_store_vote =
             |condition: &Condition| condition.is_fit() || *condition == Condition::ClockSkewed;
         is_member
-            && !self.topology.is_silent(node)
+            && !self.topology.is_unreachable(node)
             && self.view.conditions.get(&node).is_none_or(can_store_vote)
     }
 

@@ -102,18 +102,13 @@ async fn candidates(member: &Member) -> Vec<NodeId> {
 }
 
 pub(super) fn skewed_followers(member: &Member) -> Vec<NodeId> {
-    member
-        .inspect(0, Replica::skewed_followers)
-        .unwrap_or_default()
+    let followers = member.inspect(0, Replica::skewed_followers);
+    followers.unwrap_or_default()
 }
 
 pub(super) fn encode_nodes(nodes: &[NodeId]) -> Reply {
-    Reply::Array(
-        nodes
-            .iter()
-            .map(|node| Reply::Int(node.0.cast_signed()))
-            .collect(),
-    )
+    let ids = nodes.iter().map(|node| Reply::Int(node.0.cast_signed()));
+    Reply::Array(ids.collect())
 }
 
 /// Sends a request to the other members, and returns the node IDs in their replies.
@@ -150,10 +145,8 @@ fn choose_successor(member: &Member, candidates: &[NodeId]) -> Result<NodeId, Re
 pub(super) fn hand_over(member: &Member) {
     let preferred = voters(member).first().copied();
     let view = member.view();
-    let is_current = view
-        .map
-        .as_ref()
-        .is_some_and(|map| map.holders(0).first() == preferred.as_ref());
+    let map = view.map.as_ref();
+    let is_current = map.is_some_and(|map| map.holders(0).first() == preferred.as_ref());
     // Writes wait during a handover, so none is offered to a node that has failed since it was chosen.
     // The operator's choice overrides a probation.
     let is_on_probation =

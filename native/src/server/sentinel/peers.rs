@@ -43,9 +43,8 @@ pub enum Request {
 impl Request {
     /// Broadcasts the request to all other nodes, and returns the responses of the reachable ones.
     pub async fn send(&self, member: &Member) -> Vec<Reply> {
-        Broadcast::Host(postcard::to_allocvec(self).unwrap_or_default().into())
-            .send(member)
-            .await
+        let request = postcard::to_allocvec(self).unwrap_or_default();
+        Broadcast::Host(request.into()).send(member).await
     }
 
     /// Executes the request on this node.

@@ -61,11 +61,8 @@ mod tests {
     #[test]
     fn a_tls_only_node_gets_tls_flags() {
         let mutual_tls = hint(&["--tls-port", "6379"]);
-        assert!(
-            mutual_tls
-                .redis_cli
-                .starts_with("redis-cli --tls --cacert ca.crt --cert")
-        );
+        let prefix = "redis-cli --tls --cacert ca.crt --cert";
+        assert!(mutual_tls.redis_cli.starts_with(prefix));
         assert!(mutual_tls.status.starts_with("TRILITH_TLS_CA="));
         let no_client_cert = hint(&["--tls-port", "6379", "--tls-auth-clients", "no"]);
         assert_eq!(

@@ -2,7 +2,7 @@
 
 pub(crate) mod connect_hint;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use super::member::mode;
@@ -69,10 +69,9 @@ fn print_banner(config: &Config, port: u16, member: &Member) -> Result<(), Strin
         try_println!("  console  http://{http_address}/")?;
         try_println!("  metrics  http://{http_address}/metrics")?;
     }
-    let connect_ip = if ip.is_unspecified() {
-        IpAddr::V4(Ipv4Addr::LOCALHOST)
-    } else {
-        ip
+    let connect_ip = match ip.is_unspecified() {
+        true => Ipv4Addr::LOCALHOST.into(),
+        false => ip,
     };
     let address = SocketAddr::new(connect_ip, port);
     let Hint { redis_cli, status } = Hint::new(config, address);

@@ -45,11 +45,8 @@ impl<'a> Incoming<'a> {
         }
     }
 
-    /// Processes a Pub/Sub frame.
-    pub(in crate::server::bus) fn receive(
-        &mut self,
-        Frame { kind, payload }: Frame,
-    ) -> Result<(), LinkError> {
+    pub(in crate::server::bus) fn receive(&mut self, frame: Frame) -> Result<(), LinkError> {
+        let Frame { kind, payload } = frame;
         let reject =
             |detail: &str| Err(LinkError::Rejected(Rejection::InvalidPacket, detail.into()));
         self.received_bytes += cost(&payload);

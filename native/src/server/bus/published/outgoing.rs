@@ -95,12 +95,11 @@ impl State {
         let progress = &mut self.connection;
         let Some(next) = progress.next.filter(|&next| next >= self.first) else {
             (progress.next, progress.offset) = (Some(self.first), 0);
+            let age = self.newest_dropped.map(|at| at.elapsed());
             let resume = Resume {
                 stream,
                 next: self.first,
-                age: self
-                    .newest_dropped
-                    .map_or(Duration::ZERO, |at| at.elapsed()),
+                age: age.unwrap_or_default(),
                 gap: self.gap.clone(),
             };
             return Some((FrameKind::Resume, resume.encode()));
@@ -228,7 +227,6 @@ impl Outgoing {
         self.drop_while(|state| state.messages.front().is_some_and(is_stale));
     }
 
-    /// Drops all messages.
     pub(in crate::server::bus) fn clear(&self) {
         self.drop_while(|_| true);
     }

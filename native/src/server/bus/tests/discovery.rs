@@ -2,6 +2,7 @@
 
 use super::gossip::Gossip;
 use super::*;
+use crate::server::process::unix_time_ms;
 
 /// Returns a configuration whose advertised address has no host.
 fn config_without_host(node: u64) -> BusConfig {
@@ -13,16 +14,14 @@ fn config_without_host(node: u64) -> BusConfig {
 
 /// Starts nodes with a cluster map in which all addresses are stale.
 fn start_with_stale_map(ids: &[u64]) -> Vec<TestNode> {
-    let stale_address = |id: &u64| TestNode::new(*id, Some(secret())).address();
+    let stale_address = |id: &u64| TestNode::with_secret(*id).address();
     let stale: Vec<String> = ids.iter().map(stale_address).collect();
-    let members: Vec<(u64, &str)> = ids
+    let members = ids
         .iter()
-        .copied()
-        .zip(stale.iter().map(String::as_str))
-        .collect();
-    let map = cluster_map(&members);
-    let nodes = ids.iter().map(|id| TestNode::new(*id, Some(secret())));
-    let nodes: Vec<TestNode> = nodes.collect();
+        .zip(&stale)
+        .map(|(&id, address)| (id, &**address));
+    let map = cluster_map(&Vec::from_iter(members));
+    let nodes = Vec::from_iter(ids.iter().copied().map(TestNode::with_secret));
     for node in &nodes {
         node.bus.on_map_change(&map);
     }
@@ -36,13 +35,11 @@ async fn moved_members_discover_each_other_through_a_common_contact() {
     for index in [0, 2, 3] {
         nodes[index].bus.start_discovery(contact.clone());
     }
-    wait_for("all connections", || {
-        let mut pairs = nodes
-            .iter()
-            .flat_map(|one| nodes.iter().map(move |two| (one, two)));
-        pairs.all(|(one, two)| one.id == two.id || one.is_connected(two.id))
-    })
-    .await;
+    let reaches_all = |one: &TestNode| {
+        let mut others = nodes.iter().filter(|other| other.id != one.id);
+        others.all(|other| one.is_connected(other.id))
+    };
+    wait_for("all connections", || nodes.iter().all(reaches_all)).await;
 }
 
 #[tokio::test]
@@ -54,21 +51,16 @@ async fn the_newest_address_of_a_member_wins() {
     wait_for("the connection", || nodes[1].is_connected(3)).await;
     nodes[2].bus.close().await;
     // Node 3 restarts at a new address, and contacts only node 1.
-    let restarted = TestNode::new(3, Some(secret()));
+    let restarted = TestNode::with_secret(3);
     restarted.bus.meet(&nodes[0].address()).await.unwrap();
-    restarted.bus.send(numbered_packet(3, 1, 1));
-    wait_for("the connections", || {
-        nodes[0].is_connected(3) && nodes[1].is_connected(3)
-    })
-    .await;
+    restarted.send(1, 1);
+    let both_reach_it = || nodes[0].is_connected(3) && nodes[1].is_connected(3);
+    wait_for("the connections", both_reach_it).await;
 }
 
 #[tokio::test]
 async fn a_node_detects_its_address_from_its_connections() {
-    let (one, two) = (
-        TestNode::start(config_without_host(1)),
-        TestNode::start(config_without_host(2)),
-    );
+    let [one, two] = [1, 2].map(config_without_host).map(TestNode::start);
     assert_eq!(one.bus.own_address(), None);
     two.bus.meet(&one.address()).await.unwrap();
     for node in [one, two] {
@@ -78,30 +70,21 @@ async fn a_node_detects_its_address_from_its_connections() {
 
 #[tokio::test]
 async fn a_probe_reports_cluster_membership() {
-    let (one, two) = (
-        TestNode::new(1, Some(secret())),
-        TestNode::new(2, Some(secret())),
-    );
+    let [one, two] = [1, 2].map(TestNode::with_secret);
     let address = one.address();
     let probe = || two.bus.probe(&address);
     assert_eq!(probe().await.unwrap(), ProbeResult::New(NodeId(1)));
-    one.bus.on_map_change(&cluster_map(&[(1, &address)]));
-    assert_eq!(
-        probe().await.unwrap(),
-        ProbeResult::Member(NodeId(1), trilith_cluster::ring::Mode::Cluster)
-    );
-    assert_eq!(
-        one.bus.probe(&address).await.unwrap(),
-        ProbeResult::ThisNode
-    );
+    one.set_members(&[(1, &address)]);
+    let member = ProbeResult::Member(NodeId(1), Mode::Cluster);
+    assert_eq!(probe().await.unwrap(), member);
+    let self_probe = one.bus.probe(&address).await;
+    assert_eq!(self_probe.unwrap(), ProbeResult::ThisNode);
     assert_eq!(one.rejections(Rejection::SameNodeId), 0);
 }
 
 #[tokio::test]
 async fn clock_skew_is_measured_against_the_majority() {
-    let nodes: Vec<TestNode> = (1..=3)
-        .map(|id| TestNode::new(id, Some(secret())))
-        .collect();
+    let nodes = [1, 2, 3].map(TestNode::with_secret);
     let addresses: Vec<String> = nodes.iter().map(TestNode::address).collect();
     let members: Vec<(u64, &str)> = (1..).zip(addresses.iter().map(String::as_str)).collect();
     let map = cluster_map(&members);
@@ -111,23 +94,16 @@ async fn clock_skew_is_measured_against_the_majority() {
         peers.filter(|peer| peer.clock_ahead_ms().is_some()).count() == 6
     };
     wait_for("all clock samples", are_clocks_known).await;
-    assert!(
-        nodes
-            .iter()
-            .all(|node| node.bus.clock_ahead_ms().abs() < 400)
-    );
+    let is_in_sync = |node: &TestNode| node.bus.clock_ahead_ms().abs() < 400;
+    assert!(nodes.iter().all(is_in_sync));
 
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let skewed = Gossip {
-        clock_ms: Some(now.unwrap().as_millis() as u64 + 60_000),
+        clock_ms: Some(unix_time_ms() + 60_000),
         ..Gossip::default()
     };
     let shared = &nodes[0].bus.0.shared;
     shared.receive_gossip(NodeId(2), &skewed.encode());
-    assert!(
-        nodes[0].bus.clock_ahead_ms().abs() < 400,
-        "only the peer's clock is skewed"
-    );
+    assert!(is_in_sync(&nodes[0]), "only the peer's clock is skewed");
     shared.receive_gossip(NodeId(3), &skewed.encode());
     let ahead_ms = nodes[0].bus.clock_ahead_ms();
     assert!((-60_400..=-59_600).contains(&ahead_ms), "{ahead_ms}");

@@ -32,10 +32,8 @@ pub(super) async fn connect(node: &TestNode) -> TcpStream {
 async fn connect_authenticated(node: &TestNode) -> (TcpStream, Session) {
     let mut stream = connect(node).await;
     let secret = node.bus.0.shared.identity.secret.clone();
-    let session = dial(&mut stream, &identity(9, secret), LINK_REQUEST)
-        .await
-        .unwrap();
-    (stream, session)
+    let session = dial(&mut stream, &identity(9, secret), LINK_REQUEST).await;
+    (stream, session.unwrap())
 }
 
 /// Reads all bytes that arrive before the connection is closed.
@@ -63,49 +61,36 @@ pub(super) fn header(version: u16, status: u8) -> Vec<u8> {
     [&MAGIC[..], &version.to_le_bytes(), &[status]].concat()
 }
 
-/// Starts two nodes. The first has the second in its cluster map, and sends it a packet.
-async fn start_pair(one: BusConfig, two: BusConfig) -> [TestNode; 2] {
-    let [one, two] = [one, two].map(TestNode::start);
-    one.bus
-        .on_map_change(&cluster_map(&[(1, &one.address()), (2, &two.address())]));
-    one.bus.send(numbered_packet(1, 2, 1));
-    [one, two]
+/// Encodes the first frame of `session`: a packet from node `from` to node 1.
+pub(super) fn packet_frame(session: Session, from: u64) -> Vec<u8> {
+    let packet = postcard::to_allocvec(&numbered_packet(from, 1, 1)).unwrap();
+    let mut frame = Vec::new();
+    FrameEncoder::new(session.send_integrity).encode(&mut frame, FrameKind::Packet, &packet);
+    frame
 }
 
 #[tokio::test]
 async fn a_peer_with_a_different_secret_is_rejected() {
     let other = Secret::new(b"what the nodes of another know").unwrap();
-    let [one, two] = start_pair(config(1, Some(other)), config(2, Some(secret()))).await;
-    wait_for("a rejection", || two.rejections(Rejection::WrongSecret) > 0).await;
-    assert!(two.received().is_empty() && !one.is_connected(2));
-    two.assert_still_serving().await;
+    let pair = start_pair(config(1, Some(other)), config(2, Some(secret())), 1);
+    assert_second_rejects(pair, Rejection::WrongSecret).await;
 }
 
 #[tokio::test]
 async fn a_node_with_a_secret_rejects_a_peer_without_one() {
-    let [one, two] = start_pair(config(1, None), config(2, Some(secret()))).await;
-    wait_for("a rejection", || {
-        two.rejections(Rejection::MissingSecret) > 0
-    })
-    .await;
-    assert!(two.received().is_empty() && !one.is_connected(2));
-    two.assert_still_serving().await;
+    let pair = start_pair(config(1, None), config(2, Some(secret())), 1);
+    assert_second_rejects(pair, Rejection::MissingSecret).await;
 }
 
 #[tokio::test]
 async fn a_node_without_a_secret_rejects_a_peer_with_one() {
-    let [one, two] = start_pair(config(1, Some(secret())), config(2, None)).await;
-    wait_for("a rejection", || {
-        two.rejections(Rejection::MissingSecret) > 0
-    })
-    .await;
-    assert!(two.received().is_empty() && !one.is_connected(2));
-    two.assert_still_serving().await;
+    let pair = start_pair(config(1, Some(secret())), config(2, None), 1);
+    assert_second_rejects(pair, Rejection::MissingSecret).await;
 }
 
 #[tokio::test]
 async fn a_newer_protocol_version_is_rejected_with_the_supported_version() {
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let mut stream = connect(&node).await;
     let newer_hello = [header(PROTOCOL + 1, 0), vec![7; 100]].concat();
     stream.write_all(&newer_hello).await.unwrap();
@@ -123,7 +108,7 @@ async fn a_version_mismatch_error_names_the_peers_version() {
         stream.write_all(&response).await.unwrap();
         read_until_closed(&mut stream).await;
     });
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let error = node.bus.meet(&address).await.unwrap_err();
     assert!(error.to_string().contains("version 0"), "{error}");
     assert_eq!(node.rejections(Rejection::Version), 1);
@@ -135,10 +120,8 @@ async fn garbage_is_rejected() {
     let node = TestNode::new(1, None);
     let mut stream = connect(&node).await;
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
-    assert_eq!(
-        assert_rejected(&node, &mut stream, Rejection::Malformed).await,
-        b""
-    );
+    let response = assert_rejected(&node, &mut stream, Rejection::Malformed).await;
+    assert_eq!(response, b"");
 }
 
 #[tokio::test]
@@ -152,12 +135,10 @@ async fn unknown_handshake_flags_are_rejected() {
 
 #[tokio::test]
 async fn a_frame_of_four_gigabytes_is_rejected() {
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let (mut stream, _session) = connect_authenticated(&node).await;
-    stream
-        .write_all(&[0xff, 0xff, 0xff, 0xff, 1])
-        .await
-        .unwrap();
+    let frame_header = [0xff, 0xff, 0xff, 0xff, 1];
+    stream.write_all(&frame_header).await.unwrap();
     assert_rejected(&node, &mut stream, Rejection::FrameTooLarge).await;
 }
 
@@ -166,9 +147,7 @@ async fn a_corrupt_frame_is_rejected() {
     for secret in [None, Some(secret())] {
         let node = TestNode::new(1, secret);
         let (mut stream, session) = connect_authenticated(&node).await;
-        let bytes = postcard::to_allocvec(&numbered_packet(9, 1, 1)).unwrap();
-        let mut frame = Vec::new();
-        FrameEncoder::new(session.send_integrity).encode(&mut frame, FrameKind::Packet, &bytes);
+        let mut frame = packet_frame(session, 9);
         frame[10] ^= 1;
         stream.write_all(&frame).await.unwrap();
         assert_rejected(&node, &mut stream, Rejection::Corrupt).await;
@@ -177,18 +156,15 @@ async fn a_corrupt_frame_is_rejected() {
 
 #[tokio::test]
 async fn a_packet_with_a_forged_sender_is_rejected() {
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let (mut stream, session) = connect_authenticated(&node).await;
-    let bytes = postcard::to_allocvec(&numbered_packet(8, 1, 1)).unwrap();
-    let mut frame = Vec::new();
-    FrameEncoder::new(session.send_integrity).encode(&mut frame, FrameKind::Packet, &bytes);
-    stream.write_all(&frame).await.unwrap();
+    stream.write_all(&packet_frame(session, 8)).await.unwrap();
     assert_rejected(&node, &mut stream, Rejection::InvalidPacket).await;
 }
 
 #[tokio::test]
 async fn a_replayed_handshake_is_rejected() {
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let proxy_address = listener.local_addr().unwrap();
     let target = node.bus.local_address();
@@ -233,7 +209,7 @@ async fn a_reflected_handshake_is_rejected() {
         // The copy ends when the node closes the connection.
         let _result = tokio::io::copy(&mut read, &mut write).await;
     });
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let error = node.bus.meet(&address).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);
     assert_eq!(node.rejections(Rejection::SameNodeId), 1);
@@ -254,7 +230,7 @@ async fn a_fake_acceptor_without_the_secret_is_rejected() {
         stream.write_all(&[0; 33]).await.unwrap();
         read_until_closed(&mut stream).await;
     });
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let error = node.bus.meet(&address).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");
     assert_eq!(node.rejections(Rejection::WrongSecret), 1);
@@ -263,7 +239,7 @@ async fn a_fake_acceptor_without_the_secret_is_rejected() {
 
 #[tokio::test]
 async fn a_node_does_not_connect_to_itself() {
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let error = node.bus.meet(&node.address()).await.unwrap_err();
     assert!(error.to_string().contains("same node ID"), "{error}");
     assert!(node.bus.links().is_empty());
@@ -272,28 +248,20 @@ async fn a_node_does_not_connect_to_itself() {
 
 #[tokio::test]
 async fn a_node_does_not_dial_the_member_whose_address_it_took_over() {
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     let address = node.address();
-    node.bus
-        .on_map_change(&cluster_map(&[(1, &address), (5, &address)]));
-    node.bus.send(numbered_packet(1, 5, 1));
+    node.set_members(&[(1, &address), (5, &address)]);
+    node.send(5, 1);
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(node.rejections(Rejection::SameNodeId), 0);
 }
 
 #[tokio::test]
 async fn an_unexpected_node_at_a_members_address_is_rejected() {
-    let (one, two) = (
-        TestNode::new(1, Some(secret())),
-        TestNode::new(2, Some(secret())),
-    );
-    one.bus
-        .on_map_change(&cluster_map(&[(1, &one.address()), (5, &two.address())]));
-    one.bus.send(numbered_packet(1, 5, 1));
-    wait_for("a rejection", || {
-        one.rejections(Rejection::UnexpectedNode) > 0
-    })
-    .await;
+    let [one, two] = [1, 2].map(TestNode::with_secret);
+    one.set_members(&[(1, &one.address()), (5, &two.address())]);
+    one.send(5, 1);
+    one.wait_for_rejection(Rejection::UnexpectedNode).await;
     assert!(two.received().is_empty() && !one.is_connected(5));
     one.assert_still_serving().await;
 }
@@ -305,10 +273,8 @@ async fn a_silent_peer_times_out() {
     config.limits.read_timeout = Duration::from_millis(300);
     let node = TestNode::start(config);
     let mut silent = connect(&node).await;
-    assert_eq!(
-        assert_rejected(&node, &mut silent, Rejection::Timeout).await,
-        b""
-    );
+    let response = assert_rejected(&node, &mut silent, Rejection::Timeout).await;
+    assert_eq!(response, b"");
     let (mut silent, _session) = connect_authenticated(&node).await;
     assert_eq!(read_until_closed(&mut silent).await, b"");
     wait_for("a rejection", || node.rejections(Rejection::Timeout) >= 2).await;
@@ -327,10 +293,8 @@ async fn unauthenticated_connections_are_limited() {
     }
     // The third connection evicts the first.
     read_until_closed(&mut unauthenticated[0]).await;
-    wait_for("a rejection", || {
-        node.rejections(Rejection::TooManyPeers) == 1
-    })
-    .await;
+    let is_counted = || node.rejections(Rejection::TooManyPeers) == 1;
+    wait_for("a rejection", is_counted).await;
     // The remaining connections do not lock out a legitimate node.
     node.assert_still_serving().await;
 }

@@ -65,6 +65,13 @@ fn config(node: u64, secret: Option<Secret>) -> BusConfig {
     }
 }
 
+fn tls_config(node: u64, secret: Option<Secret>, tls: Option<Tls>) -> BusConfig {
+    BusConfig {
+        tls,
+        ..config(node, secret)
+    }
+}
+
 /// A cluster bus, and the packets that it has received.
 struct TestNode {
     id: u64,
@@ -89,9 +96,31 @@ impl TestNode {
         Self::start(config(id, secret))
     }
 
+    fn with_secret(id: u64) -> Self {
+        Self::new(id, Some(secret()))
+    }
+
     /// Returns the node's client address.
     fn address(&self) -> String {
         client_address(self.bus.local_address()).unwrap()
+    }
+
+    fn set_members(&self, members: &[(u64, &str)]) {
+        self.bus.on_map_change(&cluster_map(members));
+    }
+
+    fn send(&self, to: u64, number: u64) {
+        self.bus.send(numbered_packet(self.id, to, number));
+    }
+
+    /// Waits until the node has received exactly this packet.
+    async fn wait_for_packet(&self, from: u64, number: u64) {
+        let expected = [numbered_packet(from, self.id, number)];
+        wait_for("a packet", || self.received() == expected).await;
+    }
+
+    async fn wait_for_rejection(&self, reason: Rejection) {
+        wait_for("a rejection", || self.rejections(reason) > 0).await;
     }
 
     fn received(&self) -> Vec<Packet> {
@@ -109,25 +138,21 @@ impl TestNode {
     }
 
     fn rejections(&self, reason: Rejection) -> u64 {
-        let mut counts = self.bus.rejections().into_iter();
-        counts
-            .find(|(rejection, _)| *rejection == reason)
-            .map_or(0, |(_, count)| count)
+        let counts = self.bus.rejections();
+        let found = counts.iter().find(|(rejection, _)| *rejection == reason);
+        found.map_or(0, |(_, count)| *count)
     }
 
     /// Asserts that the node still receives packets from a well-behaved peer.
     async fn assert_still_serving(&self) {
         let Identity { secret, tls, .. } = self.bus.0.shared.identity.clone();
-        let other = TestNode::start(BusConfig {
-            tls,
-            ..config(77, secret)
-        });
+        let other = TestNode::start(tls_config(77, secret, tls));
         let start = Instant::now();
         while let Err(error) = other.bus.meet(&self.address()).await {
             assert!(start.elapsed() < TIMEOUT, "{error}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        other.bus.send(numbered_packet(77, self.id, 1));
+        other.send(self.id, 1);
         let has_arrived = || self.received().contains(&numbered_packet(77, self.id, 1));
         wait_for("a packet of another node", has_arrived).await;
         other.bus.close().await;
@@ -146,13 +171,25 @@ fn cluster_map(members: &[(u64, &str)]) -> ClusterMap {
     map
 }
 
-async fn wait_for(description: &str, condition: impl Fn() -> bool) {
+/// Starts nodes 1 and 2. The first has the second in its cluster map, and sends it the packet `number`.
+fn start_pair(one: BusConfig, two: BusConfig, number: u64) -> [TestNode; 2] {
+    let [one, two] = [one, two].map(TestNode::start);
+    one.set_members(&[(1, &one.address()), (2, &two.address())]);
+    one.send(2, number);
+    [one, two]
+}
+
+/// Asserts that the second node of a pair rejects the first for `reason`, and keeps serving other peers.
+async fn assert_second_rejects([one, two]: [TestNode; 2], reason: Rejection) {
+    two.wait_for_rejection(reason).await;
+    assert!(two.received().is_empty() && !one.is_connected(2));
+    two.assert_still_serving().await;
+}
+
+async fn wait_for(event: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(
-            start.elapsed() < TIMEOUT,
-            "timed out waiting for {description}"
-        );
+        assert!(start.elapsed() < TIMEOUT, "timed out waiting for {event}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -172,17 +209,14 @@ async fn a_non_loopback_bus_requires_a_secret() {
 #[tokio::test]
 async fn a_port_in_use_error_names_the_cluster_bus() {
     let first = TestNode::new(1, None);
-    let listen = first.bus.local_address();
-    let failure = Bus::bind(BusConfig {
-        listen,
-        ..config(2, None)
-    })
-    .unwrap_err();
+    let mut config = config(2, None);
+    config.listen = first.bus.local_address();
+    let failure = Bus::bind(config).unwrap_err();
     assert!(failure.message.contains("cluster bus port"), "{failure}");
 }
 
 #[tokio::test]
 async fn debug_output_hides_the_secret() {
-    let node = TestNode::new(1, Some(secret()));
+    let node = TestNode::with_secret(1);
     assert!(!format!("{:?}", node.bus).contains("only the nodes"));
 }

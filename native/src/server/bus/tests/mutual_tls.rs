@@ -70,37 +70,18 @@ fn credentials(authority: &Authority) -> Option<Tls> {
     Some(TlsFiles::new(authority, authority).tls())
 }
 
-fn tls_config(node: u64, secret: Option<Secret>, tls: Option<Tls>) -> BusConfig {
-    BusConfig {
-        tls,
-        ..config(node, secret)
-    }
-}
-
-/// Starts two nodes. The first has the second in its cluster map, and sends it a packet.
-fn pair(one: BusConfig, two: BusConfig) -> [TestNode; 2] {
-    let [one, two] = [one, two].map(TestNode::start);
-    let map = cluster_map(&[(1, &one.address()), (2, &two.address())]);
-    one.bus.on_map_change(&map);
-    one.bus.send(numbered_packet(1, 2, 7));
-    [one, two]
-}
-
 #[tokio::test]
 async fn nodes_exchange_packets_over_tls() {
     let authority = Authority::new();
     for secret in [None, Some(secret())] {
         let node = |id| tls_config(id, secret.clone(), credentials(&authority));
-        let [one, two] = pair(node(1), node(2));
+        let [one, two] = start_pair(node(1), node(2), 7);
         let large = packet(1, 2, &[9 << 20]);
         one.bus.send(large.clone());
         wait_for("two packets", || two.received().len() == 2).await;
         assert_eq!(two.received(), [numbered_packet(1, 2, 7), large]);
-        two.bus.send(numbered_packet(2, 1, 8));
-        wait_for("a packet at one", || {
-            one.received() == [numbered_packet(2, 1, 8)]
-        })
-        .await;
+        two.send(1, 8);
+        one.wait_for_packet(2, 8).await;
     }
 }
 
@@ -113,7 +94,7 @@ async fn heartbeats_keep_an_idle_tls_connection_open() {
         config.limits.read_timeout = Duration::from_millis(300);
         config
     };
-    let [one, two] = pair(node(1), node(2));
+    let [one, two] = start_pair(node(1), node(2), 7);
     let is_stable = || one.link(2).is_some_and(|link| link.connected_for_ms > 700);
     wait_for("a stable connection", is_stable).await;
     assert_eq!(two.rejections(Rejection::Timeout), 0);
@@ -124,11 +105,10 @@ async fn a_client_certificate_from_an_unknown_ca_is_rejected() {
     let (cluster_ca, other_ca) = (Authority::new(), Authority::new());
     // The dialler trusts the cluster's CA. Otherwise it would reject the connection first.
     let untrusted = TlsFiles::new(&other_ca, &cluster_ca);
-    let [one, two] = pair(
-        tls_config(1, None, Some(untrusted.tls())),
-        tls_config(2, None, credentials(&cluster_ca)),
-    );
-    wait_for("a rejection", || two.rejections(Rejection::Certificate) > 0).await;
+    let dialler = tls_config(1, None, Some(untrusted.tls()));
+    let acceptor = tls_config(2, None, credentials(&cluster_ca));
+    let [one, two] = start_pair(dialler, acceptor, 7);
+    two.wait_for_rejection(Rejection::Certificate).await;
     let error = one.bus.meet(&two.address()).await.unwrap_err().to_string();
     assert!(error.contains("rejected by peer"), "{error}");
     assert!(error.contains("certificate"), "{error}");
@@ -140,11 +120,10 @@ async fn a_client_certificate_from_an_unknown_ca_is_rejected() {
 async fn a_server_certificate_from_an_unknown_ca_is_rejected() {
     let (cluster_ca, other_ca) = (Authority::new(), Authority::new());
     let untrusted = TlsFiles::new(&other_ca, &cluster_ca);
-    let [one, two] = pair(
-        tls_config(1, None, credentials(&cluster_ca)),
-        tls_config(2, None, Some(untrusted.tls())),
-    );
-    wait_for("a rejection", || one.rejections(Rejection::Certificate) > 0).await;
+    let dialler = tls_config(1, None, credentials(&cluster_ca));
+    let acceptor = tls_config(2, None, Some(untrusted.tls()));
+    let [one, two] = start_pair(dialler, acceptor, 7);
+    one.wait_for_rejection(Rejection::Certificate).await;
     let error = one.bus.meet(&two.address()).await.unwrap_err().to_string();
     assert!(error.contains("signed by an unknown CA"), "{error}");
     assert!(two.received().is_empty() && !one.is_connected(2));
@@ -155,23 +134,17 @@ async fn an_expired_certificate_is_rejected() {
     let authority = Authority::new();
     let expired = TlsFiles::new(&authority, &authority);
     expired.write(&authority, 2000);
-    let [one, two] = pair(
-        tls_config(1, None, Some(expired.tls())),
-        tls_config(2, None, credentials(&authority)),
-    );
-    wait_for("a rejection", || two.rejections(Rejection::Certificate) > 0).await;
-    assert!(two.received().is_empty() && !one.is_connected(2));
-    two.assert_still_serving().await;
+    let dialler = tls_config(1, None, Some(expired.tls()));
+    let acceptor = tls_config(2, None, credentials(&authority));
+    assert_second_rejects(start_pair(dialler, acceptor, 7), Rejection::Certificate).await;
 }
 
 #[tokio::test]
 async fn a_tls_node_rejects_a_plaintext_peer() {
     let authority = Authority::new();
-    let [one, two] = pair(
-        config(1, Some(secret())),
-        tls_config(2, Some(secret()), credentials(&authority)),
-    );
-    wait_for("a rejection", || two.rejections(Rejection::Tls) > 0).await;
+    let acceptor = tls_config(2, Some(secret()), credentials(&authority));
+    let [one, two] = start_pair(config(1, Some(secret())), acceptor, 7);
+    two.wait_for_rejection(Rejection::Tls).await;
     let error = one.bus.meet(&two.address()).await.unwrap_err().to_string();
     assert!(error.contains("--bus-tls-cert"), "{error}");
     assert!(two.received().is_empty() && !one.is_connected(2));
@@ -181,12 +154,10 @@ async fn a_tls_node_rejects_a_plaintext_peer() {
 #[tokio::test]
 async fn a_tls_node_does_not_fall_back_to_plaintext() {
     let authority = Authority::new();
-    let [one, two] = pair(
-        tls_config(1, Some(secret()), credentials(&authority)),
-        config(2, Some(secret())),
-    );
-    wait_for("a rejection by two", || two.rejections(Rejection::Tls) > 0).await;
-    wait_for("a rejection by one", || one.rejections(Rejection::Tls) > 0).await;
+    let dialler = tls_config(1, Some(secret()), credentials(&authority));
+    let [one, two] = start_pair(dialler, config(2, Some(secret())), 7);
+    two.wait_for_rejection(Rejection::Tls).await;
+    one.wait_for_rejection(Rejection::Tls).await;
     let error = one.bus.meet(&two.address()).await.unwrap_err().to_string();
     assert!(error.contains("the peer does not use TLS"), "{error}");
     assert!(two.received().is_empty() && !one.is_connected(2));
@@ -197,13 +168,9 @@ async fn a_tls_node_does_not_fall_back_to_plaintext() {
 async fn a_valid_certificate_with_a_wrong_secret_is_rejected() {
     let authority = Authority::new();
     let other = Secret::new(b"what the nodes of another know").unwrap();
-    let [one, two] = pair(
-        tls_config(1, Some(other), credentials(&authority)),
-        tls_config(2, Some(secret()), credentials(&authority)),
-    );
-    wait_for("a rejection", || two.rejections(Rejection::WrongSecret) > 0).await;
-    assert!(two.received().is_empty() && !one.is_connected(2));
-    two.assert_still_serving().await;
+    let dialler = tls_config(1, Some(other), credentials(&authority));
+    let acceptor = tls_config(2, Some(secret()), credentials(&authority));
+    assert_second_rejects(start_pair(dialler, acceptor, 7), Rejection::WrongSecret).await;
 }
 
 #[tokio::test]

@@ -5,10 +5,7 @@ use super::*;
 
 /// Whether `node` accepts a peer with these credentials.
 async fn accepts_peer(node: &TestNode, secret: Option<Secret>, tls: Option<Tls>) -> bool {
-    let other = TestNode::start(BusConfig {
-        tls,
-        ..config(9, secret)
-    });
+    let other = TestNode::start(tls_config(9, secret, tls));
     let result = other.bus.meet(&node.address()).await;
     other.bus.close().await;
     result.is_ok()
@@ -47,10 +44,7 @@ async fn a_ca_is_rotated_while_the_node_runs() {
     let (old, new) = (Authority::new(), Authority::new());
     let files = TlsFiles::new(&old, &old);
     let tls = files.tls();
-    let node = TestNode::start(BusConfig {
-        tls: Some(tls.clone()),
-        ..config(1, None)
-    });
+    let node = TestNode::start(tls_config(1, None, Some(tls.clone())));
     let old_tls = || Some(TlsFiles::new(&old, &old).tls());
     let new_tls = || Some(TlsFiles::new(&new, &new).tls());
     assert!(accepts_peer(&node, None, old_tls()).await);

@@ -18,16 +18,10 @@ pub(super) fn split(session: &mut ClusterSession, member: &Member) -> Reply {
         return Reply::Null;
     };
     open.backup = open.backup.starting_at(&boundary);
-    member
-        .backups
-        .resume
-        .save(open.range, open.backup.starting_at(&[]));
-    Reply::text(
-        boundary
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect::<String>(),
-    )
+    let whole_range = open.backup.starting_at(&[]);
+    member.backups.resume.save(open.range, whole_range);
+    let digits = boundary.iter().map(|byte| format!("{byte:02x}"));
+    Reply::text(digits.collect::<String>())
 }
 
 /// Continues the open backup at a boundary.
@@ -36,27 +30,23 @@ pub(super) fn seek(boundary: &[u8], session: &mut ClusterSession) -> Reply {
         return NOT_OPEN;
     };
     let parse_byte = |digits: &[u8]| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
-    let Some(boundary) = boundary
-        .chunks(2)
-        .map(parse_byte)
-        .collect::<Option<Vec<u8>>>()
-    else {
+    let boundary: Option<Vec<u8>> = boundary.chunks(2).map(parse_byte).collect();
+    let Some(boundary) = boundary else {
         return rejection("invalid boundary: pass a reply of RING BACKUP SPLIT");
     };
     open.backup = open.backup.starting_at(&boundary);
     Reply::OK
 }
 
-pub(super) fn open_kept(range_arg: &Bytes, session: &mut ClusterSession, member: &Member) -> Reply {
+pub(super) fn open_kept(range: &Bytes, session: &mut ClusterSession, member: &Member) -> Reply {
     session.backup = None;
-    let range = match parse_range(range_arg) {
+    let range = match parse_range(range) {
         Ok(range) => range,
         Err(reply) => return reply,
     };
     let Some(backup) = member.backups.resume.get(range) else {
-        return rejection(
-            "this node keeps no unfinished backup of the range; open it without KEPT",
-        );
+        let reason = "this node keeps no unfinished backup of the range; open it without KEPT";
+        return rejection(reason);
     };
     match member.backups.try_acquire() {
         Ok(permit) => {

@@ -31,11 +31,8 @@ async fn an_idle_backup_expires_and_releases_its_permit() {
             ..ClusterSession::default()
         });
     }
-    let rejection = backups.try_acquire().unwrap_err();
-    assert!(
-        rejection.to_string().contains("maximum of 16 backups"),
-        "{rejection}"
-    );
+    let rejection = backups.try_acquire().unwrap_err().to_string();
+    assert!(rejection.contains("maximum of 16 backups"), "{rejection}");
     sessions[0].expire_backup().await;
     assert!(sessions[0].backup.is_none());
     assert!(backups.try_acquire().is_ok());

@@ -12,10 +12,9 @@ fn rewriter(local_address: &str, client_host: Option<&str>) -> HostRewriter {
 /// Returns node A's view, with the address of `node` in the cluster map set to `address`.
 fn with_address(node: NodeId, address: &str) -> View {
     let mut view = contiguous();
-    let info = &view.map.as_ref().unwrap().members[&node];
-    let mut info = info.clone();
-    info.address = address.into();
     let map = view.map.as_mut().unwrap();
+    let mut info = map.members[&node].clone();
+    info.address = address.into();
     map.apply(&Proposal::Join { node, info }).unwrap();
     view
 }
@@ -58,17 +57,12 @@ fn a_node_without_a_host_advertises_the_one_the_client_used() {
 #[test]
 fn a_node_advertises_its_new_address_before_the_map_is_updated() {
     let local = || rewriter("127.0.0.1:7000", None);
+    let addresses = |ports: [u16; 3]| ports.map(|port| format!("127.0.0.1:{port}"));
     let own = advertised(with_address(A, "127.0.0.1:6999"), local());
-    assert_eq!(
-        own,
-        [7000, 7001, 7002].map(|port| format!("127.0.0.1:{port}"))
-    );
+    assert_eq!(own, addresses([7000, 7001, 7002]));
     // The addresses of other nodes come from the cluster map.
     let others = advertised(with_address(B, "127.0.0.1:7999"), local());
-    assert_eq!(
-        others,
-        [7000, 7002, 7999].map(|port| format!("127.0.0.1:{port}"))
-    );
+    assert_eq!(others, addresses([7000, 7002, 7999]));
 }
 
 #[test]
@@ -78,10 +72,8 @@ fn clients_are_not_redirected_to_a_member_with_an_unknown_address() {
     let remote = rewriter("192.0.2.7:7000", None);
     let nodes = resp2(&cluster_with(&view, &remote, "nodes"));
     assert!(!nodes.contains(B_ID), "{nodes}");
-    assert_eq!(
-        advertised(view.clone(), remote),
-        ["192.0.2.7:7000", "192.0.2.7:7002"]
-    );
+    let addresses = advertised(view.clone(), remote);
+    assert_eq!(addresses, ["192.0.2.7:7000", "192.0.2.7:7002"]);
     // Commands for B's keys are forwarded instead of redirected.
     let set = format!("SET {key} 1");
     assert_eq!(redirection(&view, &set, false, &[]), None);

@@ -1,5 +1,6 @@
 //! Tests of the RING command.
 
+use serde_json::json;
 use trilith::{Error, ErrorKind};
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::driver::RangeStatus;
@@ -23,39 +24,26 @@ fn ring_with(view: &View, replicas: &[RangeStatus], line: &str) -> Result<Operat
 
 #[test]
 fn ring_status_is_a_json_object() {
-    let view = View {
-        unreachable: [C].into(),
-        ..contiguous()
-    };
+    let view = without_c(contiguous());
     let rewriter = HostRewriter::default();
-    let status = status::status(
-        &view,
-        &Topology::new(&view, ADDRESS, &rewriter),
-        status::NodeHealth::default(),
-    );
+    let topology = Topology::new(&view, ADDRESS, &rewriter);
+    let status = status::status(&view, &topology, status::NodeHealth::default());
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["me"], "00000000000000a1");
     assert_eq!(status["version"], 3);
-    assert_eq!(
-        status["quorum"],
-        serde_json::json!({"n": 3, "w": 2, "r": 2})
-    );
-    assert_eq!(
-        status["moving"],
-        serde_json::json!({"paused": false, "bytes_per_second": 64 << 20, "at_once": 4})
-    );
+    assert_eq!(status["quorum"], json!({"n": 3, "w": 2, "r": 2}));
+    let moving = json!({"paused": false, "bytes_per_second": 64 << 20, "at_once": 4});
+    assert_eq!(status["moving"], moving);
     assert_eq!(
         status["members"][2],
-        serde_json::json!({
+        json!({
             "id": "00000000000000c3", "address": "127.0.0.1:7002", "zone": "west", "weight": 1,
             "state": "active", "silent": true, "condition": null, "on_probation": false,
             "masters": 64, "copies": 256
         })
     );
-    assert_eq!(
-        status["progress"],
-        serde_json::json!({"mastered": 0, "in_place": 0, "moving": 0, "sent_bytes": 0})
-    );
+    let progress = json!({"mastered": 0, "in_place": 0, "moving": 0, "sent_bytes": 0});
+    assert_eq!(status["progress"], progress);
 }
 
 #[test]
@@ -64,7 +52,7 @@ fn ring_ranges_encodes_ids_as_strings() {
     let ranges: serde_json::Value = serde_json::from_str(&ranges).unwrap();
     assert_eq!(
         ranges[1],
-        serde_json::json!({
+        json!({
             "range": 2, "role": "voter", "master": "00000000000000c3", "term": 3, "last": 9, "commit": 8,
             "applied": 7, "voters": ["00000000000000a1", "00000000000000b2", "00000000000000c3"],
             "learners": [], "n": 3, "w": 2, "r": 2, "writes": 5, "reads": 6
@@ -74,38 +62,28 @@ fn ring_ranges_encodes_ids_as_strings() {
 
 #[test]
 fn ring_subcommands_become_proposals() {
-    let view = View {
-        unreachable: [C].into(),
-        ..interleaved()
-    };
-    let lines = [
-        "DRAIN 00000000000000b2",
-        "DRAIN 127.0.0.1:7001",
-        &format!("REMOVE {C_ID}"),
-        "QUORUM 3 3 1",
-        "MOVING PAUSE",
-        "MOVING RATE 1000 2",
-    ];
+    let view = without_c(interleaved());
     let current = MoveSettings::default();
-    assert_eq!(
-        lines.map(|line| ring(&view, line).unwrap()),
-        [
-            Proposal::Drain(B),
-            Proposal::Drain(B),
-            Proposal::Remove(C),
-            Proposal::Quorum(Quorum::new(3, 3, 1).unwrap()),
-            Proposal::MoveSettings(MoveSettings {
-                paused: true,
-                ..current
-            }),
-            Proposal::MoveSettings(MoveSettings {
-                bytes_per_second: 1000,
-                at_once: 2,
-                ..current
-            }),
-        ]
-        .map(Operation::Propose)
-    );
+    let paused = MoveSettings {
+        paused: true,
+        ..current
+    };
+    let throttled = MoveSettings {
+        bytes_per_second: 1000,
+        at_once: 2,
+        ..current
+    };
+    let quorum = Quorum::new(3, 3, 1).unwrap();
+    for (line, proposal) in [
+        ("DRAIN 00000000000000b2", Proposal::Drain(B)),
+        ("DRAIN 127.0.0.1:7001", Proposal::Drain(B)),
+        (&format!("REMOVE {C_ID}"), Proposal::Remove(C)),
+        ("QUORUM 3 3 1", Proposal::Quorum(quorum)),
+        ("MOVING PAUSE", Proposal::MoveSettings(paused)),
+        ("MOVING RATE 1000 2", Proposal::MoveSettings(throttled)),
+    ] {
+        assert_eq!(ring(&view, line).unwrap(), Operation::Propose(proposal));
+    }
 }
 
 #[test]
@@ -161,11 +139,8 @@ fn an_uncertain_outcome_is_reported_as_unknown() {
         (ErrorKind::Invalid, "ERR "),
         (ErrorKind::Failed, "ERR nothing was changed"),
     ] {
-        let text = error(failure_reply(&Error::new(
-            kind,
-            "changing the map",
-            "no quorum",
-        )));
+        let cause = Error::new(kind, "changing the map", "no quorum");
+        let text = error(failure_reply(&cause));
         assert!(text.starts_with(code), "{text}");
     }
 }

@@ -21,6 +21,7 @@ use clap::{Arg, Command, Id};
 use super::Config;
 use crate::server::failure::Failure;
 use crate::server::permissions::advice_if_unreadable;
+use redis_compat::{Translation, is_typo, translate};
 
 pub use security::{check_env_vars, check_password_is_kept};
 pub use template::template;
@@ -114,15 +115,13 @@ pub fn with_file_defaults(
     let mut warnings = Vec::new();
     if !parsed.ignored.is_empty() {
         let ignored = parsed.ignored.join("; ");
+        let path = path.display();
         warnings.push(format!(
-            "ignoring unsupported directives in {}: {ignored}",
-            path.display()
+            "ignoring unsupported directives in {path}: {ignored}"
         ));
     }
-    Ok((
-        with_defaults(command).mut_subcommand("serve", with_defaults),
-        warnings,
-    ))
+    let command = with_defaults(command).mut_subcommand("serve", with_defaults);
+    Ok((command, warnings))
 }
 
 /// Parses the text of a configuration file, in either format.
@@ -131,9 +130,7 @@ pub fn parse(text: &str) -> Result<ParsedConfig, ParseError> {
     if redis_format::is_redis_conf(text) {
         let command = Config::command();
         let known: Vec<&str> = settings_of(&command).filter_map(Arg::get_long).collect();
-        let redis_compat::Translation {
-            entries, ignored, ..
-        } = redis_compat::translate(&redis_format::parse(text)?, &known)?;
+        let Translation { entries, ignored } = translate(&redis_format::parse(text)?, &known)?;
         return Ok(ParsedConfig {
             entries,
             is_redis: true,
@@ -142,10 +139,8 @@ pub fn parse(text: &str) -> Result<ParsedConfig, ParseError> {
     }
     let entries = toml_format::parse(text)?;
     for (index, entry) in entries.iter().enumerate() {
-        if let Some(first) = entries[..index]
-            .iter()
-            .find(|first| first.name == entry.name)
-        {
+        let mut earlier = entries[..index].iter();
+        if let Some(first) = earlier.find(|first| first.name == entry.name) {
             let message = format!("`{}` is already set on line {}", entry.name, first.line);
             return Err(ParseError::new(entry.line, message));
         }
@@ -160,19 +155,17 @@ pub fn parse(text: &str) -> Result<ParsedConfig, ParseError> {
 /// Replaces each `\r` that no `\n` follows (classic Mac OS) with `\n`. Byte offsets are preserved.
 pub(crate) fn normalise_line_endings(text: &str) -> String {
     let next = text.chars().skip(1).map(Some).chain([None]);
-    let pairs = text.chars().zip(next);
-    pairs
-        .map(|pair| match pair {
-            ('\r', next) if next != Some('\n') => '\n',
-            (c, _) => c,
-        })
-        .collect()
+    let normalised = text.chars().zip(next).map(|pair| match pair {
+        ('\r', next) if next != Some('\n') => '\n',
+        (c, _) => c,
+    });
+    normalised.collect()
 }
 
 /// Returns the error message for an unknown setting. Suggests a setting that is one typo away, if any.
 fn unknown_setting_message(name: &str, args: &[Arg]) -> String {
     let mut known = args.iter().filter_map(Arg::get_long);
-    match known.find(|known| redis_compat::is_typo(name.as_bytes(), known.as_bytes())) {
+    match known.find(|known| is_typo(name.as_bytes(), known.as_bytes())) {
         Some(suggestion) => format!("unknown setting `{name}`; did you mean `{suggestion}`?"),
         None => format!("unknown setting `{name}`"),
     }
@@ -263,11 +256,8 @@ mod tests {
 
     #[test]
     fn flags_override_the_file() {
-        let config = parse_config(
-            "port = 7000\nmemory = \"64mb\"\nappendonly = false\n",
-            &["--port", "1"],
-        );
-        let config = config.unwrap();
+        let text = "port = 7000\nmemory = \"64mb\"\nappendonly = false\n";
+        let config = parse_config(text, &["--port", "1"]).unwrap();
         assert_eq!((config.port, config.memory), (1, 64 << 20));
         assert_eq!(config.archive.appendonly, Switch::No);
     }
@@ -281,12 +271,9 @@ mod tests {
             "# From Redis.\nAPPENDONLY No\r\ntimeout 5m\r\nmaxmemory \"64mb\"\r\n",
         ] {
             let config = parse_config(text, &[]).unwrap();
-            let found = (
-                config.archive.appendonly,
-                config.limits.timeout,
-                config.memory,
-            );
-            assert_eq!(found, (Switch::No, 300, 64 << 20), "{text}");
+            assert_eq!(config.archive.appendonly, Switch::No, "{text}");
+            assert_eq!(config.limits.timeout, 300, "{text}");
+            assert_eq!(config.memory, 64 << 20, "{text}");
             assert_eq!(config.membership.join, None, "{text}");
         }
     }
@@ -341,11 +328,8 @@ mod tests {
 
     #[test]
     fn unsupported_redis_directives_are_listed_in_a_warning() {
-        let config = parse_config(
-            "port 7000\nmaxmemory-samples 100\ndaemonize yes\nhz 10\n",
-            &[],
-        )
-        .unwrap();
+        let text = "port 7000\nmaxmemory-samples 100\ndaemonize yes\nhz 10\n";
+        let config = parse_config(text, &[]).unwrap();
         assert_eq!(config.port, 7000);
         let [warning] = &config.notes[..] else {
             panic!("{:?}", config.notes);

@@ -76,15 +76,13 @@ fn is_tls_off(directives: &[Directive]) -> bool {
     port.is_some_and(|port| port.args == ["0"])
 }
 
-/// Accepts only the `check_user default` line that Redis writes for `requirepass`. Other users belong in an ACL file.
+/// Accepts only the `user default` line that Redis writes for `requirepass`. Other users belong in an ACL file.
 fn check_user(directive: &Directive, directives: &[Directive]) -> Result<(), String> {
     let password = directives.iter().rfind(|line| line.name == "requirepass");
     let password = password.and_then(|password| password.args.first());
     let default_rules = default_user_rules(password.map_or(b"", |password| password.as_bytes()));
-    let rules = directive.args.iter().map(String::as_str);
-    let rules: Vec<_> = rules
-        .filter(|rule| !matches!(*rule, "sanitize-payload" | "alldbs"))
-        .collect();
+    let mut rules = directive.args.clone();
+    rules.retain(|rule| rule != "sanitize-payload" && rule != "alldbs");
     if rules.join(" ") == format!("default {default_rules}") {
         return Ok(());
     }
@@ -130,11 +128,8 @@ impl Translation {
         Ok(Some(match (canonical(name), &args[..]) {
             ("bind", [first, rest @ ..]) => {
                 if !rest.is_empty() {
-                    let rest = rest.join(" ");
-                    self.ignore(
-                        directive,
-                        &format!("{rest}: only the first address is used"),
-                    );
+                    let reason = format!("{}: only the first address is used", rest.join(" "));
+                    self.ignore(directive, &reason);
                 }
                 ("bind", bind_address(first))
             }
@@ -247,11 +242,8 @@ fn suggest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
 
 /// Whether two names differ by at most one insertion, deletion, substitution or transposition of adjacent letters.
 pub(super) fn is_typo(left: &[u8], right: &[u8]) -> bool {
-    let prefix_len = left
-        .iter()
-        .zip(right)
-        .take_while(|(left, right)| left == right)
-        .count();
+    let pairs = left.iter().zip(right);
+    let prefix_len = pairs.take_while(|(left, right)| left == right).count();
     let (left, right) = (&left[prefix_len..], &right[prefix_len..]);
     match (left, right) {
         ([a, b, left @ ..], [c, d, right @ ..]) if (a, b) == (d, c) && left == right => true,
@@ -282,16 +274,11 @@ mod tests {
     ];
 
     fn translated(text: &str) -> Result<(String, String), String> {
-        let translation =
-            translate(&parse(text).unwrap(), &KNOWN).map_err(|error| error.message)?;
-        let entries = translation
-            .entries
-            .iter()
-            .map(|entry| format!("{}={}", entry.name, entry.value));
-        Ok((
-            entries.collect::<Vec<_>>().join("; "),
-            translation.ignored.join("; "),
-        ))
+        let directives = parse(text).unwrap();
+        let translation = translate(&directives, &KNOWN).map_err(|error| error.message)?;
+        let format = |entry: &Entry| format!("{}={}", entry.name, entry.value);
+        let entries = Vec::from_iter(translation.entries.iter().map(format));
+        Ok((entries.join("; "), translation.ignored.join("; ")))
     }
 
     #[test]

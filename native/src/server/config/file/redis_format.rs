@@ -42,9 +42,8 @@ pub fn parse(text: &str) -> Result<Vec<Directive>, ParseError> {
         let line_number = line_of(text, start);
         let mut tokens = tokenise(line).map_err(|message| ParseError::new(line_number, message))?;
         // Accept trailing comments, although Redis does not. In a `user` line, `#` starts a password digest instead.
-        let is_user = tokens
-            .first()
-            .is_some_and(|(name, _)| name.eq_ignore_ascii_case("user"));
+        let first = tokens.first();
+        let is_user = first.is_some_and(|(name, _)| name.eq_ignore_ascii_case("user"));
         let mut extra_args = tokens.iter().skip(2);
         let comment = extra_args.position(|(_, span)| line[span.start..].starts_with('#'));
         if let (Some(end), false) = (comment, is_user) {
@@ -71,9 +70,7 @@ fn tokenise(line: &str) -> Result<Vec<(String, Range<usize>)>, String> {
     let mut tokens = Vec::new();
     let mut at = 0;
     loop {
-        at += (bytes[at..].iter())
-            .take_while(|byte| byte.is_ascii_whitespace())
-            .count();
+        at = bytes.len() - bytes[at..].trim_ascii_start().len();
         let Some(&first) = bytes.get(at) else {
             return Ok(tokens);
         };
@@ -116,10 +113,8 @@ fn parse_quoted(bytes: &[u8], at: &mut usize, quote: u8) -> Result<Vec<u8>, Stri
             }
             (b'\\', Some(&escaped)) if quote == b'"' => {
                 *at += 1;
-                let digits = bytes
-                    .get(*at..*at + 2)
-                    .and_then(|digits| std::str::from_utf8(digits).ok());
-                let code = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+                let parse_hex = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
+                let code = bytes.get(*at..*at + 2).and_then(parse_hex);
                 token.push(match (escaped, code) {
                     (b'x', Some(code)) => {
                         *at += 2;
@@ -179,10 +174,8 @@ mod tests {
             let text = format!("# why\n{line}");
             let found = parse(&text).unwrap();
             assert_eq!(found.len(), 1, "{line}");
-            assert_eq!(
-                (found[0].line, found[0].args.join("|")),
-                (2, expected.to_owned())
-            );
+            assert_eq!(found[0].line, 2);
+            assert_eq!(found[0].args.join("|"), expected);
         }
         let text = "timeout  \"5\"  # why\n";
         assert_eq!(&text[parse(text).unwrap()[0].span.clone()], "\"5\"");
@@ -199,11 +192,8 @@ mod tests {
             "requirepass it's",
             "requirepass \"\\",
         ] {
-            assert_eq!(
-                parse(&format!("port 1\n{line}\n")).unwrap_err().line,
-                2,
-                "{line}"
-            );
+            let error = parse(&format!("port 1\n{line}\n")).unwrap_err();
+            assert_eq!(error.line, 2, "{line}");
         }
     }
 }

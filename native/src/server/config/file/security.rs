@@ -37,6 +37,10 @@ pub(super) fn rejection(
     let has_bus_tls = directives
         .iter()
         .any(|line| line.name == "bus-tls-cert" && line.args.iter().any(|arg| !arg.is_empty()));
+    let is_keyword = |word: &str| {
+        let has_prefix = |prefix| word.starts_with(prefix);
+        has(KEYWORDS, word) || KEYWORD_PREFIXES.into_iter().any(has_prefix)
+    };
     let normalised = normalise_name(name);
     let remedy = match name {
         "rename-command" => {
@@ -51,17 +55,10 @@ pub(super) fn rejection(
         "unixsocketgroup" => "the socket is owned by the group of the node's process",
         _ if has(SAFE_TO_IGNORE, name) => return None,
         _ if known.contains(&normalised.as_str()) => {
-            return Some(format!(
-                "unknown setting `{name}`; did you mean `{normalised}`?"
-            ));
+            let message = format!("unknown setting `{name}`; did you mean `{normalised}`?");
+            return Some(message);
         }
-        _ if normalised.split('-').any(|word| {
-            has(KEYWORDS, word)
-                || KEYWORD_PREFIXES
-                    .iter()
-                    .any(|prefix| word.starts_with(prefix))
-        }) =>
-        {
+        _ if normalised.split('-').any(is_keyword) => {
             "it looks like a security setting and cannot be ignored; correct or remove it"
         }
         _ => return None,
@@ -77,18 +74,17 @@ pub fn check_password_is_kept(
 ) -> Result<(), Failure> {
     let mut options = command.get_arguments();
     let has_default = |arg: &clap::Arg| {
-        arg.get_default_values()
-            .iter()
-            .any(|value| !value.is_empty())
+        let defaults = arg.get_default_values();
+        defaults.iter().any(|value| !value.is_empty())
     };
     let is_in_file = options.any(|arg| arg.get_id() == "requirepass" && has_default(arg));
     if !(is_in_file && config.access.has_empty_password()) {
         return Ok(());
     }
+    let path = path.display();
     Err(Failure::new(
         format!(
-            "an empty --requirepass or TRILITH_REQUIREPASS would override the password in {}",
-            path.display()
+            "an empty --requirepass or TRILITH_REQUIREPASS would override the password in {path}"
         ),
         "set a password, or remove the flag or environment variable",
     ))
@@ -99,13 +95,11 @@ pub fn check_env_vars(
     names: impl Iterator<Item = OsString>,
     config: &Config,
 ) -> Result<(), Failure> {
+    let (access, membership) = (&config.access, &config.membership);
     let settings = [
-        ("TRILITH_REQUIREPASS", config.access.requirepass.is_some()),
-        ("TRILITH_ACLFILE", config.access.aclfile.is_some()),
-        (
-            "TRILITH_SECRET_FILE",
-            config.membership.secret_file.is_some(),
-        ),
+        ("TRILITH_REQUIREPASS", access.requirepass.is_some()),
+        ("TRILITH_ACLFILE", access.aclfile.is_some()),
+        ("TRILITH_SECRET_FILE", membership.secret_file.is_some()),
     ];
     let normalise = |name: &str| name.to_ascii_uppercase().replace(['_', '-'], "");
     for name in names {
@@ -143,11 +137,9 @@ mod tests {
             ("requirepass-file secret", "security setting"),
         ] {
             let failure = parse_config(&format!("port 7000\n{line}\n"), &[]).unwrap_err();
-            let has_line_and_cause = failure.contains("line 2") && failure.contains(cause);
-            assert!(
-                has_line_and_cause && !failure.contains("river"),
-                "{failure}"
-            );
+            assert!(failure.contains("line 2"), "{failure}");
+            assert!(failure.contains(cause), "{failure}");
+            assert!(!failure.contains("river"), "{failure}");
         }
     }
 

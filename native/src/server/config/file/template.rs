@@ -60,6 +60,7 @@ mod tests {
     use super::*;
     use crate::cli::Cli;
     use crate::server::config::file::tests::parse_config;
+    use crate::server::tests::assert_generated_file;
 
     #[test]
     fn template_has_every_setting_and_its_default() {
@@ -73,23 +74,12 @@ mod tests {
         let is_set = |line: &&str| line.contains(" = ") && !line.ends_with(" = \"\"");
         let lines = output.lines().filter(is_set).map(|line| &line[2..]);
         let text = lines.collect::<Vec<_>>().join("\n");
-        let debug = |config: Config| format!("{config:?}");
-        assert_eq!(
-            debug(parse_config(&text, &[]).unwrap()),
-            debug(parse_config("", &[]).unwrap())
-        );
+        let debug = |text: &str| format!("{:?}", parse_config(text, &[]).unwrap());
+        assert_eq!(debug(&text), debug(""));
     }
 
     #[test]
     fn packaged_template_is_up_to_date() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/trilith.toml");
-        if std::env::var_os("TRILITH_WRITE_DOCS").is_some() {
-            std::fs::write(path, template()).unwrap();
-        }
-        let output = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(
-            output.replace("\r\n", "\n") == template(),
-            "packaging/trilith.toml differs from the options: run the tests once with TRILITH_WRITE_DOCS=1"
-        );
+        assert_generated_file("packaging/trilith.toml", &template());
     }
 }

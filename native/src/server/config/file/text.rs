@@ -26,15 +26,12 @@ pub struct TextFile {
 }
 
 impl TextFile {
-    /// Reads and decodes a file.
     pub fn read(path: &Path) -> io::Result<Self> {
         let bytes = fs::read(path)?;
         let invalid_data = |message: String| io::Error::new(io::ErrorKind::InvalidData, message);
         let decode_utf16 = |bytes: &[u8], to_unit: fn([u8; 2]) -> u16| -> io::Result<String> {
-            let pairs = bytes.chunks(2);
-            let units: Option<Vec<u16>> = pairs
-                .map(|pair| Some(to_unit(pair.try_into().ok()?)))
-                .collect();
+            let unit = |pair: &[u8]| Some(to_unit(pair.try_into().ok()?));
+            let units: Option<Vec<u16>> = bytes.chunks(2).map(unit).collect();
             let text = units.and_then(|units| String::from_utf16(&units).ok());
             text.ok_or_else(|| invalid_data("invalid UTF-16; save the file as UTF-8".to_owned()))
         };
@@ -84,17 +81,13 @@ impl TextFile {
 
     fn encode(&self) -> Vec<u8> {
         let with_bom = || format!("{BOM}{}", self.text);
+        let utf16 =
+            |to_bytes: fn(u16) -> [u8; 2]| with_bom().encode_utf16().flat_map(to_bytes).collect();
         match self.encoding {
             Encoding::Utf8 => self.text.clone().into_bytes(),
             Encoding::Utf8WithBom => with_bom().into_bytes(),
-            Encoding::Utf16Le => with_bom()
-                .encode_utf16()
-                .flat_map(u16::to_le_bytes)
-                .collect(),
-            Encoding::Utf16Be => with_bom()
-                .encode_utf16()
-                .flat_map(u16::to_be_bytes)
-                .collect(),
+            Encoding::Utf16Le => utf16(u16::to_le_bytes),
+            Encoding::Utf16Be => utf16(u16::to_be_bytes),
         }
     }
 }
@@ -115,7 +108,7 @@ fn keep_owner(file: &File, original: &Path) -> io::Result<()> {
 }
 
 #[cfg(not(unix))]
-fn keep_owner(_file: &File, _of: &Path) -> io::Result<()> {
+fn keep_owner(_file: &File, _original: &Path) -> io::Result<()> {
     Ok(())
 }
 

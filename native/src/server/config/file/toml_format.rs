@@ -37,9 +37,8 @@ fn parse_lines(text: &str) -> Result<Vec<Entry>, ParseError> {
                 }),
                 None => {
                     // Report only the name: the rest of the line may be a password.
-                    let name = line
-                        .split(['=', ' ', '\t'])
-                        .find(|word| !word.trim().is_empty());
+                    let mut words = line.split(['=', ' ', '\t']);
+                    let name = words.find(|word| !word.trim().is_empty());
                     let name = name.unwrap_or_default().trim();
                     let message = format!("`{name}`: {}", error.message());
                     return Err(ParseError::new(line_of(text, at), message));
@@ -86,10 +85,8 @@ fn parse_unquoted(line: &str) -> Option<(&str, Range<usize>)> {
     let (name, rest) = line.split_once('=')?;
     let name = name.trim();
     let is_name_char = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    let value = rest
-        .split_once(" #")
-        .map_or(rest, |(value, _)| value)
-        .trim();
+    let value = rest.split_once(" #").map_or(rest, |(value, _)| value);
+    let value = value.trim();
     // Reject values that are ambiguous without quotes.
     let is_unambiguous = !value.contains(['"', '\'', '\\'])
         && !value.starts_with(['[', '{', '#', '='])
@@ -126,24 +123,16 @@ mod tests {
         ] {
             assert_eq!(pairs(text), [pair("memory", value)], "{text}");
         }
-        assert_eq!(
-            pairs("appendonly = true\nhttp_port = 0\nsave = 5m"),
-            [
-                pair("appendonly", "yes"),
-                pair("http-port", "0"),
-                pair("save", "5m")
-            ]
-        );
+        let found = pairs("appendonly = true\nhttp_port = 0\nsave = 5m");
+        let expected = [("appendonly", "yes"), ("http-port", "0"), ("save", "5m")];
+        assert_eq!(found, expected.map(|(name, value)| pair(name, value)));
     }
 
     #[test]
     fn entry_has_the_line_and_span_of_its_value() {
         let text = "a = 1\r\nb = word # why\r\n";
-        let entries = parse(text).unwrap();
-        let found: Vec<_> = entries
-            .iter()
-            .map(|entry| (entry.line, &text[entry.span.clone()]))
-            .collect();
+        let position = |entry: Entry| (entry.line, &text[entry.span]);
+        let found = Vec::from_iter(parse(text).unwrap().into_iter().map(position));
         assert_eq!(found, [(1, "1"), (2, "word")]);
     }
 

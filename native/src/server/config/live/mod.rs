@@ -44,11 +44,8 @@ pub fn initial(config: &Config) -> LiveSettings {
         Setting::SlowLogEntryMaxStringLen => size(monitoring.slowlog_entry_max_string_len),
         Setting::TrackingTableMaxKeys => size(limits.tracking_table_max_keys),
     };
-    let live = LiveSettings::new(
-        value,
-        config.archive.save.clone(),
-        limits.client_output_buffer_limit,
-    );
+    let save = config.archive.save.clone();
+    let live = LiveSettings::new(value, save, limits.client_output_buffer_limit);
     live.set_percentiles(monitoring.latency_tracking_info_percentiles.clone());
     for (position, &value) in config.ignored.0.iter().enumerate() {
         live.set_ignored(position, value);
@@ -83,9 +80,8 @@ pub fn option_of(name: &str) -> &str {
 /// Returns the values that CONFIG GET shows on a node started without options, by name.
 pub(crate) fn defaults() -> SortedMap<&'static str, String> {
     let save = SavePoints::parse("auto").unwrap_or_default();
-    LiveSettings::new(Setting::default_value, save, OutputLimits::standard())
-        .entries()
-        .collect()
+    let live = LiveSettings::new(Setting::default_value, save, OutputLimits::standard());
+    live.entries().collect()
 }
 
 #[cfg(test)]
@@ -102,11 +98,8 @@ mod tests {
     fn log_levels_are_numbered_as_in_the_front_end() {
         for name in ["nothing", "warning", "notice", "verbose", "debug", "trace"] {
             let live = initial(&config(&["--log-level", name]));
-            assert!(
-                live.entries()
-                    .any(|setting| setting == ("loglevel", name.to_owned())),
-                "{name}"
-            );
+            let expected = ("loglevel", name.to_owned());
+            assert!(live.entries().any(|entry| entry == expected), "{name}");
         }
     }
 }

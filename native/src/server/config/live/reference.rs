@@ -8,6 +8,7 @@ use trilith_frontend::live_settings::{ALIASES, IGNORED, PASSWORD};
 use super::{defaults, option_of};
 use crate::cli::Cli;
 use crate::server::config::describe::{default_of, described_values, description, value_list};
+use crate::server::tests::assert_generated_file;
 
 const INTRODUCTION: &str = r#"# Settings
 
@@ -63,13 +64,8 @@ fn markdown() -> String {
     }
     page += WITHOUT_EFFECT;
     for setting in IGNORED {
-        writeln!(
-            page,
-            "| `{}` | `{}` |",
-            setting.name,
-            setting.format(setting.default)
-        )
-        .unwrap();
+        let default = setting.format(setting.default);
+        writeln!(page, "| `{}` | `{default}` |", setting.name).unwrap();
     }
     page +=
         "\n## Aliases\n\n`CONFIG GET` and `CONFIG SET` also accept these older Redis names.\n\n";
@@ -115,13 +111,5 @@ fn with_flags_as_code(text: &str) -> String {
 
 #[test]
 fn settings_reference_is_current() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/settings.md");
-    if std::env::var_os("TRILITH_WRITE_DOCS").is_some() {
-        std::fs::write(path, markdown()).unwrap();
-    }
-    let page = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(
-        page.replace("\r\n", "\n") == markdown(),
-        "docs/reference/settings.md is stale: run this test with TRILITH_WRITE_DOCS=1"
-    );
+    assert_generated_file("docs/reference/settings.md", &markdown());
 }

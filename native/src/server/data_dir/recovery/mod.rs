@@ -20,7 +20,7 @@ use crate::embedded::single_node::{self as node, bulk_load_options};
 use crate::server::config::{Config, RecoverWhen};
 use crate::server::data_dir::saved_map;
 use crate::server::failure::{CHECK_DISK, Failure, diagnose};
-use crate::server::process::timestamp;
+use crate::server::process::timestamp::format_time;
 use crate::{FileStorage, NativeRuntime};
 
 /// The archive's subdirectory in the data directory.
@@ -37,31 +37,24 @@ pub(crate) struct NodeStore {
     pub recovery_report: Option<String>,
 }
 
-/// Opens the store in `config.data`. A recovered store bootstraps a new cluster with `bootstrap_options`.
+/// Opens the store in `config.data`. A recovered store bootstraps a new cluster with `options`.
 ///
-/// # Errors
-/// Fails if the store cannot be opened. If there is an archive, the error says how recent it is and how to recover.
-pub(crate) async fn open(
-    config: &Config,
-    bootstrap_options: &DriverOptions,
-) -> Result<NodeStore, Failure> {
+/// If the store cannot be opened and there is an archive, the error says how recent it is and how to recover.
+pub(crate) async fn open(config: &Config, options: &DriverOptions) -> Result<NodeStore, Failure> {
     let open_failure = |error: Error| Failure::from_open(&error, &config.data);
     if resume_swap(&config.data).map_err(open_failure)? {
         tracing::warn!("completed an interrupted recovery from the archive");
     }
-    match try_open(config, &bootstrap_options.store).await {
+    match try_open(config, &options.store).await {
         Ok(opened) => Ok(opened),
-        Err(error) => recover_and_open(config, bootstrap_options, error).await,
+        Err(error) => recover_and_open(config, options, error).await,
     }
 }
 
 /// Recovers and opens a store that is missing or corrupt according to `error`.
-///
-/// # Errors
-/// See [`open`].
 pub(crate) async fn recover_and_open(
     config: &Config,
-    bootstrap_options: &DriverOptions,
+    options: &DriverOptions,
     error: Error,
 ) -> Result<NodeStore, Failure> {
     let open_failure = |error: Error| Failure::from_open(&error, &config.data);
@@ -78,16 +71,14 @@ pub(crate) async fn recover_and_open(
     if config.recover_from_archive.is_none() {
         return Err(lost.suggest_recovery().await);
     }
-    let report = lost.recover(bootstrap_options).await?;
+    let report = lost.recover(options).await?;
     for line in report.lines() {
         tracing::warn!("{}", line.trim());
     }
-    let opened = try_open(config, &bootstrap_options.store)
-        .await
-        .map_err(open_failure)?;
+    let opened = try_open(config, &options.store).await;
     Ok(NodeStore {
         recovery_report: Some(report),
-        ..opened
+        ..opened.map_err(open_failure)?
     })
 }
 
@@ -145,11 +136,8 @@ async fn try_open(config: &Config, options: &Options) -> trilith::Result<NodeSto
 async fn has_archive(archive: &Path) -> bool {
     let directory = ArchiveDir::new(archive);
     for object in [names::manifest(), Object::Archive(RDB_FILE.into())] {
-        if directory
-            .open(object)
-            .await
-            .is_ok_and(|file| !file.is_empty())
-        {
+        let file = directory.open(object).await;
+        if file.is_ok_and(|file| !file.is_empty()) {
             return true;
         }
     }
@@ -174,30 +162,28 @@ impl LostStore<'_> {
 
     /// Returns the error for when recovery was not requested, which explains how to recover.
     async fn suggest_recovery(&self) -> Failure {
+        let recovery = match self.inspect_archive().await {
+            Ok(recovery) => recovery,
+            Err(failure) => return failure,
+        };
+        let until = match recovery.until() {
+            Some(second) => format!("is complete up to {}", format_time(second)),
+            None => "does not record how recent it is".to_owned(),
+        };
         let data = self.config.data.display();
-        match self.inspect_archive().await {
-            Ok(recovery) => {
-                let until = match recovery.until() {
-                    Some(second) => format!("is complete up to {}", timestamp::format_time(second)),
-                    None => "does not record how recent it is".to_owned(),
-                };
-                Failure::new(
-                    format!("{}; the archive {until}", self.describe()),
-                    format!(
-                        "to recover, run `trilith serve --data {data} --recover-from-archive`; the existing files \
-                         are moved to a subdirectory, not deleted"
-                    ),
-                )
-            }
-            Err(failure) => failure,
-        }
+        Failure::new(
+            format!("{}; the archive {until}", self.describe()),
+            format!(
+                "to recover, run `trilith serve --data {data} --recover-from-archive`; the existing files are moved to a \
+                 subdirectory, not deleted"
+            ),
+        )
     }
 
     async fn inspect_archive(&self) -> Result<Recovery<ArchiveDir>, Failure> {
         tracing::info!("reading the archive");
-        let result =
-            Recovery::inspect(ArchiveDir::new(&self.archive), progress_logger("reading")).await;
-        match result {
+        let archive = ArchiveDir::new(&self.archive);
+        match Recovery::inspect(archive, progress_logger("reading")).await {
             Ok(Some(recovery)) => Ok(recovery),
             Ok(None) => Err(Failure::from_open(&self.error, &self.config.data)),
             Err(error) => Err(self.recovery_failure(&error)),
@@ -225,17 +211,13 @@ impl LostStore<'_> {
                 ),
             },
         };
-        Failure::new(
-            format!(
-                "{}; recovery from the archive also failed: {cause}",
-                self.describe()
-            ),
-            remedy,
-        )
+        let problem = self.describe();
+        let message = format!("{problem}; recovery from the archive also failed: {cause}");
+        Failure::new(message, remedy)
     }
 
     /// Builds a store from the archive, and swaps it in for the existing one. Returns the recovery report.
-    async fn recover(&self, bootstrap_options: &DriverOptions) -> Result<String, Failure> {
+    async fn recover(&self, options: &DriverOptions) -> Result<String, Failure> {
         let begin_failure = |error: Error| match error.kind() {
             ErrorKind::Locked => Failure::from_open(&error, &self.config.data),
             _ => self.recovery_failure(&error),
@@ -249,20 +231,14 @@ impl LostStore<'_> {
             )
         };
         tracing::warn!(error = %self.error, "recovering the store from its archive");
-        let exchange = StoreSwap::begin(&self.config.data).map_err(begin_failure)?;
+        let swap = StoreSwap::begin(&self.config.data).map_err(begin_failure)?;
         let recovery = self.inspect_archive().await?;
         let map = saved_map::read(&self.config.data);
-        let bootstrap_options = &DriverOptions {
+        let options = &DriverOptions {
             mode: map.as_ref().map_or(recovery.mode().await, |map| map.mode),
-            ..bootstrap_options.clone()
+            ..options.clone()
         };
-        let loaded = load(
-            &recovery,
-            &exchange.staging_dir(),
-            bootstrap_options,
-            map.as_ref(),
-        )
-        .await;
+        let loaded = load(&recovery, &swap.staging_dir(), options, map.as_ref()).await;
         let (loaded, keys) = loaded.map_err(|error| self.recovery_failure(&error))?;
         let quarantine_dir = quarantine_dir_name(&self.config.data);
         let report = report::render(&report::RecoverySummary {
@@ -273,9 +249,8 @@ impl LostStore<'_> {
             loaded: &loaded,
             keys,
         });
-        exchange
-            .finish(&quarantine_dir, &report)
-            .map_err(finish_failure)?;
+        let finished = swap.finish(&quarantine_dir, &report);
+        finished.map_err(finish_failure)?;
         Ok(report)
     }
 }
@@ -295,14 +270,14 @@ fn copy_users_proposal(map: &ClusterMap) -> Proposal {
 async fn load(
     recovery: &Recovery<ArchiveDir>,
     staging_dir: &Path,
-    bootstrap_options: &DriverOptions,
+    options: &DriverOptions,
     map: Option<&ClusterMap>,
 ) -> trilith::Result<(Report, u64)> {
-    let bootstrap_options = DriverOptions {
-        store: bulk_load_options(bootstrap_options.store.clone()),
-        ..bootstrap_options.clone()
+    let options = DriverOptions {
+        store: bulk_load_options(options.store.clone()),
+        ..options.clone()
     };
-    let node = node::open(staging_dir, bootstrap_options).await?;
+    let node = node::open(staging_dir, options).await?;
     if let Some(map) = map {
         node.propose(copy_users_proposal(map)).await?;
     }
@@ -312,9 +287,8 @@ async fn load(
     };
     let loading = async {
         let mut sink = restore::NewNode::new(node.clone());
-        let mut report = recovery
-            .load(options, &mut sink, progress_logger("loading"))
-            .await?;
+        let progress = progress_logger("loading");
+        let mut report = recovery.load(options, &mut sink, progress).await?;
         sink.finish().await?;
         if let Some(map) = map {
             report.libraries = Libraries::from_map(map);
@@ -332,7 +306,7 @@ async fn load(
 
 /// Returns an unused name for the directory that receives the replaced files.
 fn quarantine_dir_name(data: &Path) -> String {
-    let time = timestamp::format_time(NativeRuntime::new().wall_ms() / 1000);
+    let time = format_time(NativeRuntime::new().wall_ms() / 1000);
     let time: String = time.chars().filter(char::is_ascii_alphanumeric).collect();
     let mut name = format!("{QUARANTINE_PREFIX}-{time}");
     let mut count = 1;

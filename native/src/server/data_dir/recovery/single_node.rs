@@ -24,22 +24,15 @@ enum PeerEvidence {
     Credentials,
 }
 
-/// Fails if the node has, or may have, peers. `problem` describes the failure of its store.
-///
-/// # Errors
-/// The error includes `problem`, and explains how to replace a member of a cluster.
+/// Fails if the node has, or may have, peers. The error begins with `problem`, and explains how to replace a member.
 pub(super) fn check(config: &Config, problem: &str) -> Result<(), Failure> {
     let map = saved_map::read(&config.data);
     let meta = fs::read(config.data.join("META")).ok();
     let manifest = meta.and_then(|meta| ManifestNodes::decode(&meta).ok());
-    let membership = &config.membership;
-    let found = peer_evidence(
-        map.as_ref(),
-        manifest.as_ref(),
-        !membership.seeds().is_empty(),
-        !membership.has_no_credentials(),
-    );
-    let Some(evidence) = found else {
+    let has_join_flag = !config.membership.seeds().is_empty();
+    let has_credentials = !config.membership.has_no_credentials();
+    let (map, manifest) = (map.as_ref(), manifest.as_ref());
+    let Some(evidence) = peer_evidence(map, manifest, has_join_flag, has_credentials) else {
         return Ok(());
     };
     let reason = match evidence {
@@ -101,6 +94,7 @@ mod tests {
     use trilith_cluster::ring::{NodeId, Quorum};
 
     use super::*;
+    use PeerEvidence::{Credentials, JoinFlag, Members};
 
     fn map(others: &[u64]) -> ClusterMap {
         let quorum = Quorum::new(3, 2, 2).unwrap();
@@ -121,74 +115,40 @@ mod tests {
 
     #[test]
     fn a_map_or_manifest_with_one_member_means_a_single_node() {
-        let single_node_map = map(&[]);
-        let own_manifest = manifest(1, &[1]);
-        assert_eq!(
-            peer_evidence(Some(&single_node_map), Some(&own_manifest), false, true),
-            None
-        );
-        assert_eq!(
-            peer_evidence(Some(&single_node_map), None, false, true),
-            None
-        );
-        assert_eq!(
-            peer_evidence(Some(&single_node_map), Some(&manifest(1, &[])), false, true),
-            None
-        );
-        assert_eq!(peer_evidence(None, Some(&own_manifest), false, false), None);
+        let single = map(&[]);
+        let own = manifest(1, &[1]);
+        assert_eq!(peer_evidence(Some(&single), Some(&own), false, true), None);
+        assert_eq!(peer_evidence(Some(&single), None, false, true), None);
+        let evidence = peer_evidence(Some(&single), Some(&manifest(1, &[])), false, true);
+        assert_eq!(evidence, None);
+        assert_eq!(peer_evidence(None, Some(&own), false, false), None);
     }
 
     #[test]
     fn any_record_of_another_node_is_evidence_of_peers() {
-        let several = Some(PeerEvidence::Members(3));
-        assert_eq!(
-            peer_evidence(Some(&map(&[2, 3])), None, false, false),
-            several
-        );
-        assert_eq!(
-            peer_evidence(None, Some(&manifest(1, &[1, 2, 3])), false, false),
-            several
-        );
+        let by_map = peer_evidence(Some(&map(&[2, 3])), None, false, false);
+        assert_eq!(by_map, Some(Members(3)));
+        let by_manifest = peer_evidence(None, Some(&manifest(1, &[1, 2, 3])), false, false);
+        assert_eq!(by_manifest, Some(Members(3)));
         // The map of a cluster that this node was removed from.
-        let (single_node_map, two) = (map(&[]), Some(PeerEvidence::Members(2)));
-        assert_eq!(
-            peer_evidence(
-                Some(&single_node_map),
-                Some(&manifest(2, &[])),
-                false,
-                false
-            ),
-            two
-        );
+        let by_both = peer_evidence(Some(&map(&[])), Some(&manifest(2, &[])), false, false);
+        assert_eq!(by_both, Some(Members(2)));
     }
 
     #[test]
     fn unknown_membership_is_decided_by_join_flag_and_credentials() {
         assert_eq!(peer_evidence(None, None, false, false), None);
-        assert_eq!(
-            peer_evidence(None, None, false, true),
-            Some(PeerEvidence::Credentials)
-        );
-        assert_eq!(
-            peer_evidence(None, None, true, false),
-            Some(PeerEvidence::JoinFlag)
-        );
+        assert_eq!(peer_evidence(None, None, false, true), Some(Credentials));
+        assert_eq!(peer_evidence(None, None, true, false), Some(JoinFlag));
         // The manifest alone is not enough: the log may contain newer members.
-        let own_manifest = manifest(1, &[1]);
-        assert_eq!(
-            peer_evidence(None, Some(&own_manifest), false, true),
-            Some(PeerEvidence::Credentials)
-        );
+        let own = manifest(1, &[1]);
+        let by_manifest = peer_evidence(None, Some(&own), false, true);
+        assert_eq!(by_manifest, Some(Credentials));
         // One of two members was removed, and the cluster map does not show whether that was this node.
-        let mut after_removal = map(&[]);
-        after_removal.removed.insert(NodeId(2));
-        assert_eq!(
-            peer_evidence(Some(&after_removal), None, false, true),
-            Some(PeerEvidence::Credentials)
-        );
-        assert_eq!(
-            peer_evidence(Some(&after_removal), Some(&own_manifest), false, true),
-            None
-        );
+        let mut shrunk = map(&[]);
+        shrunk.removed.insert(NodeId(2));
+        let by_map = peer_evidence(Some(&shrunk), None, false, true);
+        assert_eq!(by_map, Some(Credentials));
+        assert_eq!(peer_evidence(Some(&shrunk), Some(&own), false, true), None);
     }
 }

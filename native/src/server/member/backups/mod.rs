@@ -21,7 +21,6 @@ use trilith_redis::command::Reply;
 use crate::{FileStorage, NativeRuntime};
 use resume::ResumeState;
 
-/// The maximum number of concurrently open backups on a node.
 pub const MAX_OPEN_BACKUPS: usize = 16;
 /// An open backup expires after this long without a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -60,10 +59,7 @@ impl Backups {
         }
     }
 
-    /// Acquires a permit to open one more backup.
-    ///
-    /// # Errors
-    /// `MAX_OPEN_BACKUPS` backups are already open.
+    /// Acquires a permit to open one more backup. Fails if `MAX_OPEN_BACKUPS` are open.
     pub fn try_acquire(&self) -> Result<OwnedSemaphorePermit> {
         let permit = Arc::clone(&self.permits).try_acquire_owned();
         permit.map_err(|_| {
@@ -233,12 +229,8 @@ impl OpenBackup {
         Ok(items.collect())
     }
 
-    /// Returns the next part, subject to the rate limit, and whether it is the empty array that marks the end.
-    pub async fn next_part(
-        &mut self,
-        as_rdb: bool,
-        bytes_per_second: u64,
-    ) -> Result<(Reply, bool)> {
+    /// Returns the next part, limited to `rate` bytes per second, and whether it is the empty array that marks the end.
+    pub async fn next_part(&mut self, as_rdb: bool, rate: u64) -> Result<(Reply, bool)> {
         let allowed_at = *self.next_read_at.lock();
         sleep_until(allowed_at).await;
         let items = match as_rdb {
@@ -250,7 +242,7 @@ impl OpenBackup {
             _ => 0,
         };
         let bytes: usize = items.iter().map(len).sum();
-        let delay_ms = (bytes as u64).saturating_mul(1000) / bytes_per_second.max(1);
+        let delay_ms = (bytes as u64).saturating_mul(1000) / rate.max(1);
         let delay = Duration::from_millis(delay_ms).min(MAX_THROTTLE_DELAY);
         {
             let mut next_read_at = self.next_read_at.lock();

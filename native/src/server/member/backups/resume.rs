@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::store::{Position, RangeBackup};
 
-use crate::server::process::task::boxed;
+use crate::server::process::task::spawn;
 use crate::{FileStorage, NativeRuntime};
 
 /// How long the state is retained after its last span. Until then, compaction cannot reclaim overwritten data.
@@ -36,12 +36,12 @@ impl ResumeState {
             expires_at,
         });
         let slot = Arc::downgrade(&self.0);
-        tokio::spawn(boxed(async move {
+        spawn(async move {
             sleep_until(expires_at).await;
             if let Some(slot) = slot.upgrade() {
                 slot.lock().take_if(|state| state.expires_at <= expires_at);
             }
-        }));
+        });
     }
 
     /// Returns the retained state, positioned at its first key, if it belongs to `range`.
@@ -53,8 +53,7 @@ impl ResumeState {
 
     /// Releases the retained state if it is at `position`, once that backup is complete.
     pub fn release(&self, position: Position) {
-        self.0
-            .lock()
-            .take_if(|state| state.backup.position() == position);
+        let mut slot = self.0.lock();
+        slot.take_if(|state| state.backup.position() == position);
     }
 }

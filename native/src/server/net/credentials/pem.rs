@@ -1,6 +1,6 @@
 //! Parsing of certificates and keys in PEM format.
 
-use std::fmt;
+use std::fmt::Display;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
@@ -22,46 +22,35 @@ impl PemLoader {
     /// Parses all certificates in a file. Fails if there are none.
     pub(crate) fn certificates(
         self,
-        content: &FileContent,
+        file: &FileContent,
     ) -> Result<Vec<CertificateDer<'static>>, Failure> {
-        let found = CertificateDer::pem_slice_iter(&content.bytes).collect::<Result<Vec<_>, _>>();
-        let found = found.map_err(|error| self.load_error("certificate", content, &error))?;
+        let found = CertificateDer::pem_slice_iter(&file.bytes).collect::<Result<Vec<_>, _>>();
+        let found = found.map_err(|error| self.load_error("certificate", file, &error))?;
         if found.is_empty() {
-            return Err(self.load_error("certificate", content, &"no PEM certificate found"));
+            return Err(self.load_error("certificate", file, &"no PEM certificate found"));
         }
         Ok(found)
     }
 
-    /// Parses the private key in a file.
-    pub(crate) fn key(self, content: &FileContent) -> Result<PrivateKeyDer<'static>, Failure> {
-        PrivateKeyDer::from_pem_slice(&content.bytes)
-            .map_err(|error| self.load_error("key", content, &error))
+    pub(crate) fn key(self, file: &FileContent) -> Result<PrivateKeyDer<'static>, Failure> {
+        PrivateKeyDer::from_pem_slice(&file.bytes)
+            .map_err(|error| self.load_error("key", file, &error))
     }
 
     /// Parses the CA certificates in a file into a root store.
-    pub(crate) fn root_store(self, content: &FileContent) -> Result<RootCertStore, Failure> {
+    pub(crate) fn root_store(self, file: &FileContent) -> Result<RootCertStore, Failure> {
         let mut roots = RootCertStore::empty();
-        for root in self.certificates(content)? {
+        for root in self.certificates(file)? {
             let added = roots.add(root);
-            added.map_err(|error| self.load_error("CA certificate", content, &error))?;
+            added.map_err(|error| self.load_error("CA certificate", file, &error))?;
         }
         Ok(roots)
     }
 
     /// Builds the error for an invalid file, without revealing any of its contents.
-    pub(crate) fn load_error(
-        self,
-        kind: &str,
-        content: &FileContent,
-        error: &dyn fmt::Display,
-    ) -> Failure {
-        Failure::new(
-            format!(
-                "cannot load the {kind} for {} from {}: {error}",
-                self.component,
-                content.path.display()
-            ),
-            self.remedy,
-        )
+    pub(crate) fn load_error(self, kind: &str, file: &FileContent, error: &dyn Display) -> Failure {
+        let (component, path) = (self.component, file.path.display());
+        let message = format!("cannot load the {kind} for {component} from {path}: {error}");
+        Failure::new(message, self.remedy)
     }
 }

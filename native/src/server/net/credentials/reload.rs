@@ -49,7 +49,6 @@ impl<T> Reloadable<T> {
         Self::new("its", Vec::new(), parse, value, None)
     }
 
-    /// Reads and parses `files`.
     pub(crate) fn read(
         label: &'static str,
         files: Vec<PathBuf>,
@@ -142,9 +141,8 @@ mod tests {
 
     fn parse_number(contents: &[FileContent]) -> Result<u64, Failure> {
         let text = String::from_utf8_lossy(&contents[0].bytes);
-        text.trim()
-            .parse()
-            .map_err(|_| Failure::new("It is no number.", "Write one"))
+        let invalid = |_| Failure::new("not a number", "write a number");
+        text.trim().parse().map_err(invalid)
     }
 
     impl<T> Reloadable<T> {
