@@ -254,7 +254,7 @@ fn persistence(settings: InfoFields, stats: &Stats) -> InfoFields {
         ("rdb_last_load_keys_loaded", "0".into()),
         ("appendfsync", fsync.unwrap_or_default().1),
         ("disk_bytes", stats.disk_bytes.to_string()),
-        ("disk_live_bytes", stats.space.settings.to_string()),
+        ("disk_live_bytes", stats.space.live.to_string()),
         ("disk_dead_bytes", stats.space.dead.to_string()),
         ("disk_archived_bytes", stats.space.archived.to_string()),
         ("disk_full", u8::from(stats.disk_full).to_string()),

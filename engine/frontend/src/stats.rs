@@ -107,7 +107,7 @@ pub use metrics;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskUsage {
     /// Current data in SSTables and values files.
-    pub settings: u64,
+    pub live: u64,
     /// Deleted and overwritten data in SSTables and values files.
     pub dead: u64,
     /// AOF and RDB files.
@@ -117,7 +117,7 @@ pub struct DiskUsage {
 impl DiskUsage {
     fn new(stored: u64, dead: u64) -> Self {
         Self {
-            settings: stored.saturating_sub(dead),
+            live: stored.saturating_sub(dead),
             dead: dead.min(stored),
             archived: 0,
         }

@@ -63,7 +63,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &ClusterStats) -> String
         /// Disk space used by the data directory, including the WAL and the archive.
         gauge disk_bytes = stats.disk_bytes,
         /// Estimated size of the current data in SSTables and values files.
-        gauge disk_live_bytes = stats.space.settings,
+        gauge disk_live_bytes = stats.space.live,
         /// Estimated size of the deleted and overwritten data in those files. COMPACT frees it.
         gauge disk_dead_bytes = stats.space.dead,
         /// Disk space used by the AOF and RDB files.
