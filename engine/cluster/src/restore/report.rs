@@ -76,6 +76,14 @@ pub struct Report {
 }
 
 impl Report {
+    /// Adds the files and counts of another load into the same sink.
+    pub fn merge(&mut self, other: Self) {
+        self.files.extend(other.files);
+        self.expired += other.expired;
+        self.lost += other.lost;
+        self.last_timestamp = self.last_timestamp.max(other.last_timestamp);
+    }
+
     /// Returns the number of skipped items across all files, by description.
     pub fn skipped(&self) -> SortedMap<String, u64> {
         let mut all = SortedMap::new();

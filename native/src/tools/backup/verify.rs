@@ -56,7 +56,10 @@ async fn check_file(dir: &Path, file: &RangeFile) -> Result<(), String> {
     let summary = inspection.snapshot.and_then(|snapshot| snapshot.counts);
     let summary = summary.filter(|summary| summary.has_checksum && summary.end == file.bytes);
     let summary = summary.ok_or("checksum is missing or not at the end of the file")?;
-    if summary.keys != file.keys || !summary.unsupported.is_empty() {
+    if !summary.unsupported.is_empty() {
+        return Err("contains values that this version cannot load".to_owned());
+    }
+    if summary.keys != file.keys {
         return Err(format!(
             "contains {} keys, but the manifest lists {}",
             summary.keys, file.keys

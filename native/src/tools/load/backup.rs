@@ -55,11 +55,7 @@ pub async fn load<K: Sink>(
             let reader = storage.open(object.clone()).await?;
             load_rdb(reader, object, options, sink, on_progress).await
         };
-        let report = loaded.await.map_err(|error| load_error(&source, &error))?;
-        total.files.extend(report.files);
-        total.expired += report.expired;
-        total.lost += report.lost;
-        total.last_timestamp = total.last_timestamp.max(report.last_timestamp);
+        total.merge(loaded.await.map_err(|error| load_error(&source, &error))?);
     }
     Ok(total)
 }

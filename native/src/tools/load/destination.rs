@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use trilith_cluster::restore::{BulkSink, Libraries, NewNode, Sink};
+use trilith_cluster::restore::{BulkSink, Libraries, NewNode, Report, Sink};
 use trilith_cluster::ring::Mode;
 use trilith_redis::command::{Command, Reply};
 
+use super::LoadRequest;
 use crate::embedded::files::draft::Draft;
 use crate::server::data_dir::saved_map;
 use crate::tools::client::server_sink::ServerSink;
@@ -63,16 +64,27 @@ pub struct LibraryReport {
 }
 
 impl LibraryReport {
-    /// Returns the report, or prints it and fails if libraries are missing and may not be skipped.
-    pub fn finish_report(&self, report: String, may_skip: bool) -> Result<String, CliError> {
-        if !self.has_failures || may_skip {
-            return Ok(report);
+    /// Returns the text of the report, or prints it and fails if data or libraries are missing and may not be skipped.
+    pub fn finish_report(
+        &self,
+        text: String,
+        report: &Report,
+        request: LoadRequest,
+    ) -> Result<String, CliError> {
+        if request.skip_unsupported || (report.lost == 0 && !self.has_failures) {
+            return Ok(text);
         }
-        print_line(report)?;
-        Err(CliError::incomplete(
-            "the keys were loaded, but some function libraries were not",
-            "load them with FUNCTION LOAD, or accept their loss with --skip-unsupported",
-        ))
+        print_line(text)?;
+        Err(match report.lost {
+            0 => CliError::incomplete(
+                "the keys were loaded, but some function libraries were not",
+                "load them with FUNCTION LOAD, or accept their loss with --skip-unsupported",
+            ),
+            _ => CliError::incomplete(
+                "the source was loaded, but some data was skipped",
+                "see what the report lists as skipped, and accept its loss with --skip-unsupported",
+            ),
+        })
     }
 }
 

@@ -13,7 +13,6 @@ use crate::tools::args::MetadataArgs;
 use crate::tools::client::libraries;
 use crate::tools::data_dir::provenance::partial_restore_warning;
 use crate::tools::error::CliError;
-use crate::tools::output::print_line;
 
 /// The source, destination and options of a restore or import.
 pub struct LoadJob<'a> {
@@ -76,10 +75,11 @@ impl LoadJob<'_> {
             keys = report.items().saturating_sub(report.expired);
             messages.extend(metadata.apply_to_cluster(address, was_empty, self.metadata_args));
         }
+        let finish = |text| installed.finish_report(text, &report, self.request);
         if self.as_json {
             let mut json = report::report_json(&source, mode, &report, keys);
             json["applied"] = serde_json::json!(messages);
-            return self.finish_report(json.to_string(), report.lost, &installed);
+            return finish(json.to_string());
         }
         let mut text = report::report_text(&source, &report, keys, &self.destination.describe());
         for line in messages.into_iter().chain(mode_message) {
@@ -92,25 +92,7 @@ impl LoadJob<'_> {
             _ => report.missing_ranges(mode),
         };
         text.extend(partial_restore_warning(self.from, &missing, to.as_deref()));
-        self.finish_report(text, report.lost, &installed)
-    }
-
-    /// Returns the report, or prints it and fails if data or libraries were skipped without `--skip-unsupported`.
-    fn finish_report(
-        &self,
-        report: String,
-        lost: u64,
-        installed: &LibraryReport,
-    ) -> Result<String, CliError> {
-        if lost == 0 || self.request.skip_unsupported {
-            return installed.finish_report(report, self.request.skip_unsupported);
-        }
-        print_line(report)?;
-        let from = self.from.display();
-        Err(CliError::incomplete(
-            format!("{from} was loaded, but some data was skipped"),
-            "see what the report lists as skipped, and accept its loss with --skip-unsupported",
-        ))
+        finish(text)
     }
 
     async fn install_libraries(

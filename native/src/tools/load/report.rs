@@ -92,6 +92,12 @@ pub fn report_text(source: &Source, report: &Report, keys: u64, destination: &st
         }
         _ => text.push_str(&table.render(Palette::for_stdout())),
     }
+    text + &skipped_text(report)
+}
+
+/// Formats one line for each kind of data that was not loaded.
+pub fn skipped_text(report: &Report) -> String {
+    let mut text = String::new();
     if report.expired > 0 {
         let expired = count(report.expired, "expired key");
         text.push_str(&format!("Skipped {expired}.\n"));

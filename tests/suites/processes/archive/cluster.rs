@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use trilith_redis::slot::{RANGE_COUNT, range_of_slot, slot_of};
 use trilith_store::random::Random;
+use trilith_tests::client::encode;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::{Cluster, ClusterOptions, Reply, ServerOptions};
 
 use crate::archive::files::{read_store, restore_until};
 use crate::archive::keys::{Pairs, assert_same, random_pairs, read_cluster, set_command};
-use crate::support::{ClientExt, CommandExt, TextExt, cli, is_error, now_ms, tool};
+use crate::support::{ClientExt, CommandExt, TextExt, cli, is_error, now_ms, to_str, tool};
 
 /// Generous, to allow for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -231,6 +232,24 @@ fn a_cluster_is_restored_to_before_and_after_a_flushall() -> io::Result<()> {
         restore_until(&from, &into, &second).succeeds();
         assert_same(&read_store(&into)?, &expected);
     }
+    Ok(())
+}
+
+#[test]
+fn a_restore_of_a_cluster_reports_what_it_skips() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    stop(converged_cluster(3, root.path(), "source")?)?;
+    for node in 0..3 {
+        let archive = node_dir(root.path(), "source", node).join("archive");
+        let files = fs::read_dir(archive)?.map(|entry| entry.unwrap().path());
+        let logs = files.filter(|file| to_str(file).ends_with(".incr.aof"));
+        let mut log = fs::File::options().append(true).open(logs.max().unwrap())?;
+        log.write_all(&encode(&["BF.ADD", "filter", "item"]))?;
+    }
+    let mut restore = cli::restore(&root.path().join("source"), &root.path().join("into"));
+    restore.fails_with(&["unsupported", "BF.ADD"]);
+    let output = restore.arg("--skip-unsupported").succeeds();
+    output.assert_contains(&["Restored the cluster", "Skipped: ", "BF.ADD"]);
     Ok(())
 }
 

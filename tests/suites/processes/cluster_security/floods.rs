@@ -8,8 +8,9 @@ use std::time::Instant;
 use trilith_tests::process::peak_resident_bytes;
 
 use super::fixture::{Fixture, TIMEOUT};
-use super::mock_peer::{VERSION, connect, handshake, hello, read_until_closed};
+use super::mock_peer::{VERSION, connect, handshake, hello};
 use super::secret::{SECRET, secret_cluster};
+use crate::support::read_until_closed;
 
 /// The allowance for a node's normal memory growth under light load, which is about 5 MB.
 const SLACK_BYTES: u64 = 24 << 20;

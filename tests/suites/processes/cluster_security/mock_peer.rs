@@ -75,15 +75,3 @@ pub fn handshake(io: &mut (impl Read + Write), secret: Option<&str>) -> io::Resu
     }
     Ok(status[0])
 }
-
-/// Reads all remaining bytes, until the node closes the connection.
-pub fn read_until_closed(stream: &mut impl Read) -> Vec<u8> {
-    let mut received = Vec::new();
-    match stream.read_to_end(&mut received) {
-        // A connection may be reset as well as closed.
-        Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {}
-        Err(error) => panic!("the connection is not closed: {error}"),
-        Ok(_) => {}
-    }
-    received
-}

@@ -4,7 +4,8 @@ use std::io::Write;
 use std::path::Path;
 
 use super::fixture::Fixture;
-use super::mock_peer::{self, NO_SECRET, WRONG_PROOF, connect, handshake, read_until_closed};
+use super::mock_peer::{self, NO_SECRET, WRONG_PROOF, connect, handshake};
+use crate::support::read_until_closed;
 use crate::support::{ClientExt, TextExt, is_error, render};
 
 pub const SECRET: &str = "5eb63bbbe01eeed093cb22bb8f5acdc3";

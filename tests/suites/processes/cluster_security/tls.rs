@@ -4,6 +4,7 @@ use super::certificates::{TestCa, connect};
 use super::fixture::Fixture;
 use super::mock_peer::{self, NO_TLS, VERSION, WRONG_PROOF, handshake};
 use super::secret::{SECRET, secret_args};
+use crate::support::read_until_closed;
 use crate::support::TextExt;
 
 fn tls_cluster(authority: &TestCa) -> Fixture {
@@ -89,7 +90,7 @@ fn the_protocol_version_is_checked_inside_tls() {
     let mut stream = cluster_ca.connect(fixture.bus_address(0)).unwrap();
     let old = mock_peer::hello(VERSION - 1, false);
     stream.write_all(&old).unwrap();
-    let response = mock_peer::read_until_closed(&mut stream);
+    let response = read_until_closed(&mut stream);
     let expected = mock_peer::header(VERSION, mock_peer::VERSION_MISMATCH);
     assert_eq!(response, expected);
     let mismatch = format!("uses version {}, this node version {VERSION}", VERSION - 1);

@@ -6,9 +6,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 
 use super::fixture::join_error;
-use super::mock_peer::{VERSION, VERSION_MISMATCH, connect, header, hello, read_until_closed};
+use super::mock_peer::{VERSION, VERSION_MISMATCH, connect, header, hello};
 use super::secret::{SECRET, secret_args, secret_cluster};
 use crate::support::TextExt;
+use crate::support::read_until_closed;
 
 #[test]
 fn an_inbound_peer_of_another_version_is_rejected() {

@@ -2,7 +2,7 @@
 //!
 //! Half of the kills are external, at random times. The other half are at kill points that an external kill rarely hits:
 //! during a flush, a compaction, a WAL write, a rotation and a commit (`TRILITH_KILL_AT`, see
-//! `native/src/files/kill_point.rs`). After each kill the store is reopened and every key is verified.
+//! `native/src/embedded/files/kill_point.rs`). After each kill the store is reopened and every key is verified.
 #![cfg(unix)]
 
 mod workload;

@@ -18,7 +18,7 @@ pub use cli::{CommandExt, output_text, tool};
 pub use client::{ClientExt, all_ok, is_error, render, split_args};
 pub use fixtures::{KillOnDrop, TempCluster, start_error};
 pub use lcg::Lcg;
-pub use raw::{RawClient, scrape};
+pub use raw::{RawClient, read_until_closed, scrape};
 
 /// Assertions on output and logs, which show the whole text when they fail.
 pub trait TextExt: AsRef<str> {

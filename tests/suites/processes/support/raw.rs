@@ -1,6 +1,6 @@
 //! Connections that send and read raw bytes.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -52,13 +52,23 @@ impl RawClient {
         text
     }
 
-    /// Reads until the server closes the connection, or the read times out.
+    /// Reads until the server closes the connection.
     pub fn read_to_end(mut self) -> String {
-        let mut bytes = Vec::new();
-        // The server may reset the connection instead of closing it.
-        let _result = self.0.read_to_end(&mut bytes);
-        String::from_utf8_lossy(&bytes).into_owned()
+        String::from_utf8_lossy(&read_until_closed(&mut self.0)).into_owned()
     }
+}
+
+/// Reads until the peer closes or resets the connection. Panics if the read times out.
+pub fn read_until_closed(stream: &mut impl Read) -> Vec<u8> {
+    let mut received = Vec::new();
+    if let Err(error) = stream.read_to_end(&mut received) {
+        assert_eq!(
+            error.kind(),
+            ErrorKind::ConnectionReset,
+            "the connection is not closed"
+        );
+    }
+    received
 }
 
 /// Fetches `/metrics` from a node or an exporter.

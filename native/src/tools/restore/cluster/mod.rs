@@ -198,10 +198,7 @@ impl Plan {
                 |progress| bar.update(progress),
             );
             let fail = |error| load_error(&archive.source, &error);
-            let report = load.await.map_err(fail)?;
-            total.expired += report.expired;
-            total.last_timestamp = total.last_timestamp.max(report.last_timestamp);
-            total.files.extend(report.files);
+            total.merge(load.await.map_err(fail)?);
         }
         Ok(total)
     }

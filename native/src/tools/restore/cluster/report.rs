@@ -5,6 +5,7 @@ use trilith_cluster::restore::Report;
 
 use super::{Archive, Plan};
 use crate::server::process::timestamp;
+use crate::tools::load::report::skipped_text;
 use crate::tools::output::count;
 use crate::tools::output::table::{Palette, Table, plain};
 
@@ -33,10 +34,7 @@ pub fn text(plan: &Plan, report: &Report, keys: u64, destination: &str) -> Strin
         ]);
     }
     text.push_str(&table.render(Palette::for_stdout()));
-    if report.expired > 0 {
-        let expired = count(report.expired, "expired key");
-        text.push_str(&format!("Skipped {expired}.\n"));
-    }
+    text.push_str(&skipped_text(report));
     for message in &plan.messages {
         text.push_str(message);
         text.push('\n');
@@ -60,6 +58,7 @@ pub fn json(plan: &Plan, report: &Report, keys: u64) -> Value {
         "to": plan.request.to,
         "keys": keys,
         "expired": report.expired,
+        "skipped": report.skipped(),
         "last": report.last_timestamp,
         "ranges": usize::from(plan.mode.range_count()) - plan.range_sources.missing.len(),
         "missing": plan.range_sources.missing,
