@@ -21,8 +21,8 @@ pub mod command;
 #[doc(hidden)]
 pub mod double;
 mod frame;
-#[doc(hidden)]
 mod mode;
+#[doc(hidden)]
 pub mod resp;
 #[doc(hidden)]
 pub mod slot;

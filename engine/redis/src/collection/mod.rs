@@ -389,6 +389,6 @@ struct Corrupt;
 impl From<Corrupt> for Abort {
     #[cold]
     fn from(_: Corrupt) -> Self {
-        Error::corrupt("reading a collection", "a record or node is malformed").into()
+        Error::corrupt("reading a collection", "a record or chunk is malformed").into()
     }
 }

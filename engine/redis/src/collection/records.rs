@@ -30,7 +30,7 @@ pub(crate) fn prefetch_chunks(
 #[cold]
 pub(super) fn missing_chunk(key: ChunkKey) -> Abort {
     let detail = format!(
-        "node {} of collection {} in range {} is missing",
+        "chunk {} of collection {} in range {} is missing",
         key.chunk, key.collection, key.namespace.range
     );
     Error::corrupt("reading a collection", detail).into()

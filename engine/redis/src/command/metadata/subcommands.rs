@@ -123,7 +123,7 @@ const GENERAL: &[Subcommand] = &[
     row("config", "resetstat", &[Admin, NoScript, Loading, Stale], 2, "", "Reset the counters reported by INFO."),
     row("config", "rewrite", &[Admin, NoScript, Loading, Stale], 2, "", "Save the changes made with CONFIG SET to this node's configuration file."),
     row("config", "set", &[Admin, NoScript, Loading, Stale], -4, "name value [name value ...]", "Change one or more settings atomically. Changes are lost on restart unless saved with CONFIG REWRITE."),
-    row("debug", "collection-limits", &[Admin, NoScript, Loading, Stale], 4, "packed-bytes node-bytes", "Set the maximum size of a packed collection and the node size of a large collection, for subsequent writes."),
+    row("debug", "collection-limits", &[Admin, NoScript, Loading, Stale], 4, "packed-bytes chunk-bytes", "Set the maximum size of a packed collection and the chunk size of a large collection, for subsequent writes."),
     row("debug", "help", &[Loading, Stale], 2, "", "List the subcommands."),
     row("debug", "log", &[Admin, NoScript, Loading, Stale], 3, "message", "Write a message to the server log."),
     row("debug", "set-active-expire", &[Admin, NoScript, Loading, Stale], 3, "0 | 1", "Turn background deletion of expired keys off (0) or on (1). Expired keys are invisible to clients either way."),
