@@ -1,4 +1,4 @@
-//! The lower layers of a driver, for the constructors of the parts above them. Each part keeps only what it needs.
+//! The lower layers of a driver, passed to the constructors of the components above them. Each keeps only what it needs.
 
 use std::sync::Arc;
 

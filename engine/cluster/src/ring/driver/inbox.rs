@@ -82,8 +82,8 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
         let Some(map) = map.filter(|map| map.replacements.replaced.contains_key(&node)) else {
             return false;
         };
-        self.cluster
-            .notify(node, PeerMessage::Map(Box::new(ClusterMap::clone(&map))));
+        let map = Box::new(ClusterMap::clone(&map));
+        self.cluster.notify(node, PeerMessage::Map(map));
         true
     }
 
@@ -101,7 +101,7 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
             }
             PeerMessage::Waiters(waiters) => self.blocking.on_remote_waiters(from, waiters),
             PeerMessage::Hold { owner, keys } => self.executor.holds.on_remote_hold(owner, keys),
-            PeerMessage::Pages(page_request) => self.pages.serve(from, page_request),
+            PeerMessage::Pages(request) => self.pages.serve(from, request),
             PeerMessage::ReadResponse {
                 request,
                 mut outcome,
@@ -123,27 +123,23 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
 
     /// Returns the shard for a message: the shard of its range, or the first shard for a node-level message.
     fn shard_for(&self, message: &PeerMessage) -> usize {
-        let shards = &self.shards;
-        match message {
-            PeerMessage::Replica(replica_message) => {
-                if let (0, Body::Append(append)) = (replica_message.range, &replica_message.body) {
+        let range = match message {
+            PeerMessage::Replica(message) => {
+                if let (0, Body::Append(append)) = (message.range, &message.body) {
                     self.env.store.record_initial_commit(append.commit);
                 }
-                shards.shard_of(replica_message.range)
+                message.range
             }
             PeerMessage::Request(forwarded)
             | PeerMessage::RequestInTerm { forwarded, .. }
-            | PeerMessage::RequestWithDeadline { forwarded, .. } => {
-                shards.shard_of(forwarded.range)
-            }
-            PeerMessage::Inquiry(inquiry) => shards.shard_of(inquiry.range),
-            PeerMessage::Probe(range, _) | PeerMessage::ExtendDeadline { range, .. } => {
-                shards.shard_of(*range)
-            }
+            | PeerMessage::RequestWithDeadline { forwarded, .. } => forwarded.range,
+            PeerMessage::Inquiry(inquiry) => inquiry.range,
+            PeerMessage::Probe(range, _) | PeerMessage::ExtendDeadline { range, .. } => *range,
             PeerMessage::Response { request, .. } | PeerMessage::Status { request, .. } => {
-                shards.sender_of(*request)
+                return self.shards.sender_of(*request);
             }
-            _ => 0,
-        }
+            _ => return 0,
+        };
+        self.shards.shard_of(range)
     }
 }

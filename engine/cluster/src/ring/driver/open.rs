@@ -51,12 +51,12 @@ impl<S: Storage, R: Runtime> OpenedStore<S, R> {
         self.store.archiver().await_creation().await;
     }
 
-    /// The node's id.
+    /// The node ID.
     pub fn id(&self) -> NodeId {
         self.store.node_id()
     }
 
-    /// Whether the store belongs to a cluster already.
+    /// Whether the store already belongs to a cluster.
     pub fn is_member(&self) -> bool {
         !self.recovered.is_empty()
     }
@@ -121,11 +121,8 @@ async fn bootstrap<S: Storage, R: Runtime>(
     let mut replicas = Vec::new();
     for (configuration, ranges) in groups {
         store.create_replicas(&ranges, me, &configuration).await?;
-        replicas.extend(
-            ranges
-                .iter()
-                .map(|&range| empty_replica(range, me, &configuration)),
-        );
+        let empty = |&range| empty_replica(range, me, &configuration);
+        replicas.extend(ranges.iter().map(empty));
     }
     Ok(replicas)
 }
@@ -143,7 +140,6 @@ fn empty_replica(range: RangeId, me: Member, configuration: &Configuration) -> R
     }
 }
 
-/// Starts the node of a store.
 pub(super) async fn start<S: Storage, R: Runtime>(
     opened: OpenedStore<S, R>,
     transport: Arc<dyn Transport>,
@@ -199,7 +195,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     }
     let map_version = map.as_ref().map_or(0, |map| map.version);
     shards[0].mux.set_meta_version(map_version);
-    bootstrap_or_join(&mut shards[0].mux, map.as_ref(), env.mode, options);
+    bootstrap_or_join(&mut shards[0].mux, map.is_some(), env.mode, options);
     let parts = Arc::new_cyclic(|this| Parts::new(Arc::clone(&env), shards, this.clone()));
     if let Some(map) = map {
         parts.admin.learn_map(&map);
@@ -234,25 +230,19 @@ fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
     }
 }
 
-fn bootstrap_or_join(
-    mux: &mut ReplicaMux,
-    map: Option<&ClusterMap>,
-    mode: Mode,
-    options: &DriverOptions,
-) {
+fn bootstrap_or_join(mux: &mut ReplicaMux, has_map: bool, mode: Mode, options: &DriverOptions) {
     match &options.start {
         StartMode::Join { contacts } => mux.set_contacts(contacts.clone()),
         // The node may have stopped before its initial cluster map was committed.
-        StartMode::Bootstrap { quorum } if map.is_none() && mux.replica(META).is_some() => {
+        StartMode::Bootstrap { quorum } if !has_map && mux.replica(META).is_some() => {
             let (address, zone) = (options.address.clone(), options.zone.clone());
-            mux.bootstrap_cluster(
-                ClusterMap::single_node(mux.id(), address, zone, *quorum).with_mode(mode),
-            );
+            let map = ClusterMap::single_node(mux.id(), address, zone, *quorum);
+            mux.bootstrap_cluster(map.with_mode(mode));
         }
-        StartMode::BootstrapWithPeers { map: initial_map } if map.is_none() => {
-            mux.set_contacts(initial_map.members.keys().copied().collect());
+        StartMode::BootstrapWithPeers { map } if !has_map => {
+            mux.set_contacts(map.members.keys().copied().collect());
             if mux.replica(META).is_some() {
-                mux.bootstrap_cluster(initial_map.clone());
+                mux.bootstrap_cluster(map.clone());
             }
         }
         StartMode::Bootstrap { .. } | StartMode::BootstrapWithPeers { .. } => {}

@@ -54,17 +54,10 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
         let executor = Executor::new(&handles, &rounds, &keyspace, &watches, &pages).into();
         let dispatcher = Dispatcher::new(&handles, &rounds, &keyspace, &executor, &eviction).into();
         let blocking = Blocking::new(&handles, &dispatcher);
-        if !handles.env.options.ring.has_mutation(Mutation::SkipWakeUp) {
-            handles
-                .env
-                .store
-                .commands()
-                .add_listener(blocking.listener());
-            handles
-                .env
-                .store
-                .commands()
-                .add_listener(watches.listener());
+        if !handles.env.has_mutation(Mutation::SkipWakeUp) {
+            let commands = handles.env.store.commands();
+            commands.add_listener(blocking.listener());
+            commands.add_listener(watches.listener());
         }
         let admin = Arc::new(Admin::new(&handles));
         Self {
@@ -91,11 +84,10 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
         let (shards, request, range) = (Arc::clone(&self.shards), call.request, call.range);
         let procedure = postcard::from_bytes(&std::mem::take(&mut call.payload));
         self.env.spawn(async move {
+            let deadline = Deadline::OfCall(request);
             let result = match procedure {
                 Ok(Procedure::Run(job)) => {
-                    executor
-                        .serve_job(range, job, call.origin, Deadline::OfCall(request))
-                        .await
+                    executor.serve_job(range, job, call.origin, deadline).await
                 }
                 Ok(Procedure::Watch(watch)) => watches.serve(range, watch).await,
                 // The call may come from a newer version.

@@ -39,7 +39,6 @@ impl RequestGroup {
         (state.pending == 0).then(|| state.waker.take())?
     }
 
-    /// Waits for the outcomes of all requests.
     pub async fn wait_all(&self) -> Vec<Outcome> {
         poll_fn(|context| {
             let mut state = self.0.lock();
@@ -56,7 +55,6 @@ impl RequestGroup {
         .await
     }
 
-    /// Waits for the outcome of the only request.
     pub async fn wait_one(&self) -> Outcome {
         self.wait_all().await.pop().unwrap_or(Outcome::Unknown)
     }
@@ -133,11 +131,8 @@ impl Requests {
     /// released.
     pub fn expire(&mut self, now_ms: u64, is_closed: bool) -> Vec<Waker> {
         self.is_closed |= is_closed;
-        let expired = self
-            .pending
-            .extract_if(|request| request.deadline_ms <= now_ms);
-        let time_out =
-            |request: PendingRequest| request.group.complete(request.index, request.fallback);
+        let expired = self.pending.extract_if(|entry| entry.deadline_ms <= now_ms);
+        let time_out = |entry: PendingRequest| entry.group.complete(entry.index, entry.fallback);
         expired.into_iter().filter_map(time_out).collect()
     }
 }

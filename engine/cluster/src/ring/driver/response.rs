@@ -117,8 +117,7 @@ pub fn error_of_parts(command: &Command, parts: &[Response]) -> Option<Response>
     if command.is_write() && !parts.iter().all(is_error) {
         return Some(Ok(PARTIALLY_APPLIED));
     }
-    let unknown = parts
-        .iter()
-        .find(|part| matches!(part, Err(Failure::Unknown)));
+    let is_unknown = |part: &&Response| matches!(part, Err(Failure::Unknown));
+    let unknown = parts.iter().find(is_unknown);
     Some(unknown.unwrap_or(first).clone())
 }

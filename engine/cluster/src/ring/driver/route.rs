@@ -130,22 +130,21 @@ impl<S: Storage, R: Runtime> Router<S, R> {
         let is_too_strict =
             || consistency.w.max(consistency.r) > 1 && self.cluster.is_single_node();
         // Whether an earlier command may give a key a large value that the current state does not reflect.
-        let mut is_state_stale = false;
+        let mut is_stale = false;
         // The argument sizes of earlier commands are summed lazily.
         let (mut counted, mut argument_bytes) = (0, 0);
         let route = |(index, command): (usize, &Command)| {
             let renames =
                 |part: &Command| matches!(part.split_database().1, Command::Rename { .. });
-            is_state_stale |= command.parts().iter().any(renames);
+            is_stale |= command.parts().iter().any(renames);
             let route = match Route::of(command, self.env.mode, can_span) {
                 // On an overlay, a large write runs in increments and replies in pages. This must be decided now: by the
                 // time that an entry is rejected, the rest of its run has overtaken it.
                 Route::Range(range) if command.may_be_large() => {
                     let earlier = &commands[std::mem::replace(&mut counted, index)..index];
                     argument_bytes += earlier.iter().map(Command::argument_bytes).sum::<usize>();
-                    is_state_stale |=
-                        argument_bytes as u64 > self.env.store.limits().increment_bytes();
-                    match self.is_large(command, range, is_state_stale) {
+                    is_stale |= argument_bytes as u64 > self.env.store.limits().increment_bytes();
+                    match self.is_large(command, range, is_stale) {
                         true => Route::SHARED_OVERLAY,
                         false => Route::Range(range),
                     }
@@ -154,7 +153,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
                 Route::Scatter if !command.is_write() && is_too_strict() => Route::CrossSlot,
                 route => route,
             };
-            is_state_stale |= matches!(route, Route::Overlay { .. });
+            is_stale |= matches!(route, Route::Overlay { .. });
             route
         };
         commands.iter().enumerate().map(route).collect()
@@ -168,9 +167,9 @@ impl<S: Storage, R: Runtime> Router<S, R> {
             && self.cluster.is_upgraded()
     }
 
-    fn is_large(&self, command: &Command, range: RangeId, is_state_stale: bool) -> bool {
+    fn is_large(&self, command: &Command, range: RangeId, is_stale: bool) -> bool {
         let (store, time_ms) = (&self.env.store, || self.logs.time_of(range));
-        let is_unknown = || is_state_stale || !self.shards.has_replica(range);
+        let is_unknown = || is_stale || !self.shards.has_replica(range);
         let is_large_read = |command: &Command| {
             command.may_read_whole_value()
                 && (is_unknown() || !store.is_small_read(command, time_ms()))

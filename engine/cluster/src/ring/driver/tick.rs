@@ -74,20 +74,15 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
             self.cluster.renew_slack();
             self.executor.holds.renew();
             self.env.store.key_holds().expire(self.env.now_ms());
-            let due_ms = self
-                .env
-                .deadline_clock_ms()
-                .saturating_sub(self.cluster.slack_ms());
+            let clock_ms = self.env.deadline_clock_ms();
+            let due_ms = clock_ms.saturating_sub(self.cluster.slack_ms());
             self.shards.expire_requests(due_ms);
             self.shards.notify_flushed(last_flushes);
             self.shards.retain_log();
             self.expiry.sweep();
         }
-        if tick.is_multiple_of(if tick < JOIN_TICKS {
-            REFRESH_TICKS
-        } else {
-            JOIN_TICKS
-        }) {
+        let is_early_attempt = tick < JOIN_TICKS && tick.is_multiple_of(REFRESH_TICKS);
+        if is_early_attempt || tick.is_multiple_of(JOIN_TICKS) {
             self.admin.update_map();
         }
         let scrub_ticks =

@@ -19,10 +19,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             return Err(error);
         }
         if !self.shards.has_replica(range) {
-            return Err(backup_error(
-                ErrorKind::Invalid,
-                "this node has no replica of the range",
-            ));
+            let detail = "this node has no replica of the range";
+            return Err(backup_error(ErrorKind::Invalid, detail));
         }
         let index = self.confirm_index(range).await?;
         let pinned = self.env.store.backup(range).await?;
@@ -44,11 +42,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             confirmed.push(self.confirm_index(range).await?);
         }
         let pinned = self.env.store.backup_all().await?;
-        if pinned
-            .indexes()
-            .zip(confirmed)
-            .any(|(index, required)| index < required)
-        {
+        let is_behind = |(index, required): (u64, u64)| index < required;
+        if pinned.indexes().zip(confirmed).any(is_behind) {
             return Err(backup_error(ErrorKind::Failed, REPLICA_REPLACED));
         }
         // A node may have joined meanwhile.

@@ -79,13 +79,12 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
 
     /// Proposes a cluster map change to the meta range's leader. Returns whether the new map reached this node in time.
     async fn propose_and_wait(&self, proposal: &Proposal) -> Result<bool> {
-        let is_oldest = self.cluster.semantics() == OLDEST_SEMANTICS;
-        if is_oldest && matches!(proposal, Proposal::Libraries(_)) {
+        let semantics = self.cluster.semantics();
+        if semantics == OLDEST_SEMANTICS && matches!(proposal, Proposal::Libraries(_)) {
             let detail = "functions are unavailable until every member is upgraded";
             return Err(map_error(ErrorKind::Failed, detail));
         }
-        if self.cluster.semantics() < SEMANTICS_0_3 && matches!(proposal, Proposal::ReplaceAfter(_))
-        {
+        if semantics < SEMANTICS_0_3 && matches!(proposal, Proposal::ReplaceAfter(_)) {
             let detail =
                 "dead members cannot be replaced automatically until every member is upgraded";
             return Err(map_error(ErrorKind::Invalid, detail));
@@ -130,9 +129,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
                 let detail = text.strip_prefix("ERR ").unwrap_or(&text);
                 Err(map_error(ErrorKind::Invalid, detail))
             }
-            Reply::Int(version) => Ok(self
-                .await_propagation(proposal, version.unsigned_abs())
-                .await),
+            Reply::Int(version) => Ok(self.await_map(proposal, version.unsigned_abs()).await),
             _ => Ok(self.cluster.map().is_some()),
         }
     }
@@ -154,7 +151,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     /// Waits briefly for the cluster map that resulted from a proposal, so that the caller sees the change on this node. A
     /// change of users or libraries also waits for every reachable node, so that none serves the old ones afterwards.
     /// Returns whether this node has the map.
-    async fn await_propagation(&self, proposal: &Proposal, version: u64) -> bool {
+    async fn await_map(&self, proposal: &Proposal, version: u64) -> bool {
         let deadline_ms = self.env.now_ms() + PROPAGATION_TIMEOUT_MS;
         let is_known = || {
             let view = self.cluster.view();
@@ -223,13 +220,11 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         let is_upgraded = |&node: &NodeId| {
             node == self.env.id || self.env.transport.semantics_of(node) >= SEMANTICS
         };
-        supported_by
-            .iter()
-            .all(is_upgraded)
-            .then_some(Proposal::Semantics {
-                semantics: SEMANTICS,
-                supported_by,
-            })
+        let is_due = supported_by.iter().all(is_upgraded);
+        is_due.then_some(Proposal::Semantics {
+            semantics: SEMANTICS,
+            supported_by,
+        })
     }
 
     /// Returns this node's entry for the cluster map, if the stored one is missing or outdated.

@@ -15,10 +15,13 @@ const STRONG: ReadLevel = ReadLevel::Strong { min_replicas: 0 };
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
     pub async fn catch_up(&self) {
+        let can_lead = |replica: &Replica| {
+            replica.is_sole_voter() && !replica.state().void && !replica.is_terminated()
+        };
         let is_behind = |replica: &Replica| {
-            let can_lead =
-                replica.is_sole_voter() && !replica.state().void && !replica.is_terminated();
-            can_lead && !replica.may_read_unconfirmed() && !replica.is_readable_without_election()
+            can_lead(replica)
+                && !replica.may_read_unconfirmed()
+                && !replica.is_readable_without_election()
         };
         // Elections and the first cluster map would otherwise wait for ticks, which would dominate the startup time.
         self.shards.check_store();
@@ -62,12 +65,10 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             self.shards.add_read(&group, range, STRONG);
         }
         let mut outcomes = group.wait_all().await.into_iter();
+        let is_flagged = |replica: &Replica| replica.state().flagged;
         ranges.retain(|&range| {
             let is_confirmed = matches!(outcomes.next(), Some(Outcome::Read { .. }));
-            !is_confirmed
-                || self
-                    .shards
-                    .replica_matches(range, |replica| replica.state().flagged)
+            !is_confirmed || self.shards.replica_matches(range, is_flagged)
         });
         ranges
     }

@@ -6,6 +6,7 @@ use crate::ring::effect::{Input, Outcome, Rejection};
 use crate::ring::ids::{META, RangeId};
 use crate::ring::membership::Member;
 use crate::ring::meta::{ClusterMap, Proposal, encode_map};
+use crate::ring::replica::Replica;
 use crate::ring::store::recreation_log_id;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -18,6 +19,8 @@ const RECREATION_VERSION_GAP: u64 = 1000;
 const RECREATE_TIMEOUT_MS: u64 = 10_000;
 
 const HAS_LEADER: &str = "the range has a leader and needs no recovery";
+const NO_DATA: &str = "the replica on this node has no usable data";
+const UNCONFIRMED: &str = "recovery was not confirmed; check the range and try again";
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
     pub async fn recover(&self, range: RangeId) -> Result<()> {
@@ -33,14 +36,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             }
             Outcome::Changed(_) => Ok(()),
             Outcome::Rejected(Rejection::HasLeader) => fail(ErrorKind::Invalid, HAS_LEADER),
-            Outcome::Rejected(_) | Outcome::NotLeader(_) => fail(
-                ErrorKind::Invalid,
-                "the replica on this node has no usable data",
-            ),
-            _ => fail(
-                ErrorKind::Unknown,
-                "recovery was not confirmed; check the range and try again",
-            ),
+            Outcome::Rejected(_) | Outcome::NotLeader(_) => fail(ErrorKind::Invalid, NO_DATA),
+            _ => fail(ErrorKind::Unknown, UNCONFIRMED),
         }
     }
 
@@ -67,13 +64,12 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         if range != META && !self.env.mode.ranges().contains(&range) {
             return fail(ErrorKind::Invalid, "the cluster has no such range");
         }
-        if (self.shards).replica_matches(range, |replica| {
-            !replica.configuration().members().is_empty()
-        }) {
+        let has_members = |replica: &Replica| !replica.configuration().members().is_empty();
+        if self.shards.replica_matches(range, has_members) {
             let detail = "this node still has a replica of the range; recover from it instead";
             return fail(ErrorKind::Invalid, detail);
         }
-        if (self.shards.lock(range).queues.get(&range)).is_some_and(|lane| !lane.is_idle()) {
+        if (self.shards.lock(range).queues.get(&range)).is_some_and(|queue| !queue.is_idle()) {
             let detail = "an old replica is still being removed from this node; try again";
             return fail(ErrorKind::Failed, detail);
         }
@@ -99,9 +95,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         if let Some(map) = initial_map {
             self.learn_map(&map);
         }
-        let (deadline_ms, is_leaderless) = (now.monotonic_ms + RECREATE_TIMEOUT_MS, || {
-            !self.shards.leads(range)
-        });
+        let deadline_ms = now.monotonic_ms + RECREATE_TIMEOUT_MS;
+        let is_leaderless = || !self.shards.leads(range);
         if !self.env.wait_while(deadline_ms, is_leaderless).await {
             let detail = "the range was recreated but has no leader yet; check its status";
             return fail(ErrorKind::Unknown, detail);

@@ -15,9 +15,9 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     /// Returns another member with this node's address, if any.
     pub fn predecessor(&self, map: &ClusterMap) -> Option<NodeId> {
         let address = self.address(map.members.get(&self.env.id));
+        let has_host = !address.starts_with(':');
         let mut others = map.members.iter().filter(|(node, _)| **node != self.env.id);
-        let found =
-            others.find(|(_, member)| member.address == address && !address.starts_with(':'));
+        let found = others.find(|(_, member)| has_host && member.address == address);
         found.map(|(&node, _)| node)
     }
 
@@ -51,22 +51,18 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             return None;
         }
         let is_dead = |&node: &NodeId| self.cluster.unreachable_for_ms(node) >= Some(after_ms);
-        let dead = map
-            .active()
-            .find(is_dead)
-            .filter(|&node| map.can_spare(node))?;
+        let dead = map.active().find(is_dead);
+        let dead = dead.filter(|&node| map.can_spare(node))?;
         // A second failure suggests a partition or a wider outage, which moving data would make worse.
         let reports = self.cluster.reports();
         let is_fit = |node: NodeId| match node == self.env.id {
             true => self.cluster.condition().is_fit(),
-            false => reports
-                .get(&node)
-                .is_some_and(|report| report.condition.is_fit()),
+            false => (reports.get(&node)).is_some_and(|report| report.condition.is_fit()),
         };
         let is_only_failure = map.active().all(|node| node == dead || is_fit(node))
             && (self.cluster.absent_voters())
                 .is_some_and(|absent| absent.iter().all(|voter| *voter == dead));
-        let skips_check = self.env.options.ring.has_mutation(Mutation::ReplaceRashly);
+        let skips_check = self.env.has_mutation(Mutation::ReplaceRashly);
         (is_only_failure || skips_check).then_some(Proposal::Retire(dead))
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Admin;
-use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::ids::{LogId, NodeId, RangeId};
 use crate::ring::membership::Member;
 use crate::ring::replica::Replica;
 use trilith_store::sorted::sort_cold_by_key;
@@ -47,13 +47,12 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         let mut statuses = Vec::new();
         for shard in self.shards.lock_each() {
             for replica in shard.mux.replicas() {
-                let lane = shard.queues.get(&replica.id());
-                let (writes, reads) = lane.map_or((0, 0), |lane| (lane.writes, lane.reads));
-                let local = self.logs.solo.traffic(replica.id());
-                let mut status = status(replica, (writes + local.0, reads + local.1));
-                if let Some(last) = self.logs.solo.last_log_id(replica.id()) {
-                    (status.last, status.commit, status.applied) =
-                        (last.index, last.index, last.index);
+                let queue = shard.queues.get(&replica.id());
+                let (writes, reads) = queue.map_or((0, 0), |queue| (queue.writes, queue.reads));
+                let (solo_writes, solo_reads) = self.logs.solo.traffic(replica.id());
+                let mut status = status(replica, writes + solo_writes, reads + solo_reads);
+                if let Some(LogId { index, .. }) = self.logs.solo.last_log_id(replica.id()) {
+                    (status.last, status.commit, status.applied) = (index, index, index);
                 }
                 statuses.push(status);
             }
@@ -63,7 +62,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     }
 }
 
-fn status(replica: &Replica, (writes, reads): (u64, u64)) -> RangeStatus {
+fn status(replica: &Replica, writes: u64, reads: u64) -> RangeStatus {
     let configuration = replica.configuration();
     let nodes = |members: &[Member]| members.iter().map(|member| member.node).collect();
     let quorum = configuration.voters.quorum;

@@ -20,20 +20,13 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     fn transferable_ranges(&self) -> Vec<RangeId> {
         let view = self.cluster.view();
         let is_eligible = |voter: &Member| {
-            let is_fit = view
-                .conditions
-                .get(&voter.node)
-                .is_none_or(|condition| condition.is_fit());
+            let condition = view.conditions.get(&voter.node);
+            let is_fit = condition.is_none_or(|condition| condition.is_fit());
             voter.node != self.env.id && !view.unreachable.contains(&voter.node) && is_fit
         };
         self.shards.select(&|replica| {
-            replica.is_leader()
-                && replica
-                    .configuration()
-                    .voters
-                    .members
-                    .iter()
-                    .any(is_eligible)
+            let voters = &replica.configuration().voters.members;
+            replica.is_leader() && voters.iter().any(is_eligible)
         })
     }
 
@@ -74,11 +67,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         let pending = Vec::from_iter(self.shards.lock_each().map(|shard| shard.requests.writes()));
         let is_pending = || {
             let mut shards = self.shards.lock_each().zip(&pending);
-            shards.any(|(shard, requests)| {
-                requests
-                    .iter()
-                    .any(|&request| shard.requests.contains(request))
-            })
+            shards.any(|(shard, ids)| ids.iter().any(|&id| shard.requests.contains(id)))
         };
         self.env.wait_while(deadline_ms, is_pending).await;
     }

@@ -8,7 +8,7 @@ use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Driver<S, R> {
-    /// Checks the node's health now. Ticks also do, but their thread may be blocked in a write.
+    /// Checks the node's health now. The periodic tick also does, but its thread may be blocked in a write.
     pub fn check_health(&self) -> Diagnosis {
         self.parts.health.check()
     }

@@ -137,7 +137,9 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Processes packets from other nodes. Yields so that other ready tasks can batch their effects with these, and returns
     /// once the effects have been started.
     pub async fn receive(&self, packets: Vec<Packet>) {
-        packets.into_iter().for_each(|it| self.parts.receive(it));
+        for packet in packets {
+            self.parts.receive(packet);
+        }
         self.parts.shards.execute_buffered().await;
     }
 
@@ -205,12 +207,9 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         consistency: Consistency,
         client: &dyn Client,
     ) -> Vec<Reply> {
-        into_replies(
-            self.parts
-                .dispatcher
-                .execute_some(batch, consistency, Some(client))
-                .await,
-        )
+        let dispatcher = &self.parts.dispatcher;
+        let responses = dispatcher.execute_some(batch, consistency, Some(client));
+        into_replies(responses.await)
     }
 
     /// Whether the batch's client will be checked for disconnection before its next write (rule 17).
@@ -237,11 +236,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         consistency: Consistency,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
-        (self
-            .parts
-            .blocking
-            .execute(command, consistency, None, cancel))
-        .await
+        let blocking = &self.parts.blocking;
+        blocking.execute(command, consistency, None, cancel).await
     }
 
     /// Like [`execute_blocking`](Self::execute_blocking), but pops no element once `permit` denies the command.
@@ -252,10 +248,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         permit: Arc<dyn Permit>,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
-        let blocking = &self.parts.blocking;
-        blocking
-            .execute(command, consistency, Some(permit), cancel)
-            .await
+        let (blocking, permit) = (&self.parts.blocking, Some(permit));
+        blocking.execute(command, consistency, permit, cancel).await
     }
 
     /// Statistics of this node's blocked clients.

@@ -67,10 +67,8 @@ impl RemoteWaiters {
         if !remotes.is_empty() {
             self.by_node.insert(node, remotes);
         }
-        let released = before
-            .into_iter()
-            .filter(|(_, remote)| remote.reserved_ms.is_some());
-        released.map(|(id, _)| id).collect()
+        let released = |(id, remote): (QueueId, RemoteWaiter)| remote.reserved_ms.map(|_| id);
+        before.into_iter().filter_map(released).collect()
     }
 
     /// Removes the nodes that have stopped announcing.
@@ -80,30 +78,24 @@ impl RemoteWaiters {
             .retain(|_, remotes| remotes.values().any(is_current));
     }
 
+    fn waiting_for(&mut self, id: &QueueId) -> impl Iterator<Item = &mut RemoteWaiter> {
+        (self.by_node.values_mut()).filter_map(|remotes| remotes.get_mut(id))
+    }
+
     /// Clears the reservations of an emptied queue, so that its clients get the full timeout for the next element.
     pub(super) fn on_empty(&mut self, id: &QueueId) {
-        let remotes = self
-            .by_node
-            .values_mut()
-            .filter_map(|remotes| remotes.get_mut(id));
-        remotes.for_each(|remote| remote.reserved_ms = None);
+        (self.waiting_for(id)).for_each(|remote| remote.reserved_ms = None);
     }
 
     /// Returns how many of a queue's elements to reserve for remote clients that arrived before `since_ms`.
     pub(super) fn reserve(&mut self, id: &QueueId, since_ms: u64, now_ms: u64) -> usize {
         let mut reserved = 0;
-        for remote in self
-            .by_node
-            .values_mut()
-            .filter_map(|remotes| remotes.get_mut(id))
-        {
+        for remote in self.waiting_for(id) {
             if remote.since_ms < since_ms {
-                remote
-                    .reserved_ms
-                    .take_if(|first_ms| now_ms >= *first_ms + RESERVATION_INTERVAL_MS);
-                reserved += usize::from(
-                    now_ms < *remote.reserved_ms.get_or_insert(now_ms) + RESERVATION_TIMEOUT_MS,
-                );
+                let reserved_ms = &mut remote.reserved_ms;
+                reserved_ms.take_if(|first_ms| now_ms >= *first_ms + RESERVATION_INTERVAL_MS);
+                let first_ms = *reserved_ms.get_or_insert(now_ms);
+                reserved += usize::from(now_ms < first_ms + RESERVATION_TIMEOUT_MS);
             }
         }
         reserved
@@ -125,11 +117,8 @@ mod tests {
             waited_ms: now_ms - 500,
         };
         for (now_ms, reserved) in [(1_000, 1), (1_200, 1), (1_300, 0), (2_000, 1)] {
-            assert!(
-                remotes
-                    .replace(NodeId(2), vec![announced(now_ms)], now_ms)
-                    .is_empty()
-            );
+            let released = remotes.replace(NodeId(2), vec![announced(now_ms)], now_ms);
+            assert!(released.is_empty());
             assert_eq!(remotes.reserve(&id, 499, now_ms), 0);
             assert_eq!(remotes.reserve(&id, 501, now_ms), reserved);
         }

@@ -100,10 +100,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         ticket.begin_waiting();
         let end = pin!(async {
             let timeout = self.sleep_until_timeout(start, wait.timeout_ms);
-            run_until(cancel, timeout)
-                .await
-                .err()
-                .unwrap_or(Reply::NullArray)
+            let cancelled = run_until(cancel, timeout).await.err();
+            cancelled.unwrap_or(Reply::NullArray)
         });
         let result = self.run_rounds(&ticket, consistency, end).await;
         let was_announced = ticket.is_announced();
@@ -142,11 +140,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     ) -> Option<Reply> {
         let (wait, consistency) = (&request.wait, request.consistency);
         if matches!(wait.source, Source::List | Source::SortedSet) {
-            let probes = wait
-                .keys()
-                .iter()
-                .flat_map(|key| wait.source.probe(wait.database, key));
-            let probes = probes.collect();
+            let probe = |key| wait.source.probe(wait.database, key);
+            let probes = wait.keys().iter().flat_map(probe).collect();
             let lengths = self.read(probes, consistency).await;
             let (_, length) = lengths.into_iter().enumerate().find(|(position, length)| {
                 let supply = wait.source.clients_to_wake(std::slice::from_ref(length));
@@ -166,9 +161,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         {
             return Some(reply);
         }
-        BlockingCommand::non_null(into_reply(
-            self.execute_one(wait.command(), consistency).await,
-        ))
+        let response = self.execute_one(wait.command(), consistency).await;
+        BlockingCommand::non_null(into_reply(response))
     }
 
     /// Runs the rounds assigned to a client until it has a reply, or `end` completes.
@@ -204,23 +198,16 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     async fn serve_clients(&self, round: &mut QueueRound<'_>, supply: usize) {
         let key = round.queue.key.clone();
         let claimed = round.claim(supply, self.env.now_ms());
-        let batches: Vec<_> = claimed
-            .chunk_by(|a, b| a.consistency == b.consistency)
-            .collect();
+        let batches = Vec::from_iter(claimed.chunk_by(|a, b| a.consistency == b.consistency));
         for clients in batches {
             let consistency = clients[0].consistency;
             let denials: Vec<_> = clients.iter().map(Request::denial).collect();
-            let commands = clients
-                .iter()
-                .zip(&denials)
+            let commands = (clients.iter().zip(&denials))
                 .filter(|(_, denial)| denial.is_none())
                 .map(|(client, _)| client.wait.command_for(&key))
                 .collect();
-            let mut responses = self
-                .dispatcher
-                .execute(commands, consistency)
-                .await
-                .into_iter();
+            let responses = self.dispatcher.execute(commands, consistency).await;
+            let mut responses = responses.into_iter();
             for (client, denial) in clients.iter().zip(denials) {
                 if denial.is_some() {
                     // A reply triggers another round, which offers the element to the next client.

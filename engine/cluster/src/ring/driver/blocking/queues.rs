@@ -67,7 +67,6 @@ struct Queue {
     last_change: u64,
 }
 
-/// A blocked client's command and options.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) wait: Arc<BlockingCommand>,
@@ -127,11 +126,8 @@ impl Queues {
     pub(super) fn join(&mut self, request: Request, queues: Arc<[QueueId]>) -> ClientId {
         self.serial += 1;
         for id in queues.iter() {
-            self.queues
-                .entry(id.clone())
-                .or_default()
-                .clients
-                .insert(self.serial);
+            let queue = self.queues.entry(id.clone()).or_default();
+            queue.clients.insert(self.serial);
         }
         let client = Client {
             request,
@@ -179,39 +175,33 @@ impl Queues {
 
     /// Whether fewer than `count` clients wait in a queue.
     pub(super) fn has_fewer(&self, id: &QueueId, count: usize) -> bool {
-        let waiting = self
-            .members(id)
-            .filter(|(_, client)| matches!(client.state, State::Idle | State::Claimed));
+        let is_waiting = |client: &Client| matches!(client.state, State::Idle | State::Claimed);
+        let waiting = self.members(id).filter(|(_, client)| is_waiting(client));
         waiting.take(count).count() < count
     }
 
     fn members(&self, id: &QueueId) -> impl Iterator<Item = (ClientId, &Client)> {
-        let client_ids = self
-            .queues
-            .get(id)
-            .into_iter()
-            .flat_map(|queue| &queue.clients);
-        client_ids.filter_map(|client_id| Some((*client_id, self.clients.get(client_id)?)))
+        let queue = self.queues.get(id);
+        let ids = queue.into_iter().flat_map(|queue| &queue.clients);
+        ids.filter_map(|id| Some((*id, self.clients.get(id)?)))
+    }
+
+    fn first_idle(&self, id: &QueueId) -> Option<(ClientId, &Client)> {
+        (self.members(id)).find(|(_, client)| client.state == State::Idle)
     }
 
     /// Returns the client that must start the queue's next round now, and the serial number at which the queue became
     /// ready.
     fn next_runner(&self, id: &QueueId) -> Option<(ClientId, u64)> {
-        let (since, _) = self
-            .queues
-            .get(id)
-            .filter(|queue| queue.round.is_none())?
-            .ready_since?;
-        let (first, _) = self
-            .members(id)
-            .find(|(_, client)| client.state == State::Idle)?;
+        let queue = self.queues.get(id).filter(|queue| queue.round.is_none())?;
+        let (since, _) = queue.ready_since?;
+        let (first, _) = self.first_idle(id)?;
         Some((first, since))
     }
 
     fn wake_first(&mut self, id: &QueueId) {
-        if let Some(client) = self
-            .next_runner(id)
-            .and_then(|(first, _)| self.clients.get_mut(&first))
+        if let Some((first, _)) = self.next_runner(id)
+            && let Some(client) = self.clients.get_mut(&first)
         {
             self.woken.extend(client.waker.take());
         }
@@ -254,9 +244,8 @@ impl Queues {
         let Some((_, oldest)) = self.members(id).next() else {
             return supply;
         };
-        let reserved = self
-            .remote_waiters
-            .reserve(id, oldest.request.since_ms, now_ms);
+        let since_ms = oldest.request.since_ms;
+        let reserved = self.remote_waiters.reserve(id, since_ms, now_ms);
         if reserved > 0 {
             self.retries.insert(id.clone());
         }
@@ -272,14 +261,13 @@ impl Queues {
             let waited_ms = now_ms.saturating_sub(client.request.since_ms);
             // Every reader of a stream gets every entry.
             let competes = id.source != Source::Stream && id.key.len() <= MAX_ANNOUNCED_KEY_BYTES;
-            (competes && client_id < queue.last_change && waited_ms >= MIN_WAIT_MS).then(|| {
-                OldestWaiter {
-                    database: id.database,
-                    key: id.key.clone(),
-                    source: id.source.clone(),
-                    client: client_id,
-                    waited_ms,
-                }
+            let is_overtaken = client_id < queue.last_change && waited_ms >= MIN_WAIT_MS;
+            (competes && is_overtaken).then(|| OldestWaiter {
+                database: id.database,
+                key: id.key.clone(),
+                source: id.source.clone(),
+                client: client_id,
+                waited_ms,
             })
         });
         let mut oldest: Vec<OldestWaiter> = oldest.collect();
@@ -289,12 +277,8 @@ impl Queues {
     }
 
     /// Starts a round if this client is next to run one. Returns `None` once the client has its reply.
-    pub(super) fn poll_round(
-        &mut self,
-        client_id: ClientId,
-        waker: &Waker,
-    ) -> Poll<Option<QueueId>> {
-        let client = self.clients.get_mut(&client_id);
+    pub(super) fn poll_round(&mut self, caller: ClientId, waker: &Waker) -> Poll<Option<QueueId>> {
+        let client = self.clients.get_mut(&caller);
         let Some(client) = client.filter(|client| !matches!(client.state, State::Done(_))) else {
             return Poll::Ready(None);
         };
@@ -302,7 +286,7 @@ impl Queues {
         let queues = Arc::clone(&client.queues);
         let due = queues.iter().filter_map(|id| {
             let (first, since) = self.next_runner(id)?;
-            (first == client_id).then_some((since, id))
+            (first == caller).then_some((since, id))
         });
         let Some((_, id)) = due.min() else {
             return Poll::Pending;
@@ -329,9 +313,7 @@ impl Queues {
         let is_other_changed =
             |other: &QueueId| other != id && self.queues.get(other).is_some_and(has_changed);
         self.queues.get(id).is_some_and(is_retry)
-            && self
-                .members(id)
-                .find(|(_, client)| client.state == State::Idle)
+            && (self.first_idle(id))
                 .is_some_and(|(_, client)| client.queues.iter().any(is_other_changed))
     }
 
@@ -343,12 +325,8 @@ impl Queues {
             return Vec::new();
         }
         let (mut claimed, mut affected) = (Vec::new(), Vec::new());
-        for client_id in self
-            .queues
-            .get(id)
-            .into_iter()
-            .flat_map(|queue| &queue.clients)
-        {
+        let queue = self.queues.get(id);
+        for client_id in queue.into_iter().flat_map(|queue| &queue.clients) {
             match self.clients.get_mut(client_id) {
                 _ if claimed.len() == count => break,
                 Some(client) if client.state == State::Idle => {

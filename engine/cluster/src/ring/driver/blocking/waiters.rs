@@ -51,9 +51,8 @@ impl Waiters {
     }
 
     fn has_clients(&self, range: RangeId) -> bool {
-        self.by_range
-            .get(range as usize)
-            .is_some_and(|count| count.load(SeqCst) > 0)
+        let count = self.by_range.get(range as usize);
+        count.is_some_and(|count| count.load(SeqCst) > 0)
     }
 
     /// Puts a client at the end of its keys' queues.
@@ -103,11 +102,11 @@ impl Waiters {
         if !self.is_enabled() {
             return;
         }
-        let ranges = self
-            .mode
-            .ranges()
-            .filter(|&range| self.has_clients(range) && is_polled(range));
-        ranges.for_each(|range| self.on_range_reset(range));
+        for range in self.mode.ranges() {
+            if self.has_clients(range) && is_polled(range) {
+                self.on_range_reset(range);
+            }
+        }
         self.update(|queues| {
             for id in std::mem::take(&mut queues.retries) {
                 queues.set_ready(&id);
@@ -144,7 +143,7 @@ impl KeyspaceListener for Waiters {
     }
 }
 
-/// A client's membership of its queues. Dropping the ticket removes the client.
+/// A client's place in its queues. Dropping the ticket removes the client.
 pub(super) struct Ticket<'a> {
     waiters: &'a Waiters,
     client: ClientId,
@@ -191,11 +190,8 @@ impl Ticket<'_> {
 
     /// Leaves the queues after any attempt in progress. Returns the client's reply, if any.
     pub(super) async fn leave(self) -> Option<Reply> {
-        poll_fn(|context| {
-            self.waiters
-                .update(|queues| queues.poll_leave(self.client, context.waker()))
-        })
-        .await
+        let (waiters, client) = (self.waiters, self.client);
+        poll_fn(|context| waiters.update(|queues| queues.poll_leave(client, context.waker()))).await
     }
 }
 
@@ -247,11 +243,8 @@ impl QueueRound<'_> {
 
     /// Schedules another round for the next poll.
     pub(super) fn retry_later(&self) {
-        self.waiters
-            .queues
-            .lock()
-            .retries
-            .insert(self.queue.clone());
+        let mut queues = self.waiters.queues.lock();
+        queues.retries.insert(self.queue.clone());
     }
 
     pub(super) fn finish(mut self) {

@@ -70,8 +70,8 @@ impl PublishedState {
             let newest = self.terms.entry(range).or_default();
             *newest = term.max(*newest);
         }
-        claims
-            .retain(|range, (term, _)| self.terms.get(range).is_none_or(|newest| *term >= *newest));
+        let terms = &self.terms;
+        claims.retain(|range, (term, _)| terms.get(range).is_none_or(|newest| *term >= *newest));
     }
 }
 
@@ -79,7 +79,7 @@ impl PublishedState {
 #[derive(Default)]
 pub(super) struct PeerHealth {
     pub conditions: SortedMap<NodeId, Condition>,
-    pub statuses: SortedMap<NodeId, Eligibility>,
+    pub eligibility: SortedMap<NodeId, Eligibility>,
     pub clocks: SortedMap<NodeId, PeerClock>,
     pub reachable: Vec<(NodeId, u64)>,
 }
@@ -157,14 +157,12 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         let peers = (map.as_ref()).map_or_else(PeerHealth::default, |map| {
             self.assess_members(map, &unreachable)
         });
-        let (peer_state, mut moving) = (
-            self.peer_state(&claims, &unreachable, &peers),
-            local.moving.into_iter(),
-        );
+        let peer_view = self.peer_view(&claims, &unreachable, &peers);
+        let mut moving = local.moving.into_iter();
         visit_shards(&mut |mux| {
             mux.set_peers(PeerView {
                 other_shard_moves: local.progress.moving - moving.next().unwrap_or(0),
-                ..peer_state.clone()
+                ..peer_view.clone()
             })
         });
 
@@ -206,9 +204,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         if map.is_some_and(|map| map.members.contains_key(&me)) {
             let timeout_ms = self.unreachable_timeout_ms();
             for (&node, member) in self.members.lock().iter() {
-                if member.last_seen_ms + timeout_ms <= now_ms
-                    || self.env.transport.is_disconnected(node)
-                {
+                let is_silent = member.last_seen_ms + timeout_ms <= now_ms;
+                if is_silent || self.env.transport.is_disconnected(node) {
                     unreachable.insert(node);
                 }
             }
@@ -219,32 +216,25 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         unreachable
     }
 
-    /// Builds the state of the other nodes that the shards need.
-    fn peer_state(
+    fn peer_view(
         &self,
         claims: &LeaderClaims,
         unreachable: &SortedSet<NodeId>,
         peers: &PeerHealth,
     ) -> PeerView {
-        let remote_claims = claims.iter().filter(|(_, (_, node))| *node != self.env.id);
+        let remote = claims.iter().filter(|(_, (_, node))| *node != self.env.id);
+        let slack_for = |last_seen_ms| self.slack.lock().for_silence_since(last_seen_ms);
         let leader_slack_ms = (self.members.lock().iter())
             .filter(|(node, _)| !unreachable.contains(node))
-            .map(|(&node, member)| {
-                (
-                    node,
-                    self.slack.lock().for_silence_since(member.last_seen_ms),
-                )
-            })
+            .map(|(&node, member)| (node, slack_for(member.last_seen_ms)))
             .collect();
         PeerView {
-            leaders: remote_claims
-                .map(|(&range, &claim)| (range, claim))
-                .collect(),
+            leaders: remote.map(|(&range, &claim)| (range, claim)).collect(),
             unreachable: unreachable.clone(),
             other_shard_moves: 0,
             slack_ms: self.slack_ms(),
             leader_slack_ms,
-            eligibility: peers.statuses.clone(),
+            eligibility: peers.eligibility.clone(),
             clocks: peers.clocks.clone(),
         }
     }
@@ -269,10 +259,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         let (routes, has_leader): (Vec<NodeId>, Vec<bool>) = routes.unzip();
         let mut conditions = peers.conditions;
         conditions.insert(self.env.id, self.condition());
-        let waiting = peers
-            .statuses
-            .iter()
-            .filter(|(_, status)| **status == Eligibility::OnProbation);
+        let statuses = peers.eligibility.iter();
+        let waiting = statuses.filter(|(_, status)| **status == Eligibility::OnProbation);
         let on_probation: Vec<NodeId> = waiting.map(|(&node, _)| node).collect();
         let before = self.view();
         let is_same = before.map.as_ref().map(|map| map.version) == Some(map.version)

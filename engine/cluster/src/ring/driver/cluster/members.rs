@@ -28,7 +28,6 @@ pub(super) struct MemberState {
     pub unreachable_since_ms: Option<u64>,
 }
 
-/// A member's health report and its arrival time.
 #[derive(Clone)]
 pub(super) struct ReceivedReport {
     pub report: Arc<HealthReport>,
@@ -53,12 +52,11 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     /// Records a packet and the sender's cluster map version. Returns whether the sender is a member.
     pub fn record_packet(&self, from: NodeId, map_version: u64) -> bool {
         let mut members = self.members.lock();
-        let member = members.get_mut(&from);
-        member
-            .map(|member| {
-                (member.last_seen_ms, member.map_version) = (self.env.now_ms(), map_version)
-            })
-            .is_some()
+        let Some(member) = members.get_mut(&from) else {
+            return false;
+        };
+        (member.last_seen_ms, member.map_version) = (self.env.now_ms(), map_version);
+        true
     }
 
     /// Returns how long a member may be silent before it counts as unreachable.

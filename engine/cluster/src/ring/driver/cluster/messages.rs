@@ -21,17 +21,13 @@ const SLACK_SEND_DELAY_MS: u64 = 2;
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
     pub fn send(&self, packet: Packet) {
-        let forwarded = packet
-            .messages
-            .iter()
-            .map(PeerMessage::forwarded_count)
-            .sum();
+        let messages = || packet.messages.iter();
+        let forwarded = messages().map(PeerMessage::forwarded_count).sum();
         if forwarded > 0 {
             self.env.counters.forwards.add(forwarded);
         }
-        if let Some(bytes @ LARGE_TRANSFER_BYTES..) =
-            packet.messages.iter().map(PeerMessage::data_bytes).max()
-        {
+        let largest = messages().map(PeerMessage::data_bytes).max();
+        if let Some(bytes @ LARGE_TRANSFER_BYTES..) = largest {
             self.request_slack(bytes);
         }
         self.env.transport.send(packet);
@@ -153,8 +149,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         let group = RequestGroup::default();
         let view = Arc::clone(&self.view());
         let members = view.map.iter().flat_map(|map| map.members.keys());
-        for &to in members.filter(|&&node| node != self.env.id && !view.unreachable.contains(&node))
-        {
+        let others = members.filter(|&&node| node != self.env.id);
+        for &to in others.filter(|node| !view.unreachable.contains(node)) {
             let request = self.add_request(&group, REQUEST_TIMEOUT_MS);
             let payload = payload.clone();
             self.notify(to, PeerMessage::HostRequest { request, payload });
@@ -163,12 +159,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             Outcome::Done { reply, .. } => Some(reply),
             _ => None,
         };
-        group
-            .wait_all()
-            .await
-            .into_iter()
-            .filter_map(reply)
-            .collect()
+        let outcomes = group.wait_all().await;
+        outcomes.into_iter().filter_map(reply).collect()
     }
 
     pub fn serve_host(self: &Arc<Self>, to: NodeId, request: RequestId, payload: Bytes) {

@@ -106,9 +106,9 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         is_foreign
     }
 
-    /// Adopts a cluster map if it is newer than the current one, and returns whether it was adopted. `time_of_keys`
+    /// Adopts a cluster map if it is newer than the current one, and returns whether it was adopted. `data_time`
     /// timestamps library changes in the archive.
-    pub fn adopt(&self, map: &ClusterMap, time_of_keys: impl FnOnce() -> u64) -> bool {
+    pub fn adopt(&self, map: &ClusterMap, data_time: impl FnOnce() -> u64) -> bool {
         let mut current = self.map.lock();
         if self.is_foreign(map) || map.version <= current.as_ref().map_or(0, |map| map.version) {
             return false;
@@ -118,7 +118,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         // Keep the lock, so that the transport receives maps in order.
         self.env.transport.on_map_change(map);
         let libraries = map.libraries.values().cloned().collect();
-        (self.env.store.archiver()).set_libraries(libraries, time_of_keys);
+        (self.env.store.archiver()).set_libraries(libraries, data_time);
         true
     }
 

@@ -68,18 +68,13 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// The reports of the members that are reachable now. Members of older versions send none.
     pub fn reports(&self) -> SortedMap<NodeId, Arc<HealthReport>> {
-        let since_ms = self
-            .env
-            .now_ms()
-            .saturating_sub(self.unreachable_timeout_ms());
+        let now_ms = self.env.now_ms();
+        let since_ms = now_ms.saturating_sub(self.unreachable_timeout_ms());
         let members = self.members.lock();
         let current = members.iter().filter_map(|(&node, member)| {
-            let received = member
-                .last_report
-                .as_ref()
-                .filter(|last| last.at_ms > since_ms)?;
-            (!self.env.transport.is_disconnected(node))
-                .then(|| (node, Arc::clone(&received.report)))
+            let last = member.last_report.as_ref()?;
+            let is_current = last.at_ms > since_ms && !self.env.transport.is_disconnected(node);
+            is_current.then(|| (node, Arc::clone(&last.report)))
         });
         current.collect()
     }
@@ -136,26 +131,18 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
                     "member has failed repeatedly, and has to stay up for a while before it gets its ranges back"
                 );
             }
-            let skips_probation = self.env.options.ring.has_mutation(Mutation::SkipProbation);
+            let skips_probation = self.env.has_mutation(Mutation::SkipProbation);
             let is_waiting = member.probation.is_waiting(now_ms) && !skips_probation;
             peers.add(node, member, is_waiting, !unreachable.contains(&node));
-            let reaches_this_node = || {
-                reports
-                    .get(&node)
-                    .is_some_and(|report| report.reaches(self.env.id))
-            };
-            if is_stalled
-                && is_reachable
-                && condition.is_some_and(Condition::is_fit)
-                && !reaches_this_node()
-            {
-                peers.statuses.insert(node, Eligibility::Detached);
+            let is_fit = is_reachable && condition.is_some_and(Condition::is_fit);
+            let reaches_me = |report: &Arc<HealthReport>| report.reaches(self.env.id);
+            if is_stalled && is_fit && !reports.get(&node).is_some_and(reaches_me) {
+                peers.eligibility.insert(node, Eligibility::Detached);
             }
         }
         peers
     }
 
-    /// Builds this node's health report.
     pub(super) fn report(
         &self,
         reachable: Vec<(NodeId, u64)>,
@@ -174,26 +161,17 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 }
 
 impl PeerHealth {
-    fn add(
-        &mut self,
-        node: NodeId,
-        member: &MemberState,
-        is_on_probation: bool,
-        is_reachable: bool,
-    ) {
-        let status = match member.condition() {
+    fn add(&mut self, node: NodeId, member: &MemberState, on_probation: bool, is_reachable: bool) {
+        let eligibility = match member.condition() {
             Some(Condition::Stalled | Condition::ReadOnly) => Eligibility::Unwritable,
             Some(condition) if !condition.is_fit() => Eligibility::Unfit,
-            _ if is_on_probation => Eligibility::OnProbation,
+            _ if on_probation => Eligibility::OnProbation,
             _ => Eligibility::Fit,
         };
-        if status != Eligibility::Fit {
-            self.statuses.insert(node, status);
+        if eligibility != Eligibility::Fit {
+            self.eligibility.insert(node, eligibility);
         }
-        let token = member
-            .last_report
-            .as_ref()
-            .map_or(0, |received| received.report.run.token);
+        let token = (member.last_report.as_ref()).map_or(0, |last| last.report.run.token);
         if is_reachable {
             self.reachable.push((node, token));
         }

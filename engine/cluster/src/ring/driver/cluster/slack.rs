@@ -24,7 +24,7 @@ const ELECTION_MARGIN_MS: u64 = 2_000;
 pub struct Slack {
     /// For each extension, the time window in which a leader's silence must start to qualify.
     granted: SortedMap<u64, (u64, u64)>,
-    /// The sizes of the large writes that this node's clients wait for.
+    /// The sizes of the large writes in progress for this node's clients.
     pub writes: Vec<usize>,
 }
 

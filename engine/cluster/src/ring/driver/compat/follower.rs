@@ -13,8 +13,8 @@ use crate::ring::driver::executor::job::{JobBatch, Progress};
 use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY, into_reply};
 use crate::ring::driver::rounds::retry::QUORUM_TIMEOUT_MS;
 use crate::ring::driver::{
-    Cluster, Consistency, Env, Executor, Failure, Handles, Kind, Logs, Op, Response, Rounds,
-    Shards, Watches,
+    Cluster, Consistency, Env, Executor, Failure, Handles, Logs, Op, Response, Rounds, Shards,
+    Watches,
 };
 use crate::ring::effect::ReadLevel;
 use crate::ring::ids::RangeId;
@@ -62,7 +62,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
     /// Waits, up to a timeout, while the ranges that `ops` write to are paused for a script's retry.
     pub async fn await_scripts(&self, ops: &[Op<'_>]) {
         let is_paused = |op: &Op<'_>| self.pauses[op.range as usize].load(Relaxed) > 0;
-        let must_wait = || ops.iter().any(|op| op.kind == Kind::Write && is_paused(op));
+        let must_wait = || ops.iter().any(|op| op.is_write() && is_paused(op));
         let deadline_ms = self.env.now_ms() + QUORUM_TIMEOUT_MS;
         self.env.wait_while(deadline_ms, must_wait).await;
     }
@@ -144,11 +144,8 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
             w,
             ..Consistency::default()
         };
-        match into_reply(
-            self.rounds
-                .run_one(Op::write(range, payload), consistency)
-                .await,
-        ) {
+        let op = Op::write(range, payload);
+        match into_reply(self.rounds.run_one(op, consistency).await) {
             reply if reply.is_error() => Err(reply),
             reply => Ok(reply == Reply::OK),
         }

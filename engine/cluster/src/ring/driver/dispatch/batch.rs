@@ -26,6 +26,7 @@ pub(super) enum PendingResult {
 }
 
 impl CommandBatch {
+    /// Appends a command.
     #[inline]
     pub fn push(&mut self, command: Command) {
         self.commands.push(command);

@@ -28,7 +28,6 @@ fn stopped_reply(error: &Error) -> Reply {
     Reply::Error(text.into())
 }
 
-/// A batch that is being executed.
 struct Execution<'a> {
     batch: &'a mut CommandBatch,
     consistency: Consistency,
@@ -91,7 +90,6 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         })
     }
 
-    /// Executes all `commands` and returns their responses.
     pub async fn execute(&self, commands: Vec<Command>, consistency: Consistency) -> Vec<Response> {
         (self.execute_some(&mut commands.into_iter().collect(), consistency, None)).await
     }
@@ -181,11 +179,10 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     /// Whether this node has had an outage since the client was last known to be connected.
     #[inline]
     fn may_be_delayed(&self, batch: &CommandBatch) -> bool {
-        let has_had_outage =
-            |since_ms| self.env.outages.occurred_since(since_ms, self.env.now_ms());
+        let had_outage = |since_ms| self.env.outages.occurred_since(since_ms, self.env.now_ms());
         !self.cluster.is_single_node()
-            && batch.connected_ms.is_some_and(has_had_outage)
-            && !self.env.options.ring.has_mutation(Mutation::IgnoreHangUp)
+            && batch.connected_ms.is_some_and(had_outage)
+            && !self.env.has_mutation(Mutation::IgnoreHangUp)
     }
 
     /// Executes the next command, together with following commands that can be submitted with it.
@@ -194,10 +191,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let is_disconnected = execution.caller.is_disconnected();
         let can_batch = |next: &&Route| !is_disconnected && route.batches_with(**next);
         let len = || 1 + routes[1..].iter().take_while(can_batch).count();
-        let (pending, commands) = (
-            execution.batch.pending_results.pop_front(),
-            &execution.batch.commands[first..],
-        );
+        let pending = execution.batch.pending_results.pop_front();
+        let commands = &execution.batch.commands[first..];
         let response = match (pending, self.env.stop_reason(), route) {
             (Some(PendingResult::Done(response)), ..) => response,
             (Some(PendingResult::Read(read)), ..) => read.await,
@@ -207,16 +202,10 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
                 return self.execute_on_ranges(execution, &routes[..len()]).await;
             }
             (.., Route::Overlay { is_slow }) => {
-                let (run, caller, backlog) = (
-                    &commands[..len()],
-                    &execution.caller,
-                    &mut execution.backlog,
-                );
-                return Box::pin(
-                    self.executor
-                        .execute(run, consistency, is_slow, caller, backlog),
-                )
-                .await;
+                let (caller, backlog) = (&execution.caller, &mut execution.backlog);
+                let (executor, run) = (&self.executor, &commands[..len()]);
+                return Box::pin(executor.execute(run, consistency, is_slow, caller, backlog))
+                    .await;
             }
             (.., Route::Keyspace) => {
                 Ok(Box::pin(self.keyspace.execute(&commands[0], consistency)).await)

@@ -19,17 +19,15 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         commands: &mut Vec<Command>,
         consistency: Consistency,
     ) -> Option<Vec<Response>> {
-        let options = &self.env.options.ring;
-        for command in commands
-            .iter_mut()
-            .filter(|_| options.has_mutation(Mutation::IgnoreWatches))
-        {
-            if let Command::Exec(exec) = command {
-                *exec = Transaction::new(Vec::new(), exec.commands().to_vec()).into();
+        if self.env.has_mutation(Mutation::IgnoreWatches) {
+            for command in commands.iter_mut() {
+                if let Command::Exec(exec) = command {
+                    *exec = Transaction::new(Vec::new(), exec.commands().to_vec()).into();
+                }
             }
         }
-        if !options.has_mutation(Mutation::SplitTransactions) || !commands.iter().any(is_plain_exec)
-        {
+        let splits = self.env.has_mutation(Mutation::SplitTransactions);
+        if !splits || !commands.iter().any(is_plain_exec) {
             return None;
         }
         let mut responses = Vec::new();
@@ -40,9 +38,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             }
             let mut parts = Vec::new();
             for part in command.parts() {
-                parts.extend(into_replies(
-                    self.execute_one(part.clone(), consistency).await,
-                ));
+                let responses = self.execute_one(part.clone(), consistency).await;
+                parts.extend(into_replies(responses));
             }
             responses.push(match parts.iter().any(Reply::is_error) {
                 true => Err(Failure::Unknown),

@@ -18,15 +18,9 @@ use trilith_store::{Runtime, Storage};
 impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     /// Executes a prefix of the next commands, whose routes are `routes`.
     pub(super) async fn execute_on_ranges(&self, execution: &mut Execution<'_>, routes: &[Route]) {
-        let (mut run, consistency) = (
-            &execution.batch.commands[execution.next()..][..routes.len()],
-            execution.consistency,
-        );
-        let is_owned = |route: &Route| {
-            route
-                .range()
-                .is_some_and(|range| self.logs.solo.owns(range))
-        };
+        let mut run = &execution.batch.commands[execution.next()..][..routes.len()];
+        let (log, consistency) = (&self.logs.solo, execution.consistency);
+        let is_owned = |route: &Route| route.range().is_some_and(|range| log.owns(range));
         // An owned range cannot satisfy a quorum above 1, and only operations carry authors.
         let is_solo = consistency.author.is_none()
             && consistency.w.max(consistency.r) <= 1
@@ -39,9 +33,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         if let Some(last) = run.iter().position(ends_run) {
             run = &run[..=last];
         }
-        run = execution
-            .backlog
-            .window(run, |command| self.may_have_unbounded_reply(command));
+        let is_unsized = |command: &Command| self.may_have_unbounded_reply(command);
+        run = execution.backlog.window(run, is_unsized);
         let routes = &routes[..run.len()];
         if is_solo && is_write && self.execute_pipeline(execution, routes).await.is_some() {
             return;
@@ -65,11 +58,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         execution: &mut Execution<'_>,
         routes: &[Route],
     ) -> Option<()> {
-        let (log, consistency, run) = (
-            &self.logs.solo,
-            execution.consistency,
-            execution.next()..execution.next() + routes.len(),
-        );
+        let (log, consistency) = (&self.logs.solo, execution.consistency);
+        let run = execution.next()..execution.next() + routes.len();
         let (batch, bounds) = (&mut *execution.batch, self.cluster.bounds()?);
         let range_of = |route: &Route| route.range().unwrap_or_default();
         let ranges = routes.iter().map(range_of);
@@ -79,12 +69,9 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let mut results = results.into_iter();
         for (command, route) in batch.commands[run].iter().zip(routes) {
             let read = |pin: &Pin<S, R>| {
-                let read_point = (pin.clone(), range_of(route), time_ms);
-                PendingResult::Read(Box::pin(self.read_pinned(
-                    command.clone(),
-                    read_point,
-                    consistency,
-                )))
+                let point = (pin.clone(), range_of(route), time_ms);
+                let read = self.read_pinned(command.clone(), point, consistency);
+                PendingResult::Read(Box::pin(read))
             };
             let result = match results.next() {
                 Some(PipelineResult::Reply(reply)) => PendingResult::Done(from_entry(reply)),
@@ -116,9 +103,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     ) -> impl Future<Output = Response> + use<S, R> {
         let (env, logs) = (Arc::clone(&self.env), Arc::clone(&self.logs));
         async move {
-            let read = env
-                .store
-                .read_at(&pin, &command, time_ms, consistency.accepts_streaming);
+            let can_stream = consistency.accepts_streaming;
+            let read = env.store.read_at(&pin, &command, time_ms, can_stream);
             let (reply, reads) = match read.await {
                 Ok(read) => read,
                 Err(error) => return Ok(error.into()),
@@ -134,11 +120,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     }
 
     async fn execute_operations(&self, execution: &mut Execution<'_>, routes: &[Route]) {
-        let (first, consistency, backlog) = (
-            execution.next(),
-            execution.consistency,
-            &mut execution.backlog,
-        );
+        let (first, consistency) = (execution.next(), execution.consistency);
+        let (caller, backlog) = (&execution.caller, &mut execution.backlog);
         let commands = &execution.batch.commands[first..][..routes.len()];
         let routed = || commands.iter().zip(routes).enumerate();
         let all_scattered: Vec<ScatteredCommand> = routed()
@@ -150,8 +133,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         // The parts of scattered commands are numbered after the whole commands.
         let (mut scattered, mut next_part) = (all_scattered.iter(), commands.len());
         let (mut ops, bounds) = (Vec::with_capacity(commands.len()), self.cluster.bounds());
-        let mut encoder =
-            PayloadEncoder::new(commands, routes.iter().all(|route| *route == routes[0]));
+        let is_one_range = routes.iter().all(|route| *route == routes[0]);
+        let mut encoder = PayloadEncoder::new(commands, is_one_range);
         for (index, (command, route)) in routed() {
             if let Route::Range(range) = *route {
                 let payload =
@@ -163,7 +146,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             } else if let Some(scattered) = scattered.next() {
                 let indexes = next_part..next_part + scattered.parts.len();
                 next_part = indexes.end;
-                match self.part_operations(scattered, consistency) {
+                match self.part_ops(scattered, consistency.author) {
                     Ok(parts) => {
                         ops.extend(indexes.zip(parts).map(|(index, op)| Op { index, ..op }))
                     }
@@ -177,9 +160,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         if !self.cluster.is_upgraded() {
             Box::pin(self.executor.compat.await_scripts(&ops)).await;
         }
-        self.rounds
-            .run(ops, consistency, &execution.caller, backlog)
-            .await;
+        self.rounds.run(ops, consistency, caller, backlog).await;
         let mut parts = backlog.take_parts().into_iter();
         for scattered in &all_scattered {
             let (index, parts) = (scattered.index, parts.by_ref().take(scattered.parts.len()));
@@ -189,16 +170,15 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     }
 
     /// Builds the operations for a scattered command's parts. If one part is rejected, none runs.
-    fn part_operations<'a>(
+    fn part_ops<'a>(
         &self,
         command: &'a ScatteredCommand,
-        consistency: Consistency,
+        author: Option<Author>,
     ) -> Result<Vec<Op<'a>>, Reply> {
         let (bounds, is_atomic) = (self.cluster.bounds(), self.cluster.is_single_node());
         let mut ops = Vec::with_capacity(command.parts.len());
         for part in &command.parts {
-            let payload =
-                || Author::attach(consistency.author, bounded_payload(&part.command, bounds));
+            let payload = || Author::attach(author, bounded_payload(&part.command, bounds));
             ops.push((self.rounds).operation(part.range, &part.command, bounds, payload)?);
         }
         if is_atomic && ops.iter().map(|op| op.payload.len()).sum::<usize>() > MAX_ATOMIC_BYTES {

@@ -90,10 +90,8 @@ fn with_keys(command: &Command, indexes: &[usize]) -> Option<Command> {
         Command::Del(keys) => Command::Del(select(keys)),
         Command::Exists(keys) => Command::Exists(select(keys)),
         Command::MSet(pairs) => {
-            let pairs = indexes
-                .iter()
-                .flat_map(|&index| &pairs[2 * index..2 * index + 2]);
-            Command::MSet(pairs.cloned().collect())
+            let pair = |&index: &usize| &pairs[2 * index..2 * index + 2];
+            Command::MSet(indexes.iter().flat_map(pair).cloned().collect())
         }
         _ => return None,
     })
@@ -110,11 +108,7 @@ mod tests {
         // foo is in slot 12182, bar in 5061.
         let command = Command::MSet(split_args("foo 1 bar 2 {foo}x 3"));
         let scattered = ScatteredCommand::split(0, &command);
-        let parts: Vec<_> = scattered
-            .parts
-            .iter()
-            .map(|part| part.command.clone())
-            .collect();
+        let parts = Vec::from_iter(scattered.parts.into_iter().map(|part| part.command));
         let expected = [split_args("bar 2"), split_args("foo 1 {foo}x 3")].map(Command::MSet);
         assert_eq!(parts, expected);
     }
@@ -123,11 +117,7 @@ mod tests {
     fn values_come_back_in_the_order_of_the_keys() {
         let command = Command::MGet(split_args("foo bar {foo}x"));
         let scattered = ScatteredCommand::split(0, &command);
-        let array = |values: &[i64]| {
-            Ok(Reply::Array(
-                values.iter().map(|&value| Reply::Int(value)).collect(),
-            ))
-        };
+        let array = |ints: &[i64]| Ok(Reply::Array(ints.iter().copied().map(Reply::Int).collect()));
         let joined = scattered.gather(&command, vec![array(&[2]), array(&[1, 3])]);
         assert_eq!(joined, array(&[1, 2, 3]));
     }

@@ -7,7 +7,6 @@ use crate::ring::store::LOST_WRITES;
 use crate::ring::trace::Event;
 
 impl Counters {
-    /// Logs and counts an effect if it needs an operator's attention.
     pub fn record_alert(&self, range: RangeId, effect: &Effect) {
         match effect {
             Effect::WriteLost { entries, .. } => {
@@ -46,7 +45,6 @@ impl Counters {
     }
 }
 
-/// Formats a range ID for log messages.
 fn range_name(range: RangeId) -> String {
     match range {
         META => "meta".into(),
@@ -71,12 +69,7 @@ mod tests {
         ] {
             counters.record_alert(3, &Effect::Trace(event));
         }
-        assert_eq!(
-            (
-                counters.replaced_replicas.get(),
-                counters.undecided_ranges.get()
-            ),
-            (2, 1)
-        );
+        assert_eq!(counters.replaced_replicas.get(), 2);
+        assert_eq!(counters.undecided_ranges.get(), 1);
     }
 }

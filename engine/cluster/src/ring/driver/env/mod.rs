@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use crate::ring::effect::Now;
 use crate::ring::ids::NodeId;
 use crate::ring::mux::PauseDetector;
+use crate::ring::replica::Mutation;
 use crate::ring::store::RangeStore;
 use counters::Counters;
 use memory::CommandMemory;
@@ -75,6 +76,11 @@ impl<S: Storage, R: Runtime> Env<S, R> {
             failure: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
+    }
+
+    #[inline(always)]
+    pub fn has_mutation(&self, mutation: Mutation) -> bool {
+        self.options.ring.has_mutation(mutation)
     }
 
     pub fn now(&self) -> Now {
@@ -155,7 +161,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
 
     /// Returns the reason that the node no longer accepts requests: it was closed or has failed.
     pub fn stop_reason(&self) -> Option<Error> {
-        if self.is_closed.load(SeqCst) {
+        if self.is_closed() {
             let detail = "the node is shut down";
             return Some(Error::new(ErrorKind::Closed, "handling a request", detail));
         }

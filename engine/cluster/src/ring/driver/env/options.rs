@@ -158,7 +158,7 @@ pub struct HealthOptions {
     /// Whether a new node replaces a dead member with the same address. The address must then include a host.
     pub replaces_predecessor: bool,
     /// The history of starts on the data directory, including this one; see
-    /// [`Opened::record_start`](crate::ring::driver::OpenedStore::record_start). Empty if the host does not persist it.
+    /// [`OpenedStore::record_start`](crate::ring::driver::OpenedStore::record_start). Empty if the host does not persist it.
     pub lineage: Lineage,
     /// The last result of [`Driver::sightings`](crate::ring::driver::Driver::sightings) before this start.
     pub sightings: SortedMap<NodeId, LastSeenRun>,
@@ -179,10 +179,7 @@ impl Default for HealthOptions {
 
 /// The startup action of a node whose store belongs to no cluster.
 #[derive(Clone, Debug)]
-#[allow(
-    clippy::large_enum_variant,
-    reason = "there is only one value per node"
-)]
+#[allow(clippy::large_enum_variant, reason = "one value per node")]
 pub enum StartMode {
     /// Bootstraps a single-node cluster.
     Bootstrap {

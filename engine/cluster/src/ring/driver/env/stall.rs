@@ -29,7 +29,6 @@ pub struct StallDetector {
     oldest: Mutex<Option<TimedOperation>>,
 }
 
-/// A disk operation in progress and its age.
 struct TimedOperation {
     operation: Operation,
     age_ms: u64,
@@ -41,13 +40,10 @@ impl StallDetector {
     fn update(&self, operation: Option<Operation>, now_ms: u64, timeout_ms: u64) -> bool {
         let mut oldest = self.oldest.lock();
         let before = (oldest.take()).filter(|timed| Some(&timed.operation) == operation.as_ref());
-        let waited_ms = |timed: TimedOperation| {
-            timed.age_ms
-                + now_ms
-                    .saturating_sub(timed.checked_ms)
-                    .min(MAX_AGE_INCREMENT_MS)
-        };
-        let age_ms = before.map_or(0, waited_ms);
+        let age_ms = before.map_or(0, |timed| {
+            let elapsed_ms = now_ms.saturating_sub(timed.checked_ms);
+            timed.age_ms + elapsed_ms.min(MAX_AGE_INCREMENT_MS)
+        });
         *oldest = operation.map(|operation| TimedOperation {
             operation,
             age_ms,

@@ -18,8 +18,8 @@ const MAX_NAME_BYTES: usize = 128 << 10;
 const MAX_HEADROOM_BYTES: u64 = 256 << 10;
 /// The task stops after this many consecutive sampling passes without a victim. With few keys, a pass often samples none.
 const MAX_EMPTY_PASSES: u32 = 64;
-/// Scans from the start of the deadline index must skip the tombstones of earlier evictions, so they are limited to one
-/// part in this many of the time.
+/// Scans from the start of the deadline index must skip the tombstones of earlier evictions, so the interval between them
+/// is this multiple of their duration.
 const RESCAN_INTERVAL_FACTOR: u64 = 10;
 
 /// The cursor of the search for eviction victims.
@@ -54,23 +54,17 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         }
         let sizes = self.env.store.commands().data_size();
         let replica_count = self.shards.select(&|replica| replica.id() != META).len();
-        let led = Vec::from_iter(
-            self.shards
-                .led_ranges()
-                .into_iter()
-                .map(|range| range as u16),
-        );
-        let led_bytes: u64 = led
-            .iter()
-            .filter_map(|&range| sizes.range_size(range))
-            .sum();
+        let led = self.shards.led_ranges();
+        let led = Vec::from_iter(led.into_iter().map(|range| range as u16));
+        let led_sizes = led.iter().filter_map(|&range| sizes.range_size(range));
+        let led_bytes: u64 = led_sizes.sum();
         let share = limit.saturating_mul(led.len() as u64) / replica_count.max(1) as u64;
-        let bytes =
-            match self.limit().policy.is_volatile() && total > percent(limit, DELAY_DATA_PERCENT) {
-                // The other leaders may have no keys with a TTL.
-                true => total - limit,
-                false => (total - limit).min(led_bytes.saturating_sub(share)),
-            };
+        let is_volatile = self.limit().policy.is_volatile();
+        let bytes = match is_volatile && total > percent(limit, DELAY_DATA_PERCENT) {
+            // The other leaders may have no keys with a TTL.
+            true => total - limit,
+            false => (total - limit).min(led_bytes.saturating_sub(share)),
+        };
         (bytes > 0 && led_bytes > 0).then(|| (bytes + (share / 128).min(MAX_HEADROOM_BYTES), led))
     }
 
@@ -81,9 +75,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             && self.limit().policy == evictor.policy
             && empty_passes < MAX_EMPTY_PASSES
         {
-            let namespaces = self
-                .namespaces_with_candidates(&led, evictor.policy)
-                .await?;
+            let namespaces = self.evictable(&led, evictor.policy).await?;
             let mean_bytes = self.data_bytes() / self.env.store.commands().keys().max(1);
             let count = bytes.div_ceil(mean_bytes.max(1)).min(MAX_VICTIMS) as usize;
             let mut victims = self.select_victims(evictor, &namespaces, count).await?;
@@ -101,17 +93,13 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         Ok(())
     }
 
-    async fn namespaces_with_candidates(
-        &self,
-        led: &[u16],
-        policy: EvictionPolicy,
-    ) -> Result<Vec<Namespace>> {
+    /// Returns the namespaces of `led` that have keys which the policy may evict.
+    async fn evictable(&self, led: &[u16], policy: EvictionPolicy) -> Result<Vec<Namespace>> {
         let mut namespaces = Vec::new();
         for &range in led {
             let all = self.env.store.ranges().counts(range.into());
-            for (database, counts) in
-                (0..).zip(self.env.store.census(range).await?.database_counts(all))
-            {
+            let census = self.env.store.census(range).await?;
+            for (database, counts) in (0..).zip(census.database_counts(all)) {
                 let candidates = match policy.is_volatile() {
                     true => counts.with_deadline,
                     false => counts.keys,
@@ -147,19 +135,17 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     ) -> Result<Vec<Victim>> {
         let (store, start_ms) = (&self.env.store, self.env.now_ms());
         if evictor.policy != EvictionPolicy::VolatileTtl {
-            return store
-                .sample_victims(namespaces, &mut evictor.hand, count)
-                .await;
+            let hand = &mut evictor.hand;
+            return store.sample_victims(namespaces, hand, count).await;
         }
         if start_ms >= evictor.rescan_at_ms {
             evictor.from_ms = 0;
         }
-        let victims = store
-            .soonest_victims(namespaces, evictor.from_ms, count)
-            .await?;
-        if evictor.from_ms == 0 {
-            evictor.rescan_at_ms =
-                start_ms + (self.env.now_ms() - start_ms) * RESCAN_INTERVAL_FACTOR;
+        let from_ms = evictor.from_ms;
+        let victims = store.soonest_victims(namespaces, from_ms, count).await?;
+        if from_ms == 0 {
+            let took_ms = self.env.now_ms() - start_ms;
+            evictor.rescan_at_ms = start_ms + took_ms * RESCAN_INTERVAL_FACTOR;
         }
         // Only the first victim is certain to be evicted.
         evictor.from_ms = victims.first().map_or(0, |victim| victim.listed_ms);
@@ -170,16 +156,11 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
 fn eviction_ops<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
     let mut by_namespace: SortedMap<Namespace, Vec<(u64, Bytes)>> = SortedMap::new();
     for victim in victims {
-        by_namespace
-            .entry(victim.home)
-            .or_default()
-            .push((victim.listed_ms, victim.key));
+        let keys = by_namespace.entry(victim.home).or_default();
+        keys.push((victim.listed_ms, victim.key));
     }
-    let entry = |(namespace, keys): (Namespace, Vec<_>)| {
-        Op::write(
-            namespace.range.into(),
-            evict_payload(namespace.database, &keys),
-        )
+    let entry = |(Namespace { range, database }, keys): (Namespace, Vec<_>)| {
+        Op::write(range.into(), evict_payload(database, &keys))
     };
     by_namespace.into_iter().map(entry).collect()
 }

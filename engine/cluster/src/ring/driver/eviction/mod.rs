@@ -157,10 +157,10 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
 
     fn is_behind(&self) -> bool {
         let (limit, data) = (self.limit().bytes, self.data_bytes());
+        let stored = || self.env.store.ranges().stored_bytes();
         (self.is_evicting.load(SeqCst) && data > percent(limit, DELAY_DATA_PERCENT))
             || (self.is_compacting.load(SeqCst)
-                && self.env.store.ranges().stored_bytes()
-                    > percent(limit.max(data), DELAY_TABLES_PERCENT))
+                && stored() > percent(limit.max(data), DELAY_TABLES_PERCENT))
     }
 
     fn start_measuring(self: &Arc<Self>) {

@@ -174,12 +174,8 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         let (mut sorter, mut positions) = (self.sorter(), 0..);
         while let Some(page) = self.read_page(&mut *reader).await? {
             for (element, position) in page.into_members().iter().zip(&mut positions) {
-                sorter.push(
-                    &[&order
-                        .key(position, element)
-                        .ok_or(BuildError::InvalidElement)?],
-                    &[element],
-                );
+                let key = order.key(position, element);
+                sorter.push(&[&key.ok_or(BuildError::InvalidElement)?], &[element]);
             }
             sorter.spill_if_full().await?;
         }
@@ -231,8 +227,8 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         while let Some(entries) = self.next_distinct(&mut sorted, &map, merge).await? {
             match map.may_be_packed() {
                 true => {
-                    self.append(&[map.to_page(&entries).map_err(Abort::into_error)?])
-                        .await?
+                    let page = map.to_page(&entries).map_err(Abort::into_error)?;
+                    self.append(&[page]).await?
                 }
                 false => self.log_increment(map.fill_table(&entries)).await?,
             }
@@ -280,30 +276,26 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         Ok((!entries.is_empty()).then_some(entries))
     }
 
-    async fn read_page(&self, read_page: &mut dyn ReadPages) -> Result<Option<Page>, BuildError> {
+    async fn read_page(&self, reader: &mut dyn ReadPages) -> Result<Option<Page>, BuildError> {
         self.yield_and_check().await?;
         let mut pinned = self.runner.env.store.ranges().lookups(self.pin.seq());
-        Ok(pinned
-            .run(|chunks| read_page(&self.written.over(chunks)))
-            .await?)
+        let page = pinned.run(|chunks| reader(&self.written.over(chunks)));
+        Ok(page.await?)
     }
 
     /// Logs the chunks that `increment` derives from the chunks logged so far.
     async fn extend(&mut self, increment: &mut IncrementFn<'_>) -> Result<(), BuildError> {
         let (ranges, home) = (self.runner.env.store.ranges(), self.draft.context.namespace);
         let pin = ranges.pin();
-        let chunks = ranges
-            .lookups(pin.seq())
+        let chunks = (ranges.lookups(pin.seq()))
             .run(|chunks| {
-                self.stamp
-                    .is_current(chunks, home, self.draft.id)?
-                    .then(|| increment(chunks))
-                    .transpose()
+                let is_current = self.stamp.is_current(chunks, home, self.draft.id)?;
+                is_current.then(|| increment(chunks)).transpose()
             })
             .await?;
         drop(pin);
-        self.log_increment(chunks.ok_or(BuildError::Invalidated)?)
-            .await
+        let chunks = chunks.ok_or(BuildError::Invalidated)?;
+        self.log_increment(chunks).await
     }
 
     async fn log_increment(&mut self, chunks: ChunkWrites) -> Result<(), BuildError> {
@@ -324,8 +316,8 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         }
         self.stamp.increments += 1;
         // Writes that were in flight when the hold was taken are applied during the first increments.
-        match self.stamp.increments.is_power_of_two() && Box::pin(self.has_source_changed()).await?
-        {
+        let must_check = self.stamp.increments.is_power_of_two();
+        match must_check && Box::pin(self.has_source_changed()).await? {
             true => Err(BuildError::Invalidated),
             false => Ok(()),
         }

@@ -20,7 +20,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let reads_named_keys =
             |command: &Command| !command.is_write() && !command.touches_any_range();
         let key_ranges: SortedSet<RangeId>;
-        let ranges: &[RangeId] = match &batch.first().key_scope {
+        let ranges: &[RangeId] = match &batch.first().scope {
             KeyScope::Range(range) => std::slice::from_ref(range),
             _ if batch.large_command().is_some_and(reads_named_keys) => {
                 key_ranges = keys().map(|key| self.env.mode.range_of(key)).collect();
@@ -28,7 +28,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             }
             _ => &self.all_ranges,
         };
-        let result = match batch.first().key_scope {
+        let result = match batch.first().scope {
             KeyScope::NoKeys => {
                 let run = self.run(batch, self.env.runtime.wall_ms(), None).await;
                 run.map(|output| output.progress).map_err(JobError::from)
@@ -36,8 +36,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             KeyScope::Range(range) if self.compat.must_run(batch, range) => {
                 Box::pin(self.compat.run(self, batch, range)).await
             }
-            key_scope => {
-                let log = self.logs.select(key_scope == KeyScope::All);
+            scope => {
+                let log = self.logs.select(scope == KeyScope::All);
                 self.run_and_commit(batch, log, ranges).await
             }
         };
@@ -47,7 +47,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     job.result.lock().get_or_insert(Ok(progress));
                 }
             }
-            Err(abort) => batch.0.iter().for_each(|job| job.fail(&abort)),
+            Err(error) => batch.0.iter().for_each(|job| job.fail(&error)),
         }
     }
 
@@ -64,10 +64,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         if let Some((start, output)) =
             speculation.take_if(|run| self.is_final(batch, run, ranges[0]))
         {
-            (self
-                .logs
-                .log_expiry(&output.effects.expired_in, start.time_ms))
-            .await;
+            let expired_in = &output.effects.expired_in;
+            self.logs.log_expiry(expired_in, start.time_ms).await;
             return Ok(output.progress);
         }
 
@@ -81,45 +79,32 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         for job in batch.0 {
             // The origin has already retried a late job, or has reported the failure to its client.
             let is_late = !log.is_solo() && self.deadline_ms(job, ranges[0]) <= self.env.now_ms();
-            if is_late
-                || job
-                    .origin
-                    .is_some_and(|origin| Some(origin.term) != now.term)
-            {
+            let is_outdated = (job.origin).is_some_and(|origin| Some(origin.term) != now.term);
+            if is_late || is_outdated {
                 job.fail(&RETRY);
             }
         }
         let mut output = match speculation {
-            Some((start, output))
-                if Box::pin(self.is_valid(batch, &output, &start, now)).await? =>
-            {
-                output
-            }
+            Some((start, run)) if Box::pin(self.is_valid(batch, &run, &start, now)).await? => run,
             _ => self.run(batch, time_ms, None).await?,
         };
         self.add_receipts(batch, &mut output);
-        let writers = batch
-            .0
-            .iter()
-            .zip(&output.progress)
-            .filter(|(_, progress)| progress.has_written);
-        let deadline_ms = writers
+        let deadline_ms = (batch.0.iter().zip(&output.progress))
+            .filter(|(_, progress)| progress.has_written)
             .map(|(job, _)| self.deadline_ms(job, ranges[0]))
             .min();
         let (effects, consistency) = (&mut output.effects, batch.consistency());
         (exclusive.commit(effects, consistency, deadline_ms.unwrap_or(u64::MAX))).await?;
         if log.is_solo() {
             // The effects are applied, so the replies stand even if this fails.
-            self.logs
-                .log_expiry(&output.effects.expired_in, time_ms)
-                .await;
+            self.logs.log_expiry(&effects.expired_in, time_ms).await;
         }
         Ok(output.progress)
     }
 
     fn deadline_ms(&self, job: &Job, range: RangeId) -> u64 {
         match job.deadline {
-            _ if self.env.options.ring.has_mutation(Mutation::AppendLate) => u64::MAX,
+            _ if self.env.has_mutation(Mutation::AppendLate) => u64::MAX,
             Deadline::At(at_ms) => at_ms,
             Deadline::OfCall(call) => self.shards.lock(range).mux.deadline_of(call),
         }
@@ -165,11 +150,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let Some(read_set) = &output.read_set else {
             return Ok(now.is_unchanged_since(start));
         };
-        if batch.0.iter().any(|job| job.is_finished())
-            || !batch
-                .commands()
-                .all(|command| self.watches.are_intact(command))
-        {
+        let are_intact = |command| self.watches.are_intact(command);
+        if batch.0.iter().any(|job| job.is_finished()) || !batch.commands().all(are_intact) {
             return Ok(false);
         }
         let mut overlay = self.env.store.overlay();

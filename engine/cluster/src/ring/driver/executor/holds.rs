@@ -32,11 +32,10 @@ impl<S: Storage, R: Runtime> HoldGuard<'_, S, R> {
 
 impl<S: Storage, R: Runtime> Drop for HoldGuard<'_, S, R> {
     fn drop(&mut self) {
-        let (holds, owner, keys) = (self.holds, self.owner, Vec::new());
-        holds.env.store.key_holds().release(owner);
-        holds
-            .cluster
-            .notify_members(&PeerMessage::Hold { owner, keys });
+        let (KeyHolds { env, cluster }, owner) = (self.holds, self.owner);
+        env.store.key_holds().release(owner);
+        let keys = Vec::new();
+        cluster.notify_members(&PeerMessage::Hold { owner, keys });
     }
 }
 
@@ -56,11 +55,7 @@ impl<S: Storage, R: Runtime> KeyHolds<S, R> {
 
     /// Acquires a hold, or fails with the owner of a conflicting one. Two builds that overwrite their common source would
     /// otherwise invalidate each other.
-    pub(super) fn try_acquire(
-        &self,
-        owner: u64,
-        keys: &[Bytes],
-    ) -> Result<HoldGuard<'_, S, R>, u64> {
+    pub fn try_acquire(&self, owner: u64, keys: &[Bytes]) -> Result<HoldGuard<'_, S, R>, u64> {
         let hashes = keys.iter().map(|key| hash_key(key));
         self.env.store.key_holds().try_add(owner, hashes)?;
         self.renew();

@@ -46,7 +46,7 @@ impl Default for Deadline {
 /// Consecutive commands of one client that run on an overlay.
 #[derive(Default)]
 pub struct Job {
-    pub key_scope: KeyScope,
+    pub scope: KeyScope,
     pub commands: Vec<Command>,
     pub consistency: Consistency,
     /// Whether the job is a single command that runs separately, may take long, and may use the whole quota.
@@ -83,7 +83,7 @@ pub struct SlowJob {
     pub unused_builds: usize,
     pub aborted_builds: u64,
     pub has_waited_for_hold: bool,
-    /// The dependency on which the last run stopped, without any effect.
+    /// The dependency that stopped the last run, which had no effect.
     pub dependency: Option<Dependency>,
 }
 
@@ -106,14 +106,14 @@ pub struct JobBatch<'a>(pub &'a [Arc<Job>]);
 
 impl Job {
     pub fn new(
-        key_scope: KeyScope,
+        scope: KeyScope,
         commands: Vec<Command>,
         consistency: Consistency,
         is_slow: bool,
         deadline: Deadline,
     ) -> Self {
         Self {
-            key_scope,
+            scope,
             commands,
             consistency,
             is_slow,
@@ -133,8 +133,8 @@ impl Job {
     }
 
     /// Fails the job, unless it already has a result.
-    pub fn fail(&self, abort: &JobError) {
-        self.result.lock().get_or_insert_with(|| match abort {
+    pub fn fail(&self, error: &JobError) {
+        self.result.lock().get_or_insert_with(|| match error {
             JobError::Reply(reply) => Ok(Progress::repeat(reply.clone(), self.commands.len())),
             JobError::Outcome(outcome) => Err(outcome.clone()),
         });

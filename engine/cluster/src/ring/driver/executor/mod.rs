@@ -112,24 +112,23 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         {
             // A node may join, or a leader change, between two attempts.
             let can_span = self.logs.can_span_ranges(consistency);
-            let key_scope = self.key_scope_of(first, can_span);
-            let has_same_scope = |next: &&Command| {
-                !is_slow && (can_span || self.key_scope_of(next, false) == key_scope)
-            };
+            let scope = self.scope_of(first, can_span);
+            let has_same_scope =
+                |next: &&Command| !is_slow && (can_span || self.scope_of(next, false) == scope);
             let job = &commands[..=others.iter().take_while(has_same_scope).count()];
             let before = backlog.responses.len();
             // A slow job may run for as long as its own limit allows.
             let deadline = self.rounds.next_deadline(&attempts, caller);
             let deadline = deadline.map(|at_ms| if is_slow { u64::MAX } else { at_ms });
-            let result = match (key_scope, deadline) {
+            let result = match (scope, deadline) {
                 (Err(reply), _) => Ok(Progress::repeat(reply, 1)),
                 (_, Err(failure)) => {
                     job.iter().for_each(|_| backlog.push(Err(failure.clone())));
                     Ok(Progress::default())
                 }
                 (Ok(KeyScope::Range(range)), _) if self.compat.must_log(first) => {
-                    backlog
-                        .push(Box::pin(self.compat.log_watched(range, first, consistency)).await);
+                    let logged = Box::pin(self.compat.log_watched(range, first, consistency));
+                    backlog.push(logged.await);
                     Ok(Progress::default())
                 }
                 (Ok(KeyScope::Range(range)), Ok(deadline_ms))
@@ -137,14 +136,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 {
                     Box::pin(self.forward_job(range, job, consistency, is_slow, deadline_ms)).await
                 }
-                (Ok(key_scope), Ok(deadline_ms)) => {
-                    let job = Job::new(
-                        key_scope,
-                        job.into(),
-                        consistency,
-                        is_slow,
-                        Deadline::At(deadline_ms),
-                    );
+                (Ok(scope), Ok(deadline_ms)) => {
+                    let deadline = Deadline::At(deadline_ms);
+                    let job = Job::new(scope, job.into(), consistency, is_slow, deadline);
                     self.run_local_job(&job.into()).await
                 }
             };
@@ -177,7 +171,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     /// range.
     async fn run_local_job(self: &Arc<Self>, job: &Arc<Job>) -> Result<Progress, Outcome> {
         let is_deposed =
-            || matches!(job.key_scope, KeyScope::Range(range) if !self.shards.leads(range));
+            || matches!(job.scope, KeyScope::Range(range) if !self.shards.leads(range));
         let result = self
             .env
             .unless_stalled(pin!(self.run_job(job)), &is_deposed)
@@ -189,7 +183,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         })
     }
 
-    fn key_scope_of(&self, command: &Command, can_span: bool) -> Result<KeyScope, Reply> {
+    fn scope_of(&self, command: &Command, can_span: bool) -> Result<KeyScope, Reply> {
         let mode = self.env.mode;
         if command.first_script().is_some() && self.cluster.semantics() < 3 {
             Err(NOT_UPGRADED)
@@ -206,7 +200,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     async fn run_job(self: &Arc<Self>, job: &Arc<Job>) -> Result<Progress, Outcome> {
         if job.is_slow {
             boxed(self.run_slow(job)).await;
-        } else if let Some(queue) = self.queue(job.key_scope) {
+        } else if let Some(queue) = self.queue(job.scope) {
             queue.jobs.lock().push(Arc::clone(job));
             // Yield, so that jobs queued by other tasks can share the entry.
             self.env.runtime.let_others_go().await;
@@ -221,8 +215,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         job.take_result()
     }
 
-    fn queue(&self, key_scope: KeyScope) -> Option<&Queue> {
-        match key_scope {
+    fn queue(&self, scope: KeyScope) -> Option<&Queue> {
+        match scope {
             KeyScope::All => self.queues.last(),
             KeyScope::Range(range) => self.queues.get(range as usize),
             KeyScope::NoKeys => None,
@@ -231,7 +225,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
 
     /// Acquires the queue's lock for a slow job. Other jobs already run under that lock.
     pub async fn take_turn(&self, job: &Job) -> Option<FifoGuard<'_>> {
-        let queue = self.queue(job.key_scope).filter(|_| job.is_slow)?;
+        let queue = self.queue(job.scope).filter(|_| job.is_slow)?;
         Some(queue.turns.acquire().await)
     }
 }

@@ -37,9 +37,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 Ok(job) => Procedure::Run(job),
                 Err(reply) => return Ok(Progress::repeat(reply, 1)),
             };
-            let result = job
-                .call(&self.logs.replicated, range, consistency.w, deadline_ms)
-                .await?;
+            let log = &self.logs.replicated;
+            let result = job.call(log, range, consistency.w, deadline_ms).await?;
             if let JobResult::<Vec<Reply>>::Executed {
                 mut replies,
                 node,
@@ -86,16 +85,10 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 Err(Some(reply)) => return Ok(encode_single_reply(self.env.id, reply)),
             }
         }
-        let job = Arc::new(Job {
-            origin,
-            ..Job::new(
-                KeyScope::Range(range),
-                commands,
-                consistency,
-                exported.is_slow,
-                deadline,
-            )
-        });
+        let scope = KeyScope::Range(range);
+        let mut job = Job::new(scope, commands, consistency, exported.is_slow, deadline);
+        job.origin = origin;
+        let job = Arc::new(job);
         let progress = self.run_job(&job).await?;
         let result = job.encode_result(self.env.id, &progress);
         match result.len() > MAX_ATOMIC_BYTES && !progress.has_written {

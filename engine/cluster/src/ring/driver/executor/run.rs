@@ -94,25 +94,16 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let scans = self.keyspace.run_scans(command, &job.scans).await?;
         let run = |state: &mut State<'_>| {
             self.resume(job, state);
+            let run = |metered: &mut State<'_>| run_with_scans(command, &scans, metered);
             let reply = match self.watches.are_intact(command) {
-                true => state
-                    .within_quota(command, |metered| run_with_scans(command, &scans, metered))?,
+                true => state.within_quota(command, run)?,
                 false => Reply::NullArray,
             };
             let (mut output, events) = (RunOutput::default(), 0..state.event_offset());
-            output.finish(
-                state,
-                job.consistency
-                    .author
-                    .map(|author| (author, events))
-                    .as_slice(),
-            );
-            Ok((
-                output,
-                reply,
-                state.reads,
-                std::mem::take(&mut state.pagers),
-            ))
+            let author = job.consistency.author.map(|author| (author, events));
+            output.finish(state, author.as_slice());
+            let pagers = std::mem::take(&mut state.pagers);
+            Ok((output, reply, state.reads, pagers))
         };
         let mut overlay = self.env.store.overlay();
         let (mut output, mut reply, reads, pagers) = overlay.run(&scope, run).await?;
@@ -142,8 +133,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         cache.lock().rewind();
         let (mut overlay, mut attempts) = (store.overlay(), 0);
         // The time is read after the state is pinned, so that no entry in that state is later.
-        scope.now_ms =
-            (scope.now_ms).max(speculative_range.map_or(0, |range| self.logs.time_of(range)));
+        let clock_ms = speculative_range.map_or(0, |range| self.logs.time_of(range));
+        scope.now_ms = scope.now_ms.max(clock_ms);
         let mut run = |records: &dyn Records| {
             scans.lock().rewind();
             let may_abort = batch.first().is_slow || attempts < MAX_CACHE_MISSES;
@@ -191,12 +182,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             let owner = holds.owner_of(key);
             owner.inspect(|_| held_by.set(owner)).is_some()
         };
-        let mut calls = ScriptContext::new(
-            &mut state,
-            env.mode,
-            first.key_scope == KeyScope::All,
-            scanner,
-        );
+        let can_span = first.scope == KeyScope::All;
+        let mut calls = ScriptContext::new(&mut state, env.mode, can_span, scanner);
         calls.set_speculative(is_speculative);
         if holds.has_any() && first.slow.lock().waits_for_holds() {
             calls.set_held(&is_held);
@@ -247,12 +234,12 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
 /// Runs a command, given the replies of its scans.
 fn run_with_scans(
     command: &Command,
-    scan_replies: &[Reply],
+    scans: &[Reply],
     state: &mut State<'_>,
 ) -> Result<Reply, Abort> {
-    let mut scan_replies = scan_replies.iter();
+    let mut scans = scans.iter();
     let mut run = |command: &Command, state: &mut State<'_>| {
-        let scan_reply = command.scans().then(|| scan_replies.next()).flatten();
+        let scan_reply = command.scans().then(|| scans.next()).flatten();
         match scan_reply {
             Some(scan_reply) => state.finish_scan(command, scan_reply.clone()),
             None => apply_nested(command, state),

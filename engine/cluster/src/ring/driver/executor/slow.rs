@@ -69,9 +69,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                             hold.extend(&sources);
                             Ok(())
                         }
-                        None => self
-                            .holds
-                            .try_acquire(owner, &sources)
+                        None => (self.holds.try_acquire(owner, &sources))
                             .map(|guard| hold = Some(guard)),
                     };
                     match acquired {
@@ -92,7 +90,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     async fn run_slow_once(self: &Arc<Self>, job: &Arc<Job>) {
         let (this, jobs) = (Arc::clone(self), [Arc::clone(job)]);
         let task = Box::pin(async move { this.run_jobs(JobBatch(&jobs)).await });
-        match (job.commands[0].first_script(), job.key_scope) {
+        match (job.commands[0].first_script(), job.scope) {
             (None, KeyScope::All | KeyScope::NoKeys) => task.await,
             (script, _) => self.offload(script, task).await,
         }

@@ -16,13 +16,11 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         if self.env.store.transient_error().is_some() {
             return;
         }
-        ahead
-            .into_iter()
-            .for_each(|range| self.logs.solo.release(range));
-        for range in self
-            .shards
-            .select(&|replica| replica.clock_freeze().is_some())
-        {
+        for range in ahead {
+            self.logs.solo.release(range);
+        }
+        let is_paused = |replica: &Replica| replica.clock_freeze().is_some();
+        for range in self.shards.select(&is_paused) {
             if !self.shards.lock(range).mux.is_granted(range) {
                 self.begin_step_back(range);
             }
@@ -47,11 +45,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         let Some(first) = self.clock_pause(range) else {
             return Ok(());
         };
-        let skips_sweep = self
-            .env
-            .options
-            .ring
-            .has_mutation(Mutation::StepBackUnswept);
+        let skips_sweep = self.env.has_mutation(Mutation::StepBackUnswept);
         let is_same = |pause: &ClockPause| pause.time_ms == first.time_ms;
         let mut cursor = SweepCursor::from_deadline(0);
         let mut is_full_scan = true;
@@ -67,7 +61,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
             }
             is_full_scan = payloads.is_empty();
             if is_full_scan {
-                // Keys that were indexed before their deadlines have moved to them, possibly to behind the cursor.
+                // Keys indexed earlier than their deadlines have been reindexed, possibly behind the cursor.
                 cursor = SweepCursor::from_deadline(0);
             } else if !self.logs.log_cleanup(range, payloads).await {
                 break;

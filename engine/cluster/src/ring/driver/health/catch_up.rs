@@ -37,7 +37,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
     /// Whether the node has the current cluster map and its replicas have caught up. If not, starts a background check.
     pub(super) fn has_caught_up(&self, view: &View) -> bool {
         let generation = self.catch_up.generation.load(SeqCst);
-        // A node that is the whole cluster has applied its log before it serves.
+        // A single node applies its log before it serves clients.
         if view.is_single_node() && self.shards.leads(META) {
             self.catch_up.confirmed.store(generation + 1, SeqCst);
         }

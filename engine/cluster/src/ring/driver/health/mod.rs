@@ -93,13 +93,9 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         let unreachable = self.unreachable_leader(view);
         let now_ms = self.env.now_ms();
         *cut_off_since_ms = unreachable.and(cut_off_since_ms.or(Some(now_ms)));
-        let is_cut_off = cut_off_since_ms
-            .is_some_and(|since_ms| now_ms >= since_ms + CUT_OFF_TIMEOUT_MS)
-            && !self
-                .env
-                .options
-                .ring
-                .has_mutation(Mutation::ReadyWhenCutOff);
+        let is_overdue = |since_ms| now_ms >= since_ms + CUT_OFF_TIMEOUT_MS;
+        let is_cut_off = cut_off_since_ms.is_some_and(is_overdue)
+            && !self.env.has_mutation(Mutation::ReadyWhenCutOff);
         if let Some(unfit) = self.unfit_reason() {
             return unfit;
         }

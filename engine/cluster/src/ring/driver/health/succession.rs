@@ -28,17 +28,11 @@ impl<S: Storage, R: Runtime> Health<S, R> {
     /// Returns this node's predecessor, as long as the predecessor is still a voter.
     pub(super) fn voting_predecessor(&self, map: &ClusterMap) -> Option<Predecessor> {
         let (me, mut succession) = (self.env.id, self.succession.lock());
-        let predecessors = match &mut *succession {
-            _ if self
-                .env
-                .options
-                .ring
-                .has_mutation(Mutation::ReadyBeforeVoting) =>
-            {
-                return None;
-            }
-            Succession::Complete => return None,
-            Succession::Pending(predecessors) => predecessors,
+        if self.env.has_mutation(Mutation::ReadyBeforeVoting) {
+            return None;
+        }
+        let Succession::Pending(predecessors) = &mut *succession else {
+            return None;
         };
         // A node that has seen the other member running is not a replacement; it has merely inherited the address.
         let is_unseen = |node: &NodeId| !self.witness.has_seen(*node);

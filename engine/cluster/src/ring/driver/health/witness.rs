@@ -73,9 +73,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             return true;
         }
         let mut sightings = self.sightings.lock();
-        let seen = sightings
-            .entry(from)
-            .or_insert(LastSeenRun { run, position });
+        let seen = (sightings.entry(from)).or_insert(LastSeenRun { run, position });
         if seen.run == run {
             seen.position.written = seen.position.written.max(position.written);
             seen.position.synced = seen.position.synced.max(position.synced);
@@ -99,32 +97,25 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         }
         let (run, mut sightings) = (claim.lineage.current(), self.sightings.lock());
         let position = WalPosition::default();
+        let first_seen = LastSeenRun { run, position };
         // Otherwise a delayed report would register an earlier process as the current one.
         if run.number != 0 {
-            sightings
-                .entry(node)
-                .or_insert(LastSeenRun { run, position });
+            sightings.entry(node).or_insert(first_seen);
         }
         let Some(seen) = sightings.get_mut(&node).filter(|seen| seen.run != run) else {
             return Verdict::Admitted;
         };
         let member = map.as_ref().and_then(|map| map.members.get(&node));
-        let verdict = match member.map(|member| &member.address) {
-            _ if self.env.options.ring.has_mutation(Mutation::AdmitCopies) => Verdict::Admitted,
+        let verdict = match member.map(|member| member.address.as_str()) {
+            _ if self.env.has_mutation(Mutation::AdmitCopies) => Verdict::Admitted,
             // A removed node must be admitted so that it can be notified of its removal.
             None if map.is_some() => Verdict::Admitted,
             // Without the member's address, a rollback cannot be distinguished from a copied data directory.
             None if !claim.lineage.continues(seen) => Verdict::Undecided,
-            map_address => self.verify_successor(
-                node,
-                seen,
-                claim,
-                map_address.map_or(address, |known| known),
-                address,
-            ),
+            known => self.verify_successor(node, seen, claim, known.unwrap_or(address), address),
         };
         if verdict == Verdict::Admitted {
-            *seen = LastSeenRun { run, position };
+            *seen = first_seen;
             self.cluster.record_restart(node);
         }
         verdict
@@ -140,11 +131,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         map_address: &str,
         address: &str,
     ) -> Verdict {
-        let (now_ms, run, reports) = (
-            self.env.now_ms(),
-            claim.lineage.current(),
-            self.cluster.reports(),
-        );
+        let (now_ms, reports) = (self.env.now_ms(), self.cluster.reports());
+        let run = claim.lineage.current();
         let is_reached = |run: RunId| {
             let reaches = |report: &Arc<HealthReport>| report.reaches.contains(&(node, run.token));
             reports.get(&node).is_some_and(|report| report.run == run)
@@ -243,11 +231,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     fn expel(&self, verdict: Verdict) {
         if self.expulsion.set(verdict).is_ok() {
             let detail = "the other members do not admit this data directory";
-            (self.shards).stop(Error::new(
-                ErrorKind::Invalid,
-                "joining the cluster",
-                detail,
-            ));
+            let error = Error::new(ErrorKind::Invalid, "joining the cluster", detail);
+            self.shards.stop(error);
         }
     }
 

@@ -39,6 +39,8 @@ const RETRY_DELAY_MS: u64 = 10;
 /// The timeout of a forwarded command that may read all keys.
 const FULL_SCAN_TIMEOUT_MS: u64 = 30_000;
 
+const UNROUTABLE: Reply = Reply::error("ERR this command cannot be routed in a cluster");
+
 /// Counts, scans and flushes keys.
 pub struct Keyspace<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
@@ -53,11 +55,8 @@ pub struct Keyspace<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
     pub fn new(handles: &Handles<S, R>, rounds: &Arc<Rounds<S, R>>) -> Self {
         let key_recorder = Arc::<KeyRecorder>::default();
-        handles
-            .env
-            .store
-            .commands()
-            .add_listener(key_recorder.clone());
+        let commands = handles.env.store.commands();
+        commands.add_listener(key_recorder.clone());
         Self {
             env: Arc::clone(&handles.env),
             cluster: Arc::clone(&handles.cluster),
@@ -165,9 +164,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 let ranges = self.logs.clocks.times_of(ranges);
                 self.env.store.scan_range(range, &ranges, database).await
             }
-            _ => Ok(Reply::error(
-                "ERR this command cannot be routed in a cluster",
-            )),
+            _ => Ok(UNROUTABLE),
         };
         // A replica that was removed or replaced meanwhile may have lost its keys during the scan.
         let is_intact = self.env.mode == Mode::Cluster
@@ -203,8 +200,9 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         }
         // Atomic on a single node, so that no crash, backup or archive exposes a partial flush.
         let is_atomic = self.cluster.is_single_node();
-        ops.iter_mut()
-            .for_each(|op| op.is_atomic_with_next = is_atomic);
+        for op in &mut ops {
+            op.is_atomic_with_next = is_atomic;
+        }
         self.rounds
             .run(ops, consistency, &Caller::internal(), &mut backlog)
             .await;
@@ -241,10 +239,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     }
 
     async fn keys_matching(&self, ranges: &[RangeId], glob: &[u8], database: u8) -> Result<Reply> {
-        let (mut found, mut quota) = (
-            Vec::new(),
-            ReplyQuota::new(self.env.store.max_command_bytes()),
-        );
+        let mut quota = ReplyQuota::new(self.env.store.max_command_bytes());
+        let mut found = Vec::new();
         for range in ranges.iter().map(|&range| range as u16) {
             let add = |key: Bytes, _| {
                 if pattern::matches(glob, &key) {

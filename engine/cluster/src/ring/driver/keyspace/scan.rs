@@ -1,4 +1,4 @@
-//! SCAN: returns one page of keys from the ranges that this node serves. `command/cursors.rs` describes cursor positions.
+//! SCAN: returns one page of keys from the ranges that this node serves. [`Position`] describes cursor positions.
 
 use std::convert::Infallible;
 
@@ -130,10 +130,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         from: &Position,
     ) -> Result<Option<Position>> {
         let (scan, database) = (page.scan, page.database);
-        let (home, glob) = (
-            Namespace { range, database },
-            scan.pattern.as_deref().unwrap_or_default(),
-        );
+        let home = Namespace { range, database };
+        let glob = scan.pattern.as_deref().unwrap_or_default();
         match *from {
             Position::After {
                 ref key,
@@ -145,16 +143,11 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                     }
                 };
                 let (store, prefix) = (&self.env.store, pattern::literal_prefix(glob));
-                let (from, now_ms) = (
-                    (&prefix[..], key.as_deref()),
-                    self.logs.time_of(range.into()),
-                );
-                let key = store
-                    .keys(home, from, &mut page.budget, now_ms, add)
-                    .await?;
-                Ok(key
-                    .is_some()
-                    .then_some(Position::After { key, is_restarted }))
+                let from = (&prefix[..], key.as_deref());
+                let (budget, now_ms) = (&mut page.budget, self.logs.time_of(range.into()));
+                let key = store.keys(home, from, budget, now_ms, add).await?;
+                let is_full = key.is_some();
+                Ok(is_full.then_some(Position::After { key, is_restarted }))
             }
             Position::FromHash(start) => {
                 let mut hash_page = HashPage {

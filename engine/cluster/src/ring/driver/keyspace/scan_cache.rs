@@ -52,10 +52,9 @@ impl ScanCache {
 
     /// Takes the candidate keys of a scan that has run before. In any case, ensures that later writes are recorded.
     fn take(&mut self, command: &Command, recorder: &KeyRecorder) -> Option<Candidates> {
+        let (database, _) = command.split_database();
         let recording = self.written.as_ref();
-        let Some(written) =
-            recording.and_then(|keys| keys.lock().in_database(command.split_database().0))
-        else {
+        let Some(written) = recording.and_then(|keys| keys.lock().in_database(database)) else {
             *self = Self::default();
             self.written = Some(recorder.record());
             return None;
@@ -89,10 +88,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         command: &Command,
         cache: &Mutex<ScanCache>,
     ) -> Result<Vec<Reply>, Reply> {
-        let (mut replies, mut quota) = (
-            Vec::new(),
-            ReplyQuota::new(self.env.store.max_command_bytes()),
-        );
+        let mut quota = ReplyQuota::new(self.env.store.max_command_bytes());
+        let mut replies = Vec::new();
         cache.lock().rewind();
         for command in command.parts().iter().filter(|command| command.scans()) {
             let reply = Box::pin(self.scan_for_overlay(command, cache)).await;
@@ -114,8 +111,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         // Read twice, because a full block cache admits a block only on its second read.
         for (scan, keys) in scans.iter().chain(&scans) {
             let keys = keys[..keys.len().min(MAX_CHECKED_KEYS)].to_vec();
-            self.filter_existing(scan.split_database().0, keys, usize::MAX)
-                .await?;
+            let (database, _) = scan.split_database();
+            self.filter_existing(database, keys, usize::MAX).await?;
         }
         Ok(())
     }
@@ -148,33 +145,26 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         };
         let candidates = cache.lock().take(command, &self.key_recorder);
         let cached = match candidates {
-            Some(candidates) => self.scan_candidates(command, candidates).await,
+            Some(candidates) => self.rescan(command, candidates).await,
             None => Ok(None),
         };
+        let level = consistency.read_level();
         let reply = match cached {
             Ok(Some(reply)) => reply,
             // Prefer a local scan: a remote reply cannot be combined with the writes that this node has recorded.
-            Ok(None) => match self
-                .read_keys_locally(command, consistency.read_level())
-                .await
-            {
+            Ok(None) => match self.read_keys_locally(command, level).await {
                 Some(reply) => reply,
                 None => return self.execute(command, consistency).await,
             },
             Err(error) => error.into(),
         };
-        cache
-            .lock()
-            .insert(command, &reply, self.env.store.max_command_bytes());
+        let max_bytes = self.env.store.max_command_bytes();
+        cache.lock().insert(command, &reply, max_bytes);
         reply
     }
 
     /// Computes a scan's reply from its candidate keys, or returns `None` if they are not sufficient.
-    async fn scan_candidates(
-        &self,
-        command: &Command,
-        candidates: Candidates,
-    ) -> Result<Option<Reply>> {
+    async fn rescan(&self, command: &Command, candidates: Candidates) -> Result<Option<Reply>> {
         let Candidates { found, mut written } = candidates;
         let bulks = |keys: Vec<Bytes>| Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
         match command.split_database() {
@@ -183,40 +173,34 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 written.retain(|key| pattern::matches(glob, key));
                 Ok(Some(bulks(sorted_union(found, written))))
             }
-            (database, Command::ScanRange(range)) if found.len() <= MAX_CHECKED_KEYS => Ok(self
-                .scan_range_candidates(database, range, found, written)
-                .await?
-                .map(bulks)),
+            (database, Command::ScanRange(range)) if found.len() <= MAX_CHECKED_KEYS => {
+                let keys = self.rescan_range(database, range, found, written).await?;
+                Ok(keys.map(bulks))
+            }
             (database, Command::RandomKey) => {
                 let was_empty = found.is_empty();
-                let key = self
-                    .filter_existing(database, [found, written].concat(), 1)
-                    .await?
-                    .pop();
+                let keys = [found, written].concat();
+                let key = self.filter_existing(database, keys, 1).await?.pop();
                 Ok(key.map(Reply::Bulk).or(was_empty.then_some(Reply::Null)))
             }
             _ => Ok(None),
         }
     }
 
-    async fn scan_range_candidates(
+    async fn rescan_range(
         &self,
         database: u8,
         range: &KeyRange,
         found: Vec<Bytes>,
         mut written: Vec<Bytes>,
     ) -> Result<Option<Vec<Bytes>>> {
-        let limit = range
-            .limit
-            .map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
+        let limit =
+            (range.limit).map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
         // If the scan stopped at its limit, the keys beyond the last one found are unknown.
         let last = found.last().filter(|_| found.len() == limit).cloned();
-        let is_beyond = |key: &Bytes, last: &Bytes| {
-            if range.is_reversed {
-                key < last
-            } else {
-                key > last
-            }
+        let is_beyond = |key: &Bytes, last: &Bytes| match range.is_reversed {
+            true => key < last,
+            false => key > last,
         };
         written.retain(|key| {
             range.contains(key) && !last.as_ref().is_some_and(|last| is_beyond(key, last))

@@ -75,10 +75,10 @@ impl<'a, S: Storage, R: Runtime> RangeLog<'a, S, R> {
         ranges: &[RangeId],
     ) -> Result<ExclusiveGuard<'a, S, R>, JobError> {
         let (lock, point) = match self {
-            Self::Solo(log) => (
-                GateLock::Solo(log, log.close_gate().await),
-                log.read_point(ranges).await?,
-            ),
+            Self::Solo(log) => {
+                let lock = GateLock::Solo(log, log.close_gate().await);
+                (lock, log.read_point(ranges).await?)
+            }
             Self::Replicated(log) => {
                 let (guard, point) = log.close_gate(ranges[0]).await?;
                 (GateLock::Replicated(guard), point)
@@ -160,7 +160,6 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
         }
     }
 
-    /// Proposes operations to the log of their ranges.
     pub async fn propose(&self, ops: &mut [Op<'_>], consistency: Consistency) {
         let ReplicatedLog { env, cluster, .. } = &self.replicated;
         let bytes = ops.iter().map(|op| op.payload.len()).sum();
@@ -181,17 +180,15 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
         }
     }
 
-    /// The current time on a range's clock.
     pub fn time_of(&self, range: RangeId) -> u64 {
         self.clocks.time_of(range)
     }
 
     /// Logs internal removals in one range. Returns whether all of them were applied.
     pub async fn log_cleanup(&self, range: RangeId, payloads: Vec<Bytes>) -> bool {
-        let ops = payloads
-            .into_iter()
-            .map(|payload| Op::write(range, payload));
-        self.log_cleanup_ops(ops.collect()).await
+        let op = |payload| Op::write(range, payload);
+        let ops = payloads.into_iter().map(op).collect();
+        self.log_cleanup_ops(ops).await
     }
 
     /// Logs internal removals in any number of ranges. Returns whether all of them were applied.
@@ -210,12 +207,8 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
             kind: Kind::AdvanceClock,
             ..Op::write(range, Bytes::new())
         };
-        let mut ops = Vec::from_iter(
-            ranges
-                .iter()
-                .filter(|&&range| !is_logged(range))
-                .map(advance_clock),
-        );
+        let unlogged = ranges.iter().filter(|&&range| !is_logged(range));
+        let mut ops = Vec::from_iter(unlogged.map(advance_clock));
         if !ops.is_empty() {
             Box::pin(self.propose(&mut ops, Consistency::default())).await;
         }

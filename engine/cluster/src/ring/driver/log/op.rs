@@ -6,7 +6,6 @@ use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
 use trilith_redis::command::Command;
 
-/// The kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Appends the command to its range's log.
@@ -68,6 +67,11 @@ impl Op<'_> {
             is_piggybacked: false,
             is_cleanup: false,
         }
+    }
+
+    #[inline]
+    pub fn is_write(&self) -> bool {
+        self.kind == Kind::Write
     }
 
     /// Counts a failed attempt, and returns the operation for a retry.

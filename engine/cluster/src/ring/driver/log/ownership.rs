@@ -108,16 +108,14 @@ impl OwnedRangesGuard<'_> {
     #[inline]
     pub fn is_clock_ahead(&mut self, range: RangeId) -> bool {
         let now = self.now;
-        self.get(range)
-            .is_some_and(|owned| owned.ownership.is_ahead(now))
+        (self.get(range)).is_some_and(|owned| owned.ownership.is_ahead(now))
     }
 
     /// Returns the range if it is owned and its clock does not have to step back.
     #[inline]
     pub fn writable(&mut self, range: RangeId) -> Option<&mut OwnedRange> {
         let now = self.now;
-        self.get(range)
-            .filter(|owned| !owned.ownership.is_ahead(now))
+        (self.get(range)).filter(|owned| !owned.ownership.is_ahead(now))
     }
 
     /// Moves the clock of an owned range forward to `time_ms`, and returns its time.

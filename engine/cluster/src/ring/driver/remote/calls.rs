@@ -107,28 +107,23 @@ impl ExportedJob {
         is_slow: bool,
         with_code: bool,
     ) -> Result<Self, Reply> {
+        let Consistency { w, r, weak, .. } = consistency;
         Ok(Self {
             commands: export(commands, with_code)?,
-            consistency: (
-                consistency.w,
-                consistency.r,
-                consistency.weak,
-                consistency.accepts_streaming,
-            ),
+            consistency: (w, r, weak, consistency.accepts_streaming),
             author: Author::number(consistency.author),
             is_slow,
         })
     }
 
     pub fn consistency(&self) -> Consistency {
-        let ((w, r, weak, accepts_streaming), author) =
-            (self.consistency, Author::new(self.author));
+        let (w, r, weak, accepts_streaming) = self.consistency;
         Consistency {
             w,
             r,
             weak,
             accepts_streaming,
-            author,
+            author: Author::new(self.author),
         }
     }
 }
@@ -166,17 +161,13 @@ impl ExportedCommand {
             Self::Command {
                 encoded, scripts, ..
             } => {
-                encoded.len()
-                    + scripts
-                        .iter()
-                        .map(|(_, script)| script.len())
-                        .sum::<usize>()
+                let script_bytes: usize = scripts.iter().map(|(_, script)| script.len()).sum();
+                encoded.len() + script_bytes
             }
         }
     }
 
-    /// Decodes the command. The error is `None` if the code of a script is missing, and otherwise the command's error
-    /// reply.
+    /// Decodes the command. The error is the command's reply, or `None` if the code of a script is missing.
     pub async fn import(self, service: &dyn Service) -> Result<Command, Option<Reply>> {
         let import = async |exported| match service.import_script(exported).await {
             ImportResult::Script(script) => Ok(Command::script(script)),
@@ -198,11 +189,8 @@ impl ExportedCommand {
         let mut others = transaction.commands().iter().cloned();
         let mut commands = Vec::with_capacity(others.len() + scripts.len());
         for (position, exported) in scripts {
-            commands.extend(
-                others
-                    .by_ref()
-                    .take(position.saturating_sub(commands.len())),
-            );
+            let preceding = position.saturating_sub(commands.len());
+            commands.extend(others.by_ref().take(preceding));
             commands.push(import(exported).await?);
         }
         commands.extend(others);

@@ -4,8 +4,7 @@
 //! client's connection is closed.
 
 use std::pin::Pin;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -30,7 +29,7 @@ const DRAIN_TIMEOUT_MS: u64 = 10_000;
 
 const MAX_FETCH_ATTEMPTS: usize = 6;
 
-/// Long replies by their ids.
+/// Long replies by ID.
 #[derive(Default)]
 struct Replies {
     exported: SortedMap<u64, ExportedReply>,
@@ -80,11 +79,8 @@ impl<S: Storage, R: Runtime> Pages for ImportedReply<S, R> {
                 }
             }
             let detail = format!("node {} is unreachable, or cannot read it", self.node);
-            Err(Error::new(
-                ErrorKind::Failed,
-                "fetching the rest of a reply",
-                detail,
-            ))
+            let action = "fetching the rest of a reply";
+            Err(Error::new(ErrorKind::Failed, action, detail))
         })
     }
 }
@@ -173,9 +169,7 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
     /// Renews the leases on imported replies, and drops exported replies whose leases have expired.
     pub fn renew(&self) {
         let (now_ms, mut replies) = (self.env.now_ms(), self.replies.lock());
-        replies
-            .exported
-            .retain(|_, exported| exported.lease_deadline_ms > now_ms);
+        (replies.exported).retain(|_, exported| exported.lease_deadline_ms > now_ms);
         let imported = replies.imported.clone();
         drop(replies);
         for (id, node) in imported {
@@ -192,8 +186,8 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         self.env.wait_while(deadline_ms, is_serving).await;
     }
 
-    pub fn serve(self: &Arc<Self>, from: NodeId, page_request: PageRequest) {
-        match page_request {
+    pub fn serve(self: &Arc<Self>, from: NodeId, request: PageRequest) {
+        match request {
             PageRequest::Close(id) => drop(self.replies.lock().exported.remove(&id)),
             PageRequest::Renew(id) => {
                 if let Some(exported) = self.replies.lock().exported.get_mut(&id) {
@@ -228,9 +222,8 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
             }
             _ => return Some(Reply::Null),
         };
-        let mut page = next_pages(&long)
-            .await
-            .map_or_else(Reply::from, Reply::Array);
+        let replies = next_pages(&long).await;
+        let mut page = replies.map_or_else(Reply::from, Reply::Array);
         // A deferred read may have a long reply itself.
         self.export(&mut page);
         self.replies.lock().exported.get_mut(&id)?.last_page = Some(page.clone());

@@ -54,21 +54,18 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
         let is_busy = self.in_flight.fetch_add(count, SeqCst) >= MAX_SERVED_READS
             || self.env.stop_reason().is_some();
         self.env.spawn(async move {
-            let (mut responses, mut last_barrier) = (Vec::with_capacity(count), None);
+            let (mut responses, mut barrier) = (Vec::with_capacity(count), None);
             let mut bytes = 0;
-            for (forwarded, paging) in &reads {
+            for (read, paging) in &reads {
                 let mut outcome = match is_busy || bytes > MAX_RESPONSE_BYTES {
                     true => Outcome::Rejected(Rejection::Busy),
-                    false => {
-                        this.read_locally(forwarded, *paging, &mut last_barrier)
-                            .await
-                    }
+                    false => this.read_locally(read, *paging, &mut barrier).await,
                 };
                 if let Outcome::Done { reply, .. } = &mut outcome {
                     bytes += reply.logical_bytes();
                     this.pages.export(reply);
                 }
-                let request = forwarded.request;
+                let request = read.request;
                 responses.push(PeerMessage::ReadResponse { request, outcome });
             }
             this.in_flight.fetch_sub(count, SeqCst);
@@ -101,14 +98,11 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
         let mut has_advanced_clock = false;
         loop {
             let outcome = if has_advanced_clock {
-                let advance_clock = |request| Input::AdvanceClock { request };
-                (self
-                    .shards
-                    .request(range, Outcome::NotLeader(None), advance_clock))
-                .await
-            } else if let Some((.., outcome)) = last_barrier
-                .as_ref()
-                .filter(|last| (last.0, last.1) == (range, level))
+                let advance = |request| Input::AdvanceClock { request };
+                let fallback = Outcome::NotLeader(None);
+                self.shards.request(range, fallback, advance).await
+            } else if let Some((last_range, last_level, outcome)) = last_barrier
+                && (*last_range, *last_level) == (range, level)
             {
                 outcome.clone()
             } else {
@@ -123,10 +117,8 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
                 (self.rounds).read_state(range, &command, read_index, has_advanced_clock, paging);
             match read.await {
                 Ok(ReadResult::Reply(reply)) => return done(reply, index),
-                Ok(ReadResult::NeedsClockAdvance) if self.shards.leads(range) => {
-                    has_advanced_clock = true
-                }
-                Ok(ReadResult::NeedsClockAdvance) => {
+                Ok(ReadResult::StaleClock) if self.shards.leads(range) => has_advanced_clock = true,
+                Ok(ReadResult::StaleClock) => {
                     return Outcome::NotLeader(self.shards.leader_of(range));
                 }
                 Ok(ReadResult::Retry) | Err(_) => return Outcome::NotLeader(None),

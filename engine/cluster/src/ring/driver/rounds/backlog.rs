@@ -59,8 +59,8 @@ impl Backlog {
             return commands;
         }
         let fitting = MAX_BUFFERED_BYTES * self.unsized_replies as u64 / self.bytes.max(1);
-        let end =
-            self.unsized_replies + fitting.clamp(INITIAL_WINDOW as u64, MAX_WINDOW as u64) as usize;
+        let window = fitting.clamp(INITIAL_WINDOW as u64, MAX_WINDOW as u64);
+        let end = self.unsized_replies + window as usize;
         let fits = |command: &&Command| {
             let is_unsized = is_unsized(command);
             let fits = !is_unsized || self.unsized_replies < end;
@@ -123,8 +123,7 @@ impl Backlog {
 
     /// Whether an operation lies beyond the early end of the batch.
     pub fn is_cut_off(&self, operation: usize) -> bool {
-        self.end
-            .is_some_and(|end| self.command_of(operation) >= end)
+        (self.end).is_some_and(|end| self.command_of(operation) >= end)
     }
 
     /// If the backlog is full, ends the batch before this read. Returns whether the read is cut off.

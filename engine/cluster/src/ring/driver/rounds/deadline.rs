@@ -52,11 +52,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     /// On a failed node, which ends all requests immediately, waits until no leader can still append a forwarded write.
     pub(super) async fn await_forwarded(&self) {
         if self.env.failure().is_some() {
-            let until_ms = self
-                .shards
-                .lock_each()
-                .map(|shard| shard.mux.forwarded_until_ms())
-                .max();
+            let shards = self.shards.lock_each();
+            let until_ms = shards.map(|shard| shard.mux.forwarded_until_ms()).max();
             let left_ms = until_ms.unwrap_or(0).saturating_sub(self.env.now_ms());
             self.env.sleep_ms(left_ms).await;
         }

@@ -65,10 +65,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             consistency,
             start_ms: self.env.now_ms(),
         };
-        let bytes: usize = ops
-            .iter()
-            .map(|op| op.payload.len() + COMMAND_OVERHEAD_BYTES)
-            .sum();
+        let size = |op: &Op<'_>| op.payload.len() + COMMAND_OVERHEAD_BYTES;
+        let bytes: usize = ops.iter().map(size).sum();
         let Some(_memory) = self.reserve(bytes, resolver.start_ms).await else {
             return (ops.iter()).for_each(|op| backlog.set(op.index, Err(Failure::TooBusy)));
         };
@@ -79,18 +77,14 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             if self.env.keeps_reserve() {
                 Box::pin(self.logs.solo.await_ownership(&round, resolver.start_ms)).await;
             }
-            if round.iter().any(|op| op.kind == Kind::Write) {
+            if round.iter().any(Op::is_write) {
                 let deadline = self.deadline(resolver.start_ms, bytes, was_leaderless, caller);
                 backlog.set_deadline(&mut round, deadline);
             }
             self.logs.propose(&mut round, consistency).await;
-            was_leaderless = round
-                .iter()
-                .any(|op| matches!(op.outcome, Some(Outcome::NotLeader(_))));
-            if round
-                .iter()
-                .any(|op| matches!(op.outcome, Some(Outcome::Unknown)))
-            {
+            let outcomes = || round.iter().flat_map(|op| &op.outcome);
+            was_leaderless = outcomes().any(|outcome| matches!(outcome, Outcome::NotLeader(_)));
+            if outcomes().any(|outcome| matches!(outcome, Outcome::Unknown)) {
                 Box::pin(self.await_forwarded()).await;
             }
             let mut result = resolver.resolve_round(round, backlog).await;
@@ -161,12 +155,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     /// crash leaves a prefix of them.
     fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>, consistency: Consistency) -> Vec<Op<'a>> {
         ops.iter_mut().for_each(|op| op.is_piggybacked = false);
-        let is_write = |op: &Op<'_>| op.kind == Kind::Write;
-        let starts_with_write = ops.first().map(is_write);
-        let Some(prefix_len) = ops
-            .iter()
-            .position(|op| Some(is_write(op)) != starts_with_write)
-        else {
+        let starts_with_write = ops.first().is_some_and(Op::is_write);
+        let Some(prefix_len) = ops.iter().position(|op| op.is_write() != starts_with_write) else {
             return std::mem::take(ops);
         };
         // With a reserve, writes wait for ownership.
@@ -177,7 +167,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         let mut seen: SortedMap<RangeId, (bool, bool)> = SortedMap::new();
         let (mut piggybacked, mut piggyback_range) = (0, None);
         let is_runnable = |op: &mut Op<'_>| {
-            let (has_write, is_blocked) = seen.entry(op.range).or_insert((is_write(op), false));
+            let (has_write, is_blocked) = seen.entry(op.range).or_insert((op.is_write(), false));
             let can_piggyback = || {
                 piggyback_range == Some(op.range)
                     || self.logs.replicated.can_piggyback(op.range, consistency)
@@ -187,14 +177,14 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             if op.is_piggybacked {
                 (piggybacked, piggyback_range) = (piggybacked + 1, Some(op.range));
             }
-            *is_blocked |= is_write(op) != *has_write && !op.is_piggybacked;
+            *is_blocked |= op.is_write() != *has_write && !op.is_piggybacked;
             !*is_blocked
         };
         // A batch cannot be cut off before a submitted write, so the replies of all reads that precede it stay buffered.
         let mut reads = 0;
         let follows_many_reads = |op: &Op<'_>| {
-            reads += usize::from(!is_write(op));
-            is_write(op) && reads > MAX_BUFFERED_READS
+            reads += usize::from(!op.is_write());
+            op.is_write() && reads > MAX_BUFFERED_READS
         };
         let end = ops.iter().position(follows_many_reads).unwrap_or(ops.len());
         ops.extract_if(..end, is_runnable).collect()
@@ -222,7 +212,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             let reads = ops.iter().filter(|op| op.kind == Kind::Read);
             store.prefetch_first_keys(reads.filter_map(|op| op.command));
         }
-        let is_write = |op: &&Op<'_>| op.kind == Kind::Write;
+        let is_write = |op: &&Op<'_>| op.is_write();
         let bytes: usize = ops.iter().filter(is_write).map(|op| op.payload.len()).sum();
         if bytes == 0 {
             return;
@@ -244,7 +234,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         if let Err(error) = ready {
             ops.retain(|op| {
                 // Writes to ranges that another node leads may still succeed.
-                let is_rejected = op.kind == Kind::Write && self.shards.leads(op.range);
+                let is_rejected = op.is_write() && self.shards.leads(op.range);
                 if is_rejected {
                     backlog.set(op.index, Ok(Reply::from(&error)));
                 }

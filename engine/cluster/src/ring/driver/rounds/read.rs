@@ -12,7 +12,7 @@ use trilith_store::{Result, Runtime, Storage};
 pub enum ReadResult {
     Reply(Reply),
     /// A key may have expired, so the log's clock must be advanced first.
-    NeedsClockAdvance,
+    StaleClock,
     /// The read must be retried: the replica is being replaced, its disk has stalled, or a clock has just stepped back.
     Retry,
 }
@@ -39,7 +39,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             self.expiry.expire_fields_lazily(command, range, first_ms);
         }
         Ok(match (result.has_unlogged_expiry, read_index) {
-            (true, Some(_)) if !has_advanced_clock => ReadResult::NeedsClockAdvance,
+            (true, Some(_)) if !has_advanced_clock => ReadResult::StaleClock,
             // The key is still live by the log's clock, which is authoritative.
             (true, Some(_)) => ReadResult::Reply(result.reply),
             _ => ReadResult::Reply(result.reply_at_clock.unwrap_or(result.reply)),
@@ -49,12 +49,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     /// Whether a forwarded weak read saw an older state than the local replica has. Such a read must be retried: a client
     /// that this node has notified of a change, by a wake-up or an invalidation, would miss the change and never be
     /// notified again.
-    pub(super) fn is_stale(
-        &self,
-        range: RangeId,
-        read_at: LogId,
-        consistency: Consistency,
-    ) -> bool {
+    pub(super) fn is_stale(&self, range: RangeId, at: LogId, consistency: Consistency) -> bool {
         // A void replica has a divergent history. One with a full disk may too, without detecting it, but it reports no
         // changes.
         let is_comparable = self.shards.replica_matches(range, |replica| {
@@ -66,6 +61,6 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         // Use the store's applied index: the store reports a change before the replica is notified that it is applied.
         is_comparable
             && (self.env.store.ranges().status(range))
-                .is_ok_and(|status| read_at.index < status.applied.index)
+                .is_ok_and(|status| at.index < status.applied.index)
     }
 }

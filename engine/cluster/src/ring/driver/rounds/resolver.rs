@@ -14,7 +14,7 @@ use trilith_store::{ErrorKind, Runtime, Storage};
 /// The resolution of one attempt at an operation.
 enum Resolution<'a> {
     Respond(Response),
-    RetryAfterBackoff(Op<'a>),
+    RetryLater(Op<'a>),
     RetryNow(Op<'a>),
 }
 
@@ -39,26 +39,20 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
     /// Stores the responses of a round in the backlog, and returns the operations to retry.
     pub async fn resolve_round<'a>(
         &self,
-        resolve_round: Vec<Op<'a>>,
+        ops: Vec<Op<'a>>,
         backlog: &mut Backlog,
     ) -> RoundResult<'a> {
-        let (mut result, max_bytes) = (
-            RoundResult::default(),
-            self.rounds.env.store.max_command_bytes(),
-        );
+        let mut result = RoundResult::default();
+        let max_bytes = self.rounds.env.store.max_command_bytes();
         // A retried read may see a newer state, so the later reads of its range are retried too.
-        let mut retried_ranges: SortedSet<RangeId> = SortedSet::new();
-        for mut op in resolve_round {
-            let (index, range, is_read) = (
-                op.index,
-                op.range,
-                op.kind != Kind::Write && !op.is_piggybacked,
-            );
+        let mut retried: SortedSet<RangeId> = SortedSet::new();
+        for mut op in ops {
+            let (index, range) = (op.index, op.range);
+            let is_read = !op.is_write() && !op.is_piggybacked;
             let outcome = op.outcome.take();
             let is_completed = matches!(outcome, Some(Outcome::Done { .. } | Outcome::Read { .. }));
             let is_stale = |at| is_read && self.rounds.is_stale(range, at, self.consistency);
-            let resolution = match outcome.filter(|_| !is_read || !retried_ranges.contains(&range))
-            {
+            let resolution = match outcome.filter(|_| !is_read || !retried.contains(&range)) {
                 None => Resolution::RetryNow(op),
                 Some(_) if is_read && backlog.ends_before(index) => continue,
                 Some(Outcome::Done { at, .. }) if is_stale(at) => {
@@ -81,15 +75,15 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
                 },
                 Some(outcome) => self.resolve_failure(op, outcome),
             };
-            result.must_back_off |= matches!(resolution, Resolution::RetryAfterBackoff(_));
+            result.must_back_off |= matches!(resolution, Resolution::RetryLater(_));
             match resolution {
                 Resolution::Respond(response) => {
                     let response = response.map(|reply| backlog.charge(index, reply, max_bytes));
                     backlog.set(index, response);
                     result.has_progressed |= is_completed;
                 }
-                Resolution::RetryAfterBackoff(op) | Resolution::RetryNow(op) => {
-                    retried_ranges.insert(range);
+                Resolution::RetryLater(op) | Resolution::RetryNow(op) => {
+                    retried.insert(range);
                     result.retries.push(op);
                 }
             }
@@ -118,7 +112,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
             (self.rounds).read_state(op.range, command, read_index, op.has_advanced_clock, paging);
         match read.await {
             Ok(ReadResult::Reply(reply)) => Resolution::Respond(Ok(reply)),
-            Ok(ReadResult::NeedsClockAdvance) => match shards.leader_of(op.range) {
+            Ok(ReadResult::StaleClock) => match shards.leader_of(op.range) {
                 Some(leader) if leader == env.id => {
                     (op.kind, op.has_advanced_clock) = (Kind::AdvanceClock, true);
                     Resolution::RetryNow(op)
@@ -140,15 +134,12 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
         let (rounds, start_ms) = (self.rounds, self.start_ms);
         let is_read_only = outcome == Outcome::Rejected(Rejection::ReadOnly);
         if is_read_only && rounds.logs.solo.waits_for_space(&op, start_ms) {
-            return Resolution::RetryAfterBackoff(op);
+            return Resolution::RetryLater(op);
         } else if op.is_piggybacked && outcome == Outcome::Unknown {
             return Resolution::Respond(Err(Failure::Overtaken));
-        } else if op.kind == Kind::Write {
+        } else if op.is_write() {
             let response = rounds.resolve_write(&outcome, &mut op.no_quorum_since_ms, start_ms);
-            return response.map_or(
-                Resolution::RetryAfterBackoff(op.retried()),
-                Resolution::Respond,
-            );
+            return response.map_or(Resolution::RetryLater(op.retried()), Resolution::Respond);
         } else if let Some(reply) = rounds.final_rejection(&outcome) {
             return Resolution::Respond(Ok(reply));
         }
@@ -166,7 +157,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
     fn retry_read<'a>(&self, op: Op<'a>) -> Resolution<'a> {
         match self.rounds.has_timed_out(self.start_ms) {
             true => Resolution::Respond(Err(Failure::NoLeader)),
-            false => Resolution::RetryAfterBackoff(op.retried()),
+            false => Resolution::RetryLater(op.retried()),
         }
     }
 }

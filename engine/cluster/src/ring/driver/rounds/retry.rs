@@ -79,9 +79,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         // Wait before failing, because a new leader may not have received responses from its followers yet.
         let lacks_quorum = *outcome == Outcome::Rejected(Rejection::TooFewReplicas);
         *no_quorum_since_ms = lacks_quorum.then(|| no_quorum_since_ms.unwrap_or(env.now_ms()));
-        if no_quorum_since_ms
-            .is_some_and(|since_ms| env.deadline_clock_ms() >= since_ms + QUORUM_TIMEOUT_MS)
-        {
+        let is_overdue = |since_ms| env.deadline_clock_ms() >= since_ms + QUORUM_TIMEOUT_MS;
+        if no_quorum_since_ms.is_some_and(is_overdue) {
             env.counters.rejected.add(1);
             return Some(Ok(NOREPLICAS));
         }

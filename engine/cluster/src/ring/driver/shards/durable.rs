@@ -57,7 +57,6 @@ impl SyncQueue {
 }
 
 impl PendingAppends {
-    /// Adds a replica's append.
     pub(super) fn add(&mut self, replica: ReplicaId, append: u64, ticket: Ticket, synced: bool) {
         if synced {
             self.syncing.insert(replica, append);
@@ -110,64 +109,59 @@ mod tests {
     }
 
     fn started(pending: &mut PendingAppends) -> Vec<(bool, Vec<(RangeId, u64)>)> {
-        let appends = |batch: &SyncBatch| {
-            let appends = batch.appends.iter();
-            appends
-                .map(|(&(range, _), &append)| (range, append))
-                .collect()
+        let summary = |batch: SyncBatch| {
+            let appends = batch.appends.into_iter();
+            let appends = appends.map(|((range, _), append)| (range, append));
+            (batch.synced, appends.collect())
         };
-        let batches = pending.start_batches();
-        batches
-            .map(|batch| (batch.synced, appends(&batch)))
-            .collect()
+        pending.start_batches().map(summary).collect()
     }
 
-    fn batch(synced: bool, appends: &[(RangeId, u64)]) -> SyncBatch {
+    fn batch(synced: bool, range: RangeId, append: u64) -> SyncBatch {
         SyncBatch {
             ticket: Ticket::default(),
             synced,
-            appends: appends
-                .iter()
-                .map(|&(range, append)| (replica(range), append))
-                .collect(),
+            appends: [(replica(range), append)].into(),
         }
+    }
+
+    /// Returns the state in which the first append of range 1 is being synced.
+    fn syncing() -> PendingAppends {
+        let mut pending = PendingAppends::default();
+        pending.add(replica(1), 1, Ticket::default(), true);
+        assert_eq!(started(&mut pending), [(true, vec![(1, 1)])]);
+        pending
     }
 
     #[test]
     fn entries_do_not_wait_for_the_sync_of_another_range() {
-        let mut pending = PendingAppends::default();
-        pending.add(replica(1), 1, Ticket::default(), true);
-        assert_eq!(started(&mut pending), [(true, vec![(1, 1)])]);
+        let mut pending = syncing();
         pending.add(replica(2), 1, Ticket::default(), false);
         assert_eq!(started(&mut pending), [(false, vec![(2, 1)])]);
         pending.add(replica(2), 2, Ticket::default(), false);
         assert_eq!(started(&mut pending), []);
-        pending.finish_batch(&batch(false, &[(2, 1)]));
+        pending.finish_batch(&batch(false, 2, 1));
         assert_eq!(started(&mut pending), [(false, vec![(2, 2)])]);
         assert!(!pending.is_idle());
     }
 
     #[test]
     fn an_unsynced_append_waits_for_the_sync_of_its_range() {
-        let mut pending = PendingAppends::default();
-        pending.add(replica(1), 1, Ticket::default(), true);
-        assert_eq!(started(&mut pending), [(true, vec![(1, 1)])]);
+        let mut pending = syncing();
         pending.add(replica(1), 2, Ticket::default(), false);
         assert_eq!(started(&mut pending), []);
         assert!(!pending.is_idle());
-        pending.finish_batch(&batch(true, &[(1, 1)]));
+        pending.finish_batch(&batch(true, 1, 1));
         assert_eq!(started(&mut pending), [(false, vec![(1, 2)])]);
-        pending.finish_batch(&batch(false, &[(1, 2)]));
+        pending.finish_batch(&batch(false, 1, 2));
         assert!(pending.is_idle());
     }
 
     #[test]
     fn a_busy_range_is_not_synced_indefinitely() {
-        let mut pending = PendingAppends::default();
-        pending.add(replica(1), 1, Ticket::default(), true);
-        assert_eq!(started(&mut pending), [(true, vec![(1, 1)])]);
+        let mut pending = syncing();
         pending.add(replica(1), 2, Ticket::default(), false);
-        pending.finish_batch(&batch(true, &[(1, 1)]));
+        pending.finish_batch(&batch(true, 1, 1));
         // Append again before the next batch is durable.
         pending.add(replica(1), 3, Ticket::default(), false);
         assert_eq!(started(&mut pending), [(false, vec![(1, 3)])]);
@@ -175,17 +169,15 @@ mod tests {
 
     #[test]
     fn a_sync_covers_earlier_unsynced_appends() {
-        let mut pending = PendingAppends::default();
-        pending.add(replica(1), 1, Ticket::default(), true);
-        assert_eq!(started(&mut pending), [(true, vec![(1, 1)])]);
+        let mut pending = syncing();
         pending.add(replica(1), 2, Ticket::default(), false);
         pending.add(replica(1), 3, Ticket::default(), true);
         pending.add(replica(1), 4, Ticket::default(), false);
-        pending.finish_batch(&batch(true, &[(1, 1)]));
+        pending.finish_batch(&batch(true, 1, 1));
         assert_eq!(started(&mut pending), [(true, vec![(1, 3)])]);
-        pending.finish_batch(&batch(true, &[(1, 3)]));
+        pending.finish_batch(&batch(true, 1, 3));
         assert_eq!(started(&mut pending), [(false, vec![(1, 4)])]);
-        pending.finish_batch(&batch(false, &[(1, 4)]));
+        pending.finish_batch(&batch(false, 1, 4));
         assert!(pending.is_idle());
     }
 }

@@ -14,7 +14,6 @@ use crate::ring::store::{PositionedRead, RangeSnapshot};
 use trilith_store::sorted::{SortedMap, sort_cold_by_key};
 use trilith_store::{Runtime, Storage};
 
-/// An item in a range's effect queue.
 pub enum QueueItem {
     CreateReplica(Member),
     Effect(Effect),
@@ -116,12 +115,10 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
         due
     }
 
-    /// Whether nothing is in progress or queued.
     pub fn is_idle(&self) -> bool {
         !self.is_busy && self.items.is_empty()
     }
 
-    /// Marks the item in progress as done.
     pub fn finish_item(&mut self) {
         self.barriers -= usize::from(self.is_in_barrier);
         self.is_busy = false;
@@ -154,10 +151,8 @@ mod tests {
             queue.push(QueueItem::Effect(Effect::Apply(Vec::new())));
             assert!(queue.may_append());
         }
-        assert!(
-            queue.next().is_some(),
-            "the three applies are merged into one"
-        );
+        let apply = queue.next();
+        assert!(apply.is_some(), "the three applies are merged into one");
         queue.push(QueueItem::Effect(Effect::Apply(Vec::new())));
         assert!(queue.next().is_none());
         queue.finish_item();

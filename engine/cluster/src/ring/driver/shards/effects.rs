@@ -5,7 +5,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use super::Shards;
-use super::job::{StorageJob, StorageJobResult, run_job};
+use super::job::{Completion, StorageJob, run_job};
 use super::shard::{Outbox, Shard};
 use crate::ring::driver::env::poll_once;
 use crate::ring::effect::{Effect, Now, Outcome};
@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         }
     }
 
-    fn finish_jobs(&self, index: usize, results: Vec<StorageJobResult<S, R>>) -> Outbox<S, R> {
+    fn finish_jobs(&self, index: usize, results: Vec<Completion<S, R>>) -> Outbox<S, R> {
         let mut out = Outbox::default();
         self.step_buffered(index, |shard, now| {
             for result in results {
@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         self: &Arc<Self>,
         index: usize,
         job: StorageJob<S, R>,
-    ) -> Option<StorageJobResult<S, R>> {
+    ) -> Option<Completion<S, R>> {
         if job.is_long() {
             self.spawn_long_job(index, job);
             return None;
@@ -106,7 +106,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         let mut work = Box::pin(async move {
             let result = run_job(&this.env, job).await;
             // A new cluster map is persisted before it takes effect.
-            if let StorageJobResult::Map(Ok(Some(map))) = &result
+            if let Completion::Map(Ok(Some(map))) = &result
                 && map.version > this.cluster.map_version()
             {
                 this.env.transport.persist_map(map).await;
@@ -146,7 +146,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         });
     }
 
-    fn resume(self: &Arc<Self>, index: usize, result: StorageJobResult<S, R>) {
+    fn resume(self: &Arc<Self>, index: usize, result: Completion<S, R>) {
         let out = self.finish_jobs(index, vec![result]);
         self.execute_effects(index, out);
     }

@@ -67,7 +67,8 @@ impl<S: Storage, R: Runtime> StorageJob<S, R> {
     }
 }
 
-pub enum StorageJobResult<S: Storage, R: Runtime> {
+/// The result of a [`StorageJob`].
+pub enum Completion<S: Storage, R: Runtime> {
     Persisted(SyncBatch, Result<()>),
     Applied(RangeId, LogId, LogId, Result<Vec<(Index, Reply)>>),
     Pinned(RangeId, LogId, PinPurpose, Result<Arc<RangeSnapshot<S, R>>>),
@@ -82,7 +83,7 @@ pub enum StorageJobResult<S: Storage, R: Runtime> {
 pub async fn run_job<S: Storage, R: Runtime>(
     env: &Env<S, R>,
     job: StorageJob<S, R>,
-) -> StorageJobResult<S, R> {
+) -> Completion<S, R> {
     let store = &env.store;
     match job {
         StorageJob::Persist(batch) => {
@@ -91,11 +92,11 @@ pub async fn run_job<S: Storage, R: Runtime>(
                 false => Durability::Written,
             };
             let result = store.ranges().await_durable(batch.ticket, durability).await;
-            StorageJobResult::Persisted(batch, result)
+            Completion::Persisted(batch, result)
         }
         StorageJob::CreateReplica(range, me) => {
             let result = Box::pin(store.create_replica(range, me, &Configuration::unknown())).await;
-            StorageJobResult::Effect(range, me.incarnation, result.map(|()| None))
+            Completion::Effect(range, me.incarnation, result.map(|()| None))
         }
         StorageJob::Apply(range, incarnation, entries, reads) => {
             let upto = entries.last().map_or(LogId::default(), |entry| entry.id());
@@ -103,15 +104,15 @@ pub async fn run_job<S: Storage, R: Runtime>(
                 META => Box::pin(store.apply_meta(&entries, apply_entry)).await,
                 _ => store.apply_with_reads(range, &entries, &reads).await,
             };
-            StorageJobResult::Applied(range, incarnation, upto, replies)
+            Completion::Applied(range, incarnation, upto, replies)
         }
         StorageJob::Pin(range, incarnation, purpose) => {
             let pinned = Box::pin(store.open_snapshot(range)).await.map(Arc::new);
-            StorageJobResult::Pinned(range, incarnation, purpose, pinned)
+            Completion::Pinned(range, incarnation, purpose, pinned)
         }
         StorageJob::SnapshotRead(range, incarnation, snapshot, id, number) => {
-            let read =
-                || store.read_snapshot_part(&snapshot, number, env.options.snapshot_part_bytes);
+            let part_bytes = env.options.snapshot_part_bytes;
+            let read = || store.read_snapshot_part(&snapshot, number, part_bytes);
             let part = Box::pin(store.retry_when_full(read)).await;
             let input = part.map(|(bytes, last)| Input::SnapshotRead {
                 id,
@@ -119,22 +120,22 @@ pub async fn run_job<S: Storage, R: Runtime>(
                 bytes,
                 last,
             });
-            StorageJobResult::Read(range, incarnation, input)
+            Completion::Read(range, incarnation, input)
         }
         StorageJob::Digest(range, incarnation, snapshot, at, span) => {
             let digest = Box::pin(store.retry_when_full(|| store.digest(&snapshot, &span))).await;
             let input = digest.map(|(digest, next)| Input::DigestComputed { at, digest, next });
-            StorageJobResult::Read(range, incarnation, input)
+            Completion::Read(range, incarnation, input)
         }
         StorageJob::ReadLog(range, incarnation, request) => {
             let found = Box::pin(store.read_log(range, request)).await;
-            StorageJobResult::Read(range, incarnation, Ok(Input::LogRead { request, found }))
+            Completion::Read(range, incarnation, Ok(Input::LogRead { request, found }))
         }
         StorageJob::Effect(range, incarnation, effect) => {
             let input = Box::pin(execute_effect(store, range, effect)).await;
-            StorageJobResult::Effect(range, incarnation, input)
+            Completion::Effect(range, incarnation, input)
         }
-        StorageJob::ReadMap => StorageJobResult::Map(Box::pin(read_map(store)).await),
+        StorageJob::ReadMap => Completion::Map(Box::pin(read_map(store)).await),
     }
 }
 
@@ -150,9 +151,8 @@ async fn execute_effect<S: Storage, R: Runtime>(
             bytes,
             last,
         } => {
-            let next = store
-                .store_snapshot_part(range, (id, number), bytes, last)
-                .await?;
+            let stored = store.store_snapshot_part(range, (id, number), bytes, last);
+            let next = stored.await?;
             return Ok(Some(Input::PartStored { id, next }));
         }
         Effect::SnapshotInstall { head, state } => {

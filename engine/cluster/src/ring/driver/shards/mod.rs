@@ -1,5 +1,5 @@
-//! The replicas on this node. The ranges are partitioned into shards, each with its own [`Node`](crate::ring::mux::Node)
-//! behind a lock.
+//! The replicas on this node. The ranges are partitioned into shards, each with its own
+//! [`ReplicaMux`](crate::ring::mux::ReplicaMux) behind a lock.
 //!
 //! A task that has input for a shard locks and steps it, and never holds the lock across an await. Effects are executed
 //! without the lock: inline if they do not have to wait, otherwise by a spawned task. Their results are the input of
@@ -42,7 +42,6 @@ pub struct Shards<S: Storage, R: Runtime> {
     handler: Weak<dyn UpcallHandler>,
 }
 
-/// The shard of a range, among `count` shards.
 #[inline]
 pub fn shard_of(range: RangeId, count: usize) -> usize {
     match range {
@@ -79,7 +78,6 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         (request % self.all.len() as u64) as usize
     }
 
-    /// Locks the shard of a range.
     pub fn lock(&self, range: RangeId) -> MutexGuard<'_, Shard<S, R>> {
         self.all[self.shard_of(range)].lock()
     }
@@ -145,7 +143,6 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         self.add_request(group, range, timeout, read);
     }
 
-    /// Requests a read index, and waits for the outcome.
     pub async fn read_index(self: &Arc<Self>, range: RangeId, level: ReadLevel) -> Outcome {
         let group = RequestGroup::default();
         self.add_read(&group, range, level);
@@ -214,9 +211,9 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         for shard in &self.all {
             let mut out = Outbox::default();
             shard.lock().stop(self.env.now(), &mut out);
-            out.packets
-                .into_iter()
-                .for_each(|packet| self.cluster.send(packet));
+            for packet in out.packets {
+                self.cluster.send(packet);
+            }
             out.wakers.into_iter().for_each(Waker::wake);
         }
         self.cluster.expire_requests(u64::MAX);

@@ -13,25 +13,21 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         self.lock(range).mux.replica(range).map(inspect)
     }
 
-    /// Whether a range has a local replica that satisfies `condition`.
-    pub fn replica_matches(
-        &self,
-        range: RangeId,
-        condition: impl FnOnce(&Replica) -> bool,
-    ) -> bool {
-        self.inspect(range, condition) == Some(true)
+    /// Whether a range has a local replica that passes `test`.
+    pub fn replica_matches(&self, range: RangeId, test: impl FnOnce(&Replica) -> bool) -> bool {
+        self.inspect(range, test) == Some(true)
     }
 
-    pub fn any(&self, condition: impl Fn(&Replica) -> bool) -> bool {
+    pub fn any(&self, test: impl Fn(&Replica) -> bool) -> bool {
         self.lock_each()
-            .any(|shard| shard.mux.replicas().any(&condition))
+            .any(|shard| shard.mux.replicas().any(&test))
     }
 
-    /// The ranges whose replicas meet a condition, in order.
-    pub fn select(&self, condition: &dyn Fn(&Replica) -> bool) -> Vec<RangeId> {
+    /// The ranges whose replicas pass `test`, in order.
+    pub fn select(&self, test: &dyn Fn(&Replica) -> bool) -> Vec<RangeId> {
         let mut ranges = Vec::new();
         for shard in self.lock_each() {
-            let selected = shard.mux.replicas().filter(|replica| condition(replica));
+            let selected = shard.mux.replicas().filter(|replica| test(replica));
             ranges.extend(selected.map(Replica::id));
         }
         sort_cold(&mut ranges, Ord::cmp);

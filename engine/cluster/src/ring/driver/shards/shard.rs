@@ -5,7 +5,7 @@ use std::task::Waker;
 
 use super::durable::PendingAppends;
 use super::effect_queue::{EffectQueue, QueueItem};
-use super::job::{PinPurpose, StorageJob, StorageJobResult};
+use super::job::{Completion, PinPurpose, StorageJob};
 use crate::ring::driver::requests::Requests;
 use crate::ring::driver::{Env, Exchange};
 use crate::ring::effect::{Effect, Input, Now, Record};
@@ -37,7 +37,6 @@ pub(super) struct Outbox<S: Storage, R: Runtime> {
     /// Whether a replica is being created while its range's previous replica is still being destroyed.
     pub(super) recreates_replica: bool,
     pub(super) jobs: Vec<StorageJob<S, R>>,
-    /// The storage error, if the storage has failed.
     pub(super) failure: Option<Error>,
     /// Whether the known leader of any range has changed.
     pub(super) leader_changed: bool,
@@ -150,11 +149,8 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             self.advance(range, out);
         }
         self.touched = touched;
-        out.jobs.extend(
-            self.pending_appends
-                .start_batches()
-                .map(StorageJob::Persist),
-        );
+        let batches = self.pending_appends.start_batches();
+        out.jobs.extend(batches.map(StorageJob::Persist));
         out.leader_changed |= self.mux.take_leader_change();
         if let Some(map) = self.mux.map()
             && map.version > self.map_version
@@ -210,6 +206,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             return;
         };
         self.env.counters.record_alert(range, &effect);
+        let incarnation = queue.incarnation;
         match effect {
             Effect::Append {
                 append,
@@ -221,21 +218,12 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             }
             // The state is pinned, so the read need not be queued.
             Effect::SnapshotRead { id, number } => {
-                if let Some(snapshot) = queue.snapshots.get(&id) {
-                    let job = StorageJob::SnapshotRead(
-                        range,
-                        queue.incarnation,
-                        snapshot.clone(),
-                        id,
-                        number,
-                    );
+                if let Some(snapshot) = queue.snapshots.get(&id).cloned() {
+                    let job = StorageJob::SnapshotRead(range, incarnation, snapshot, id, number);
                     out.jobs.push(job);
                 }
             }
-            Effect::ReadLog(request) => {
-                out.jobs
-                    .push(StorageJob::ReadLog(range, queue.incarnation, request))
-            }
+            Effect::ReadLog(read) => out.jobs.push(StorageJob::ReadLog(range, incarnation, read)),
             Effect::Trace(event) => out.events.push((range, event)),
             Effect::Send(_) | Effect::Reply { .. } | Effect::Appended { .. } => {}
             effect => {
@@ -260,10 +248,9 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             return;
         };
         self.env.counters.appends.add(1);
+        let replica = (range, incarnation);
         match self.env.store.append(range, incarnation, records) {
-            Ok(ticket) => self
-                .pending_appends
-                .add((range, incarnation), append, ticket, synced),
+            Ok(ticket) => self.pending_appends.add(replica, append, ticket, synced),
             Err(error) => out.failure = Some(error),
         }
     }
@@ -309,18 +296,18 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
     pub(super) fn finish_job(
         &mut self,
         now: Now,
-        result: StorageJobResult<S, R>,
+        result: Completion<S, R>,
         out: &mut Outbox<S, R>,
     ) -> Result<()> {
         match result {
-            StorageJobResult::Persisted(batch, persisted) => {
+            Completion::Persisted(batch, persisted) => {
                 self.pending_appends.finish_batch(&batch);
                 persisted?;
                 for ((range, incarnation), append) in batch.appends {
                     self.step_replica(now, range, incarnation, Input::Persisted { append });
                 }
             }
-            StorageJobResult::Applied(range, incarnation, upto, replies) => {
+            Completion::Applied(range, incarnation, upto, replies) => {
                 let replies = replies?;
                 self.finish_item(range);
                 self.step_replica(now, range, incarnation, Input::Applied { upto, replies });
@@ -328,7 +315,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                     out.jobs.push(StorageJob::ReadMap);
                 }
             }
-            StorageJobResult::Pinned(range, incarnation, purpose, pinned) => {
+            Completion::Pinned(range, incarnation, purpose, pinned) => {
                 let pinned = pinned?;
                 self.finish_item(range);
                 match purpose {
@@ -341,15 +328,15 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                         self.step_replica(now, range, incarnation, input);
                     }
                     PinPurpose::Digest(at, span) => {
-                        out.jobs
-                            .push(StorageJob::Digest(range, incarnation, pinned, at, span))
+                        let job = StorageJob::Digest(range, incarnation, pinned, at, span);
+                        out.jobs.push(job);
                     }
                 }
             }
-            StorageJobResult::Read(range, incarnation, input) => {
+            Completion::Read(range, incarnation, input) => {
                 self.step_replica(now, range, incarnation, input?);
             }
-            StorageJobResult::Effect(range, incarnation, input) => {
+            Completion::Effect(range, incarnation, input) => {
                 let input = input?;
                 if range == META && matches!(input, Some(Input::SnapshotInstalled { .. })) {
                     out.jobs.push(StorageJob::ReadMap);
@@ -359,7 +346,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                     self.step_replica(now, range, incarnation, input);
                 }
             }
-            StorageJobResult::Map(map) => {
+            Completion::Map(map) => {
                 if let Some(map) = map? {
                     self.mux.set_meta_version(map.version);
                     self.mux.update_map(map);
@@ -369,7 +356,6 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         Ok(())
     }
 
-    /// Marks the item in progress as done, which unblocks the range's queue.
     fn finish_item(&mut self, range: RangeId) {
         if let Some(queue) = self.queues.get_mut(&range) {
             queue.finish_item();
@@ -380,7 +366,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
     /// Stops every range after a storage failure, and completes pending requests with their known or fallback outcomes.
     pub(super) fn stop(&mut self, now: Now, out: &mut Outbox<S, R>) {
         self.has_stopped = true;
-        let ranges: Vec<RangeId> = self.mux.replicas().map(|range| range.id()).collect();
+        let ranges: Vec<RangeId> = self.mux.replicas().map(|replica| replica.id()).collect();
         for range in ranges {
             self.step(now, MuxInput::Range(range, Input::Failed));
         }

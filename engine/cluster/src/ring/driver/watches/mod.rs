@@ -39,7 +39,6 @@ struct RemoteWatches {
     ended: SortedMap<NodeId, Vec<u64>>,
 }
 
-/// A watch that is registered with another node.
 struct RemoteWatch {
     node: NodeId,
     database: u8,
@@ -119,10 +118,8 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
 
     /// The number of distinct keys that the clients of this node watch, wherever they are registered.
     pub fn client_key_count(&self) -> usize {
-        let node_id = self.env.id;
-        let mut watched = self
-            .registry
-            .keys_of(watch_id(node_id, 0)..=watch_id(node_id, u64::MAX));
+        let own_ids = watch_id(self.env.id, 0)..=watch_id(self.env.id, u64::MAX);
+        let mut watched = self.registry.keys_of(own_ids);
         for RemoteWatch { database, keys, .. } in self.remote.lock().active.values() {
             watched.extend(keys.iter().map(|key| (*database, key.clone())));
         }
@@ -136,10 +133,8 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
     ) -> Result<Vec<WatchResult>, Reply> {
         let mut by_range: SortedMap<RangeId, Vec<Bytes>> = SortedMap::new();
         for key in keys {
-            by_range
-                .entry(self.env.mode.range_of(&key))
-                .or_default()
-                .push(key);
+            let range = self.env.mode.range_of(&key);
+            by_range.entry(range).or_default().push(key);
         }
         let mut watches = Vec::with_capacity(by_range.len());
         for (range, keys) in by_range {
@@ -156,7 +151,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
     ) -> Result<WatchResult, Reply> {
         let mut attempts = Attempts::default();
         loop {
-            // Each attempt has its own id, so that a delayed attempt cannot replace a later one.
+            // Each attempt has its own ID, so that a delayed attempt cannot replace a later one.
             let number = self.next_number.fetch_add(1, Relaxed);
             let (id, registry) = (watch_id(self.env.id, number), Arc::clone(&self.registry));
             let remote = Arc::clone(&self.remote);
@@ -198,10 +193,8 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
     }
 
     pub async fn serve(&self, range: RangeId, call: WatchCall) -> Result<Bytes, Outcome> {
-        let registered = self
-            .register(range, call, self.env.now_ms() + LEASE_MS)
-            .await?;
-        Ok(encode(&registered))
+        let lease_end_ms = self.env.now_ms() + LEASE_MS;
+        Ok(encode(&self.register(range, call, lease_end_ms).await?))
     }
 
     /// Reads the fingerprints, and then registers the keys. This order ensures that every write acknowledged before `WATCH`

@@ -45,7 +45,8 @@ pub(super) struct Scope {
 #[derive(Debug, Default)]
 struct KeyCounters {
     watch_count: usize,
-    writes_by_database: [u64; DATABASES as usize],
+    /// The number of writes in each database.
+    writes: [u64; DATABASES as usize],
 }
 
 impl Registry {
@@ -57,10 +58,7 @@ impl Registry {
             let key = Bytes::copy_from_slice(key);
             let counters = tables.keys.entry(key.clone()).or_default();
             counters.watch_count += 1;
-            (
-                key,
-                counters.writes_by_database[usize::from(scope.database)],
-            )
+            (key, counters.writes[usize::from(scope.database)])
         };
         let keys = keys.iter().map(with_count).collect();
         tables.watches.insert(id, RegisteredWatch { scope, keys });
@@ -97,15 +95,12 @@ impl Registry {
     pub(super) fn scope_if_unmodified(&self, id: u128) -> Option<Scope> {
         let tables = self.tables.lock();
         let RegisteredWatch { scope, keys } = tables.watches.get(&id)?;
-        let count =
-            |key| Some(tables.keys.get(key)?.writes_by_database[usize::from(scope.database)]);
-        let is_unmodified = keys
-            .iter()
-            .all(|(key, registered_count)| count(key) == Some(*registered_count));
+        let writes = |key| Some(tables.keys.get(key)?.writes[usize::from(scope.database)]);
+        let is_unmodified = keys.iter().all(|(key, count)| writes(key) == Some(*count));
         is_unmodified.then_some(*scope)
     }
 
-    /// The database and name of each key of the watches whose ids are in `ids`.
+    /// The database and name of each key of the watches in `ids`.
     pub(super) fn keys_of(&self, ids: RangeInclusive<u128>) -> Vec<(u8, Bytes)> {
         let mut watched = Vec::new();
         for (_, RegisteredWatch { scope, keys }) in self.tables.lock().watches.range(ids) {
@@ -121,12 +116,8 @@ impl Registry {
 
 impl Tables {
     fn remove(&mut self, id: u128) {
-        for (key, _) in self
-            .watches
-            .remove(&id)
-            .into_iter()
-            .flat_map(|watch| watch.keys)
-        {
+        let watch = self.watches.remove(&id);
+        for (key, _) in watch.into_iter().flat_map(|watch| watch.keys) {
             if let Some(counters) = self.keys.get_mut(&key) {
                 counters.watch_count -= 1;
                 if counters.watch_count == 0 {
@@ -143,13 +134,12 @@ impl KeyspaceListener for Registry {
     }
 
     fn on_change(&self, _range: u32, event: Event<'_>) {
-        // Removing an expired key is not a modification. If the key was live at `WATCH`, its fingerprint reveals the
-        // expiry.
+        // Removing an expired key is not a modification. If it was live at `WATCH`, its fingerprint reveals the expiry.
         if event.name == "expired" {
             return;
         }
-        if let Some(writes) = self.tables.lock().keys.get_mut(event.key) {
-            writes.writes_by_database[usize::from(event.database)] += 1;
+        if let Some(counters) = self.tables.lock().keys.get_mut(event.key) {
+            counters.writes[usize::from(event.database)] += 1;
         }
     }
 

@@ -48,18 +48,12 @@ impl Layout {
     }
 
     pub(super) fn describe(self) -> String {
+        let (bytes, elements) = (self.bytes, self.elements);
         let form = match self.is_large {
-            true => format!(
-                "this record is the header; about {} bytes in total",
-                self.bytes
-            ),
+            true => format!("this record is the header; about {bytes} bytes in total"),
             false => "stored in a single record".to_owned(),
         };
-        format!(
-            "{} {} of length {}: {form}",
-            self.name(),
-            self.value_type.name(),
-            self.elements
-        )
+        let (name, type_name) = (self.name(), self.value_type.name());
+        format!("{name} {type_name} of length {elements}: {form}")
     }
 }

@@ -188,10 +188,8 @@ impl KeyPath {
         let lookup_field = |get: fn(&Explanation) -> u64| {
             or_null(lookup, |(explanation, _)| number(get(explanation)))
         };
-        let (term, layout) = (
-            self.replica.as_ref().map(|replica| replica.term),
-            self.layout,
-        );
+        let term = self.replica.as_ref().map(|replica| replica.term);
+        let layout_field = |get: fn(Layout) -> Reply| or_null(self.layout, get);
         map([
             ("key", Reply::Bulk(self.key.clone())),
             ("slot", number(u64::from(slot))),
@@ -200,9 +198,9 @@ impl KeyPath {
             ("leader", or_null(self.leader.map(format_id), Reply::text)),
             ("term", or_null(term, number)),
             ("nodes", Reply::Array(self.nodes())),
-            ("n", quorum_field(|quorum| quorum.replicas())),
-            ("w", quorum_field(|quorum| quorum.acknowledge())),
-            ("r", quorum_field(|quorum| quorum.read())),
+            ("n", quorum_field(Quorum::replicas)),
+            ("w", quorum_field(Quorum::acknowledge)),
+            ("r", quorum_field(Quorum::read)),
             ("index", or_null(index, number)),
             ("behind-ms", or_null(behind_ms, number)),
             ("steps", Reply::Array(steps)),
@@ -211,15 +209,9 @@ impl KeyPath {
             ("ns", lookup_field(|lookup| lookup.took_ns)),
             ("database", number(self.database.into())),
             ("type", or_null(self.type_name(), Reply::fixed)),
-            ("layout", or_null(layout.map(Layout::name), Reply::fixed)),
-            (
-                "elements",
-                or_null(layout, |collection| number(collection.elements)),
-            ),
-            (
-                "total-bytes",
-                or_null(layout, |collection| number(collection.bytes)),
-            ),
+            ("layout", layout_field(|layout| Reply::fixed(layout.name()))),
+            ("elements", layout_field(|layout| number(layout.elements))),
+            ("total-bytes", layout_field(|layout| number(layout.bytes))),
         ])
     }
 
@@ -235,10 +227,8 @@ impl KeyPath {
         let learners = configuration.learners.iter();
         let nodes = voters.chain(learners.map(|member| (member.node, "learner")));
         let fields = |(node, role)| {
-            map([
-                ("id", Reply::text(format_id(node))),
-                ("role", Reply::fixed(role)),
-            ])
+            let id = Reply::text(format_id(node));
+            map([("id", id), ("role", Reply::fixed(role))])
         };
         nodes.map(fields).collect()
     }
@@ -286,28 +276,26 @@ fn stage_fields(step: &Step, after_ns: u64) -> Reply {
             ("found", number(may_hold.into())),
             after,
         ]),
-        Step::Block(read) => map([
-            layer("block"),
-            ("table", number(read.table)),
-            (
-                "kind",
-                Reply::fixed(match read.kind {
-                    BlockKind::Data => "data",
-                    BlockKind::Index => "index",
-                    BlockKind::Filter => "filter",
-                }),
-            ),
-            ("offset", number(read.offset)),
-            ("bytes", number(read.bytes.into())),
-            (
-                "source",
-                Reply::fixed(match read.source {
-                    BlockSource::Pinned => "open-table",
-                    BlockSource::Cache => "cache",
-                    BlockSource::Storage => "disk",
-                }),
-            ),
-            after,
-        ]),
+        Step::Block(read) => {
+            let kind = match read.kind {
+                BlockKind::Data => "data",
+                BlockKind::Index => "index",
+                BlockKind::Filter => "filter",
+            };
+            let source = match read.source {
+                BlockSource::Pinned => "open-table",
+                BlockSource::Cache => "cache",
+                BlockSource::Storage => "disk",
+            };
+            map([
+                layer("block"),
+                ("table", number(read.table)),
+                ("kind", Reply::fixed(kind)),
+                ("offset", number(read.offset)),
+                ("bytes", number(read.bytes.into())),
+                ("source", Reply::fixed(source)),
+                after,
+            ])
+        }
     }
 }

@@ -50,9 +50,8 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         let term = self.shards.term_as_leader(range).ok_or(RETRY)?;
         self.confirm_term(range, term, consistency).await?;
         // A weak read does not wait for the entries of earlier leaders.
-        match self.shards.replica_matches(range, Replica::is_taking_over)
-            || self.shards.is_clock_uncertain(range)
-        {
+        let is_taking_over = self.shards.replica_matches(range, Replica::is_taking_over);
+        match is_taking_over || self.shards.is_clock_uncertain(range) {
             true => Err(RETRY),
             false => Ok(self.current_point(range, term)),
         }
@@ -71,11 +70,8 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         term: Term,
         consistency: Consistency,
     ) -> Result<(), JobError> {
-        match self
-            .shards
-            .read_index(range, consistency.read_level())
-            .await
-        {
+        let level = consistency.read_level();
+        match self.shards.read_index(range, level).await {
             Outcome::Read { .. } if self.shards.term_as_leader(range) == Some(term) => Ok(()),
             outcome @ Outcome::Rejected(_) => Err(JobError::Outcome(outcome)),
             _ => Err(RETRY),
@@ -92,8 +88,7 @@ impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
         deadline_ms: u64,
     ) -> Result<(), JobError> {
         let (log, range, term) = (self.log, self.range, self.term);
-        // A key that has expired by the clock must also be expired in log time, or the next leader could resurrect it (rule
-        // 11).
+        // A key expired by the clock must also be expired in log time, or the next leader could resurrect it (rule 11).
         let advances_clock = !effects.expired_in.is_empty() && !log.env.is_read_only();
         let payload = effects.payloads.remove(&range);
         let Some(mut payload) = payload.or_else(|| advances_clock.then(no_effects_payload)) else {
@@ -104,8 +99,7 @@ impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
             return Ok(());
         };
         let commit_confirms = |replica: &Replica| {
-            replica.is_leader()
-                && piggyback::commit_confirms_leader(replica.configuration(), consistency)
+            replica.is_leader() && piggyback::commit_confirms(replica.configuration(), consistency)
         };
         if !log.shards.replica_matches(range, commit_confirms) {
             log.confirm_term(range, term, consistency).await?;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use crate::ring::driver::requests::done;
-use crate::ring::driver::{Consistency, Env, Kind, Op, Shard};
+use crate::ring::driver::{Consistency, Env, Op, Shard};
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use crate::ring::membership::Configuration;
@@ -21,10 +21,7 @@ use trilith_store::{Runtime, Storage};
 pub(super) type PiggybackedReads<S, R> = Vec<(usize, Arc<PiggybackedRead<S, R>>)>;
 
 /// Whether a range has several replicas, and a commit confirms leadership as strongly as `consistency` requires.
-pub(super) fn commit_confirms_leader(
-    configuration: &Configuration,
-    consistency: Consistency,
-) -> bool {
+pub(super) fn commit_confirms(configuration: &Configuration, consistency: Consistency) -> bool {
     let quorum = configuration.voters.quorum;
     let needed = match consistency.read_level() {
         ReadLevel::Strong { min_replicas } => quorum.confirm().max(min_replicas),
@@ -49,8 +46,7 @@ pub(super) fn is_possible<S: Storage, R: Runtime>(
                 && configuration.writes_survive()
                 && configuration.commit_implies_ack(consistency.w)
         };
-        commit_confirms_leader(configuration, consistency)
-            && (replica.is_leader() || can_find_writes())
+        commit_confirms(configuration, consistency) && (replica.is_leader() || can_find_writes())
     })
 }
 
@@ -63,15 +59,16 @@ pub(super) async fn finish<S: Storage, R: Runtime>(
 ) {
     // After a skipped read, later reads of its range may still run, but out of order, so their results are discarded.
     let mut interrupted = SortedSet::new();
-    for (index, piggybacked_read) in piggybacked {
+    for (index, read) in piggybacked {
         let range = ops[index].range;
         let may_be_written = |op: &Op<'_>| {
-            (op.range, op.kind) == (range, Kind::Write)
+            op.range == range
+                && op.is_write()
                 && matches!(op.outcome, Some(Outcome::Done { .. } | Outcome::Unknown))
         };
         let finished = match interrupted.contains(&range) {
             true => None,
-            false => env.store.finish_piggybacked(&piggybacked_read).await,
+            false => env.store.finish_piggybacked(&read).await,
         };
         ops[index].outcome = if let Some(result) = finished {
             let reply = result.map_or_else(Reply::from, |(reply, reads)| {

@@ -37,8 +37,8 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
     pub async fn submit(&self, ops: &[Op<'_>], consistency: Consistency) -> PendingRound<S, R> {
         let range = |index: usize| ops[index].range;
         let shard = |index: usize| self.shards.shard_of(range(index));
-        let mut pending =
-            Vec::from_iter((0..ops.len()).filter(|&index| ops[index].outcome.is_none()));
+        let is_pending = |&index: &usize| ops[index].outcome.is_none();
+        let mut pending = Vec::from_iter((0..ops.len()).filter(is_pending));
         sort_cold_by_key(&mut pending, |&index| (shard(index), range(index)));
         let mut round = PendingRound {
             consistency,
@@ -49,15 +49,15 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         };
         let (mut must_execute_effects, mut remote_reads) = (false, Vec::new());
         for shard_ops in pending.chunk_by(|&a, &b| range(a) == range(b) || shard(a) == shard(b)) {
-            self.shards
-                .step_buffered(shard(shard_ops[0]), |shard, now| {
-                    must_execute_effects |= !shard.has_buffered_effects();
-                    for range_ops in shard_ops.chunk_by(|&a, &b| range(a) == range(b)) {
-                        if !round.add(shard, now, ops, range_ops) {
-                            remote_reads.push(range_ops);
-                        }
+            let index = shard(shard_ops[0]);
+            self.shards.step_buffered(index, |shard, now| {
+                must_execute_effects |= !shard.has_buffered_effects();
+                for range_ops in shard_ops.chunk_by(|&a, &b| range(a) == range(b)) {
+                    if !round.add(shard, now, ops, range_ops) {
+                        remote_reads.push(range_ops);
                     }
-                });
+                }
+            });
         }
         for reads in remote_reads {
             self.forward_reads(ops, reads, &mut round);
@@ -133,9 +133,8 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
             Kind::Read | Kind::AdvanceClock => Outcome::NotLeader(None),
         };
         // The outcome of a client's write must not be reported as unknown while it can still be appended.
-        let append_deadline_ms = Some(first.deadline_ms).filter(|&until_ms| until_ms != u64::MAX);
-        let deadline_ms =
-            (now.monotonic_ms + SHARD_TIMEOUT_MS).max(append_deadline_ms.unwrap_or(0));
+        let append_ms = Some(first.deadline_ms).filter(|&at_ms| at_ms != u64::MAX);
+        let deadline_ms = (now.monotonic_ms + SHARD_TIMEOUT_MS).max(append_ms.unwrap_or(0));
         let request = shard.requests.add(&self.group, deadline_ms, fallback);
         let read = MuxInput::Read {
             request,
@@ -152,7 +151,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
         if let Some(queue) = shard.queues.get_mut(&range) {
             let submitted = pending[..len].iter().map(|&index| &ops[index]);
             for op in submitted.filter(|op| op.tries == 0) {
-                queue.writes += u64::from(op.kind == Kind::Write);
+                queue.writes += u64::from(op.is_write());
                 queue.reads += u64::from(op.kind == Kind::Read);
             }
         }
@@ -170,30 +169,24 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
         pending: &[usize],
     ) -> (MuxInput, usize) {
         let (range, consistency) = (ops[pending[0]].range, self.consistency);
-        let (mut payloads, mut reads, mut bytes) =
-            (Vec::with_capacity(pending.len()), Vec::new(), 0);
+        let (mut payloads, mut reads) = (Vec::with_capacity(pending.len()), Vec::new());
         let is_forwarded = !shard.mux.replica(range).is_some_and(Replica::is_leader);
-        let mut values = 0;
+        let can_piggyback = || piggyback::is_possible(shard, range, consistency);
+        let (mut bytes, mut values) = (0, 0);
         for &index in pending {
             let op = &ops[index];
             let has_values = |command| is_forwarded && Command::writes_and_returns_values(command);
-            values += usize::from(op.kind == Kind::Write && op.command.is_some_and(has_values));
+            values += usize::from(op.is_write() && op.command.is_some_and(has_values));
             let is_full = bytes >= MAX_BATCH_BYTES || values > MAX_FORWARDED_VALUES;
             match op.command.filter(|_| op.is_piggybacked) {
-                Some(_)
-                    if reads.is_empty() && !piggyback::is_possible(shard, range, consistency) =>
-                {
-                    break;
-                }
+                Some(_) if reads.is_empty() && !can_piggyback() => break,
                 Some(command) => {
-                    let read = Arc::new(PiggybackedRead::new(
-                        command.clone(),
-                        consistency.accepts_streaming,
-                    ));
+                    let can_stream = consistency.accepts_streaming;
+                    let read = Arc::new(PiggybackedRead::new(command.clone(), can_stream));
                     reads.push((payloads.len() as u64 - 1, Arc::clone(&read)));
                     self.piggybacked.push((index, read));
                 }
-                None if op.kind != Kind::Write || (is_full && op.command.is_some()) => break,
+                None if !op.is_write() || (is_full && op.command.is_some()) => break,
                 None => {
                     bytes += op.payload.len();
                     payloads.push(op.payload.clone());
@@ -218,27 +211,24 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
 
 /// Sets the outcomes of a request's operations, except for piggybacked reads.
 fn assign_outcomes(outcome: Outcome, indexes: &[usize], ops: &mut [Op<'_>]) {
-    let (mut replies, mut log_id, rest) = match outcome {
+    let (mut replies, mut at, rest) = match outcome {
         Outcome::Batch {
             replies,
             first,
             is_rest_unknown,
-        } => (
-            replies.into_iter(),
-            first,
-            is_rest_unknown.then_some(Outcome::Unknown),
-        ),
+        } => {
+            let rest = is_rest_unknown.then_some(Outcome::Unknown);
+            (replies.into_iter(), first, rest)
+        }
         // The first operation is never a piggybacked read.
         done @ Outcome::Done { .. } => return ops[indexes[0]].outcome = Some(done),
         outcome => (Default::default(), Default::default(), Some(outcome)),
     };
     for &index in indexes {
         if !ops[index].is_piggybacked {
-            let done = replies
-                .next()
-                .map(|reply| Outcome::Done { reply, at: log_id });
+            let done = replies.next().map(|reply| Outcome::Done { reply, at });
             ops[index].outcome = done.or_else(|| rest.clone());
-            log_id = log_id.plus(1);
+            at = at.plus(1);
         }
     }
 }

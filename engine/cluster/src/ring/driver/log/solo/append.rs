@@ -24,7 +24,6 @@ pub(super) type EntryWrite = (RangeId, Content, bool);
 /// An append, with the index and the range of each of its operations.
 type PendingAppend<S, R> = (Ticket, Submission<S, R>, Vec<(usize, RangeId)>);
 
-/// The outcome of appended entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AppendOutcome {
     Applied,
@@ -177,10 +176,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             };
             (range, content, op.is_atomic_with_next)
         });
-        let (ranges, submission) = (
-            pending.iter().map(|&(_, range)| range),
-            Submission::default(),
-        );
+        let ranges = pending.iter().map(|&(_, range)| range);
+        let submission = Submission::default();
         let ticket = (!pending.is_empty() && !is_read_only)
             .then(|| self.append(owned, writes, ranges, &submission));
         // Rejected writes must not fall back to their replicas, which would first reclaim the ranges, and so wait for

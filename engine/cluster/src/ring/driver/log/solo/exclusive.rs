@@ -69,18 +69,15 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             return Ok(());
         }
         (self.admit(payloads.values().map(Bytes::len).sum(), point)).await?;
-        let (ranges, submission) = (
-            Vec::from_iter(payloads.keys().copied()),
-            Submission::default(),
-        );
+        let ranges = Vec::from_iter(payloads.keys().copied());
+        let submission = Submission::default();
         let ticket = {
             // A range may have been reclaimed meanwhile, for example because a node has joined.
             let mut owned = self.lock();
             let mut last = |range| Some(owned.get(range)?.ownership.last());
-            if !(point.last_entries.iter().flatten())
-                .all(|&(range, log_id)| last(range) == Some(log_id))
-                || !ranges.iter().all(|&range| last(range).is_some())
-            {
+            let mut read = point.last_entries.iter().flatten();
+            let is_unchanged = read.all(|&(range, id)| last(range) == Some(id));
+            if !is_unchanged || !ranges.iter().all(|&range| last(range).is_some()) {
                 return Err(RETRY);
             }
             let write = |(range, payload)| (range, Content::Command(payload), true);
@@ -99,8 +96,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
     async fn admit(&self, bytes: usize, point: &ReadPoint) -> Result<(), JobError> {
         let (env, store) = (&self.env, &self.env.store);
         if point.last_entries.is_none() {
-            // If the store keeps a reserve, the effects only remove data, and the log will soon have space for them, so
-            // retry.
+            // With a reserve, retry: the effects only remove data, and the log will soon have space for them.
             let error = store.transient_error().filter(|_| !env.lacked_space());
             return Err(error.map_or(RETRY, JobError::from));
         }

@@ -3,8 +3,8 @@
 //! OPFS) are reserved for elections, DEL, FLUSHDB and FLUSHALL.
 
 use super::SoloLog;
+use crate::ring::driver::Op;
 use crate::ring::driver::response::RETRY_TIMEOUT_MS;
-use crate::ring::driver::{Kind, Op};
 use crate::ring::effect::{Outcome, Rejection};
 use trilith_redis::command::Command;
 use trilith_store::{Runtime, Storage};
@@ -21,19 +21,19 @@ impl Op<'_> {
         match self.command.map(|command| command.split_database().1) {
             Some(Command::FlushAll | Command::FlushDb) => true,
             Some(Command::Del(_)) | None => overdraft < MAX_OVERDRAFT_BYTES,
-            Some(_) => self.kind != Kind::Write,
+            Some(_) => !self.is_write(),
         }
     }
 
     fn adds_data(&self) -> bool {
-        self.kind == Kind::Write && !self.is_cleanup && self.command.is_none_or(Command::adds_data)
+        self.is_write() && !self.is_cleanup && self.command.is_none_or(Command::adds_data)
     }
 }
 
 impl<S: Storage, R: Runtime> SoloLog<S, R> {
     /// Probes the remaining reserve, if any of these operations will use it.
     pub(super) async fn probe_headroom(&self, ops: &[Op<'_>]) {
-        let uses_reserve = |op: &Op<'_>| op.kind == Kind::Write && !op.adds_data();
+        let uses_reserve = |op: &Op<'_>| op.is_write() && !op.adds_data();
         if ops.iter().any(uses_reserve) {
             self.env.store.ranges().probe_headroom().await;
         }
@@ -62,7 +62,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         self.await_clocks(ops).await;
         let (env, cluster) = (&self.env, &self.replicated.cluster);
         let may_be_single_node = || cluster.is_single_node() || cluster.map().is_none();
-        for op in ops.iter().filter(|op| op.kind == Kind::Write) {
+        for op in ops.iter().filter(|op| op.is_write()) {
             let is_rejected = || env.is_delete_only() && op.adds_data();
             let must_wait = || !self.try_to_own(op) && !is_rejected() && may_be_single_node();
             env.wait_while(start_ms + RETRY_TIMEOUT_MS, must_wait).await;

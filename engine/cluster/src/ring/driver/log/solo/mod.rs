@@ -14,7 +14,7 @@ mod read;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::op::{Kind, Op};
+use super::op::Op;
 use super::ownership::{OwnedRange, OwnedRanges, OwnedRangesGuard};
 use super::replicated::ReplicatedLog;
 use crate::ring::driver::response::RETRY_TIMEOUT_MS;
@@ -120,11 +120,9 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let deadline_ms = self.env.now_ms() + RETRY_TIMEOUT_MS;
         let is_stepping_back = || {
             let mut owned = self.lock();
-            ops.iter().filter(|op| op.kind == Kind::Write).any(|op| {
+            ops.iter().filter(|op| op.is_write()).any(|op| {
                 owned.is_clock_ahead(op.range)
-                    || owned.atomics[op.range as usize]
-                        .is_stepping_back
-                        .load(Relaxed)
+                    || (owned.atomics[op.range as usize].is_stepping_back).load(Relaxed)
             })
         };
         let is_pending = || is_stepping_back() && self.env.store.transient_error().is_none();

@@ -64,9 +64,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             } else if packable_bytes(command).is_some() {
                 let start = shared.len();
                 put_payload(&mut shared, command, bounds);
-                store
-                    .check_entry_size(command, &shared[start..], bounds)
-                    .ok()?;
+                let payload = &shared[start..];
+                store.check_entry_size(command, payload, bounds).ok()?;
                 Payload::Shared(start..shared.len())
             } else {
                 let payload = bounded_payload(command, bounds);
@@ -99,11 +98,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         store.admit(plan.payload_bytes).await.ok()?;
         if store.should_read_ahead(run.len()) {
             let now_ms = env.runtime.wall_ms();
-            let ahead = Vec::from_iter(
-                commands[run.clone()]
-                    .iter()
-                    .map(|command| (command, now_ms, 0)),
-            );
+            let commands = commands[run.clone()].iter();
+            let ahead = Vec::from_iter(commands.map(|command| (command, now_ms, 0)));
             Box::pin(store.read_ahead(&ahead)).await.ok()?;
         }
         let _gate_guard = self.gate.enter().await;

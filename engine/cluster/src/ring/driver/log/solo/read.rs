@@ -34,14 +34,13 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let (env, state) = (&self.env, self.owned.atomics_of(range)?);
         let epoch = state.epoch().filter(|_| env.stop_reason().is_none())?;
         let now_ms = || env.runtime.wall_ms().max(state.time_ms.load(Relaxed));
-        // A range that was reclaimed meanwhile may have moved to other nodes, and its local replica may have been
-        // destroyed.
+        // A range reclaimed meanwhile may have moved to other nodes, and its local replica may have been destroyed.
         let is_valid = || state.epoch() == Some(epoch);
         let (hits, misses) = match command.split_database() {
             (database, Command::Get(key)) => {
                 let (range, mut value) = (range as u16, Vec::new());
-                let found =
-                    (env.store).get_cached(Namespace { range, database }, key, now_ms, &mut value);
+                let namespace = Namespace { range, database };
+                let found = env.store.get_cached(namespace, key, now_ms, &mut value);
                 let found = found.filter(|_| is_valid())?;
                 match found {
                     true => out.bulk(&value),
