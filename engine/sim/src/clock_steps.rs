@@ -13,7 +13,6 @@ const QUIET_TOLERANCE_US: u64 = 300_000;
 /// The offset is one minute, doubled fewer than this many times: up to eight years.
 const DOUBLINGS: u64 = 23;
 
-/// The clock steps of a run.
 #[derive(Default)]
 pub(super) struct ClockSteps {
     /// The steps of the majority's clocks.
@@ -49,10 +48,8 @@ impl Simulation {
         let delta_ms = offset_ms - self.clock_steps.offset_ms();
         // Few enough machines to be a minority in every range.
         let minority = usize::from(self.setup.quorum.replicas() - 1) / 2;
-        let (first, machines) = (
-            random.index(self.cluster.machines.len()),
-            self.cluster.machines.len(),
-        );
+        let machines = self.cluster.machines.len();
+        let first = random.index(machines);
         let mut stepped: Vec<usize> = (0..machines).map(|n| (first + n) % machines).collect();
         let outliers = match random.below(3) {
             0 if minority > 0 => {
@@ -62,10 +59,8 @@ impl Simulation {
             kind => {
                 self.clock_steps.record(self.cluster.now_us, offset_ms);
                 let lagging = if kind == 1 { minority } else { 0 };
-                (
-                    stepped.split_off(machines.saturating_sub(lagging)),
-                    delta_ms,
-                )
+                let up_to_date = machines.saturating_sub(lagging);
+                (stepped.split_off(up_to_date), delta_ms)
             }
         };
         for index in stepped {
@@ -104,15 +99,12 @@ impl Simulation {
 
     /// The reference clock for checking key expiry.
     pub(super) fn expected_clock(&self) -> Clock<'_> {
-        let has = |predicate: fn(FaultKind) -> bool| {
-            self.faults.iter().any(|fault| predicate(fault.kind))
-        };
-        let has_clock_faults =
-            has(|kind| matches!(kind, FaultKind::ClockJump | FaultKind::ClockSkew));
+        let has = |test: fn(FaultKind) -> bool| self.faults.iter().any(|fault| test(fault.kind));
+        let has_skew = has(|kind| matches!(kind, FaultKind::ClockJump | FaultKind::ClockSkew));
         // If the membership changes, a minority of the machines may be the majority of a range.
         let has_membership_changes = has(|kind| kind == FaultKind::ClockStep)
             && (has(FaultKind::changes_members) || self.growth.is_some());
-        let tolerance_us = if has_clock_faults || has_membership_changes {
+        let tolerance_us = if has_skew || has_membership_changes {
             u64::MAX
         } else if self.has_only_clock_steps() {
             QUIET_TOLERANCE_US

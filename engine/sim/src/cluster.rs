@@ -250,10 +250,8 @@ impl<C: Controller> Cluster<C> {
         }
         if C::KEEPS_DIRECTORIES {
             // A server persists each cluster map before using it.
-            if let Some(map) = machine
-                .node
-                .as_ref()
-                .and_then(|node| node.view().map.clone())
+            if let Some(node) = &machine.node
+                && let Some(map) = node.view().map.clone()
             {
                 machine.directory.map = Some(map);
             }
@@ -288,6 +286,11 @@ impl<C: Controller> Cluster<C> {
         self.machines.iter().flat_map(|machine| &machine.node)
     }
 
+    /// Returns the ids of the nodes whose disks exist, running or not.
+    pub(super) fn node_ids(&self) -> impl Iterator<Item = NodeId> {
+        self.machines.iter().filter_map(|machine| machine.id)
+    }
+
     /// Returns the index of a node's machine, or `None` if the node's disk is lost.
     pub(super) fn index_of(&self, node: NodeId) -> Option<usize> {
         let has_node = |machine: &Machine| machine.id == Some(node);
@@ -296,9 +299,8 @@ impl<C: Controller> Cluster<C> {
 
     /// Returns the indexes of the machines that satisfy a condition.
     pub(super) fn indexes(&self, condition: fn(&Machine) -> bool) -> Vec<usize> {
-        let all = 0..self.machines.len();
-        all.filter(|&index| condition(&self.machines[index]))
-            .collect()
+        let matches = |&index: &usize| condition(&self.machines[index]);
+        (0..self.machines.len()).filter(matches).collect()
     }
 
     /// Returns the nodes through which a new node on the given machine can join.
@@ -387,16 +389,14 @@ fn start_opened(
 }
 
 fn initial_map(machines: &[Machine], quorum: Quorum, ranges: u16) -> Result<ClusterMap> {
-    let zone = String::new;
-    let mut nodes = machines
-        .iter()
-        .filter_map(|machine| Some((machine.id?, machine.address())));
+    let member = |machine: &Machine| Some((machine.id?, machine.address()));
+    let mut nodes = machines.iter().filter_map(member);
     let (first, address) = nodes.next().unwrap_or_default();
-    let mut map = ClusterMap::single_node(first, address, zone(), quorum);
+    let mut map = ClusterMap::single_node(first, address, String::new(), quorum);
     map.table = Table::with_ranges(first, ranges)?;
     for (node, address) in nodes {
         // A node that joins for the first time is never rejected.
-        let _ = map.apply(&Proposal::join(node, address, zone()));
+        let _ = map.apply(&Proposal::join(node, address, String::new()));
     }
     Ok(map)
 }

@@ -21,33 +21,26 @@ impl Simulation {
     /// Waits until every range is correctly placed, with identical replicas. Returns the elapsed milliseconds.
     pub(super) fn await_convergence(&mut self) -> u64 {
         let start_ms = self.cluster.now_ms();
-        let (mut last_all_led_ms, deadline_ms) = (
-            0,
-            CONVERGENCE_DEADLINE_MS + self.health.replacements.delay_ms(),
-        );
-        let (mut replicas_created, mut extended_deadline_ms) = (self.created_replicas, 0);
+        let deadline_ms = CONVERGENCE_DEADLINE_MS + self.health.replacements.delay_ms();
+        let (mut all_led_ms, mut extended_ms) = (0, 0);
         loop {
-            self.run_to(self.cluster.now_ms() + 50);
+            let created_before = self.created_replicas;
+            self.run_for(50);
             let elapsed_ms = self.cluster.now_ms() - start_ms;
             if self.all_ranges_have_leaders() {
-                last_all_led_ms = elapsed_ms;
+                all_led_ms = elapsed_ms;
             }
-            if std::mem::replace(&mut replicas_created, self.created_replicas)
-                != self.created_replicas
-            {
-                extended_deadline_ms = (elapsed_ms + DEADLINE_EXTENSION_MS).min(MAX_CONVERGENCE_MS);
+            if self.created_replicas != created_before {
+                extended_ms = (elapsed_ms + DEADLINE_EXTENSION_MS).min(MAX_CONVERGENCE_MS);
             }
-            let convergence = self.check_convergence();
-            match convergence {
+            let election_deadline_ms = ELECTION_DEADLINE_MS.max(all_led_ms + MAX_HANDOVER_MS);
+            let is_overdue = elapsed_ms >= election_deadline_ms.min(deadline_ms.max(extended_ms));
+            match self.check_convergence() {
                 Ok(()) if self.clients.are_idle() => return elapsed_ms,
-                Err(reason) if self.cluster.invariants.violations().is_empty() => {
-                    let is_leadership_ok = elapsed_ms < ELECTION_DEADLINE_MS
-                        || elapsed_ms < last_all_led_ms + MAX_HANDOVER_MS;
-                    if !is_leadership_ok || elapsed_ms >= deadline_ms.max(extended_deadline_ms) {
-                        let violation =
-                            format!("not recovered {elapsed_ms} ms after the last fault: {reason}");
-                        self.cluster.invariants.add_violation(violation);
-                    }
+                Err(reason) if is_overdue && self.cluster.invariants.violations().is_empty() => {
+                    let violation =
+                        format!("not recovered {elapsed_ms} ms after the last fault: {reason}");
+                    self.cluster.invariants.add_violation(violation);
                 }
                 _ => {}
             }
@@ -72,11 +65,9 @@ impl Simulation {
                 "range {range}: replica on {node} has diverged undetected"
             ));
         }
-        if !self.operator.dead.is_empty() {
-            return Err(format!(
-                "dead nodes have not been removed: {:?}",
-                self.operator.dead
-            ));
+        let dead = &self.operator.dead;
+        if !dead.is_empty() {
+            return Err(format!("dead nodes have not been removed: {dead:?}"));
         }
         if self.is_replacing() {
             return Err("a member is still being replaced".into());
@@ -92,18 +83,13 @@ impl Simulation {
     /// the leader sent them its state.
     pub(super) fn undetected_divergence(&self) -> Option<(NodeId, RangeId)> {
         let corruption = &self.cluster.invariants.corruption;
-        let is_intact = |machine: &Machine, range| {
-            let is_corrupt = machine
-                .id
-                .is_some_and(|node| corruption.is_undetected(node, range));
-            machine.has_replica(range) && !is_corrupt
+        let has_intact_replica = |range| {
+            let is_corrupt = |node| corruption.is_undetected(node, range);
+            let machines = self.cluster.machines.iter();
+            let mut holders = machines.filter(|machine| machine.has_replica(range));
+            holders.any(|machine| !machine.id.is_some_and(is_corrupt))
         };
         let mut undetected = corruption.undetected();
-        undetected.find(|&(_, range)| {
-            self.cluster
-                .machines
-                .iter()
-                .any(|machine| is_intact(machine, range))
-        })
+        undetected.find(|&(_, range)| has_intact_replica(range))
     }
 }

@@ -7,7 +7,6 @@ use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{Index, LogId, NodeId, RangeId};
 use trilith_store::sorted::SortedMap;
 
-/// The corruption in one replica's state.
 #[derive(Clone)]
 struct Corruption {
     /// The index of the first entry at which the state is corrupt.
@@ -32,31 +31,24 @@ impl CorruptionTracker {
         self.replicas.insert((node, range), Some(corruption));
     }
 
-    /// Whether a replica has undetected corruption.
     pub(super) fn is_undetected(&self, node: NodeId, range: RangeId) -> bool {
         matches!(self.replicas.get(&(node, range)), Some(Some(_)))
     }
 
-    /// Returns the replicas with undetected corruption.
     pub(super) fn undetected(&self) -> impl Iterator<Item = (NodeId, RangeId)> {
-        let undetected = self
-            .replicas
-            .iter()
-            .filter(|(_, undetected)| undetected.is_some());
-        undetected.map(|(&replica, _)| replica)
+        let replicas = self.replicas.iter();
+        replicas.filter_map(|(&replica, corruption)| corruption.is_some().then_some(replica))
     }
 
     /// Whether any replica of the range was ever corrupted.
     pub(super) fn was_corrupted(&self, range: RangeId) -> bool {
-        self.replicas
-            .keys()
-            .any(|&(_, corrupt_range)| corrupt_range == range)
+        self.replicas.keys().any(|&(_, other)| other == range)
     }
 
     /// Clears the corruption of a node whose disk is lost.
     pub(super) fn on_disk_lost(&mut self, node: NodeId) {
-        for ((corrupt_node, _), corruption) in &mut self.replicas {
-            corruption.take_if(|_| *corrupt_node == node);
+        for ((holder, _), corruption) in &mut self.replicas {
+            corruption.take_if(|_| *holder == node);
         }
     }
 
@@ -70,9 +62,8 @@ impl CorruptionTracker {
     /// Records that a node has rebuilt its replicas from its files and WAL. The WAL is intact, but the corruption may have
     /// been flushed to the files, in which case the replica still has the key.
     pub(super) fn on_replay(&mut self, node: NodeId, has_key: impl Fn(Bytes) -> bool) {
-        for ((corrupt_node, _), corruption) in &mut self.replicas {
-            corruption
-                .take_if(|corruption| *corrupt_node == node && !has_key(corruption.key.clone()));
+        for ((holder, _), corruption) in &mut self.replicas {
+            corruption.take_if(|corruption| *holder == node && !has_key(corruption.key.clone()));
         }
     }
 
@@ -121,6 +112,13 @@ mod tests {
     const N1: NodeId = NodeId(1);
     const N2: NodeId = NodeId(2);
 
+    /// Returns a tracker in which the first node's replica of range 8 is corrupt from index 100 on.
+    fn corrupted() -> CorruptionTracker {
+        let mut tracker = CorruptionTracker::default();
+        tracker.on_corrupt(N1, 8, 100, "unused".into());
+        tracker
+    }
+
     fn at(index: Index) -> LogId {
         LogId { term: 1, index }
     }
@@ -128,18 +126,11 @@ mod tests {
     /// A corrupt leader may send its state to every new replica, until no intact one is left.
     #[test]
     fn corruption_spreads_by_snapshot() {
-        let mut tracker = CorruptionTracker::default();
-        tracker.on_corrupt(N1, 8, 100, "unused".into());
-        tracker.on_event(
-            N1,
-            8,
-            &Event::SnapshotStarted {
-                to: N2,
-                at: at(120),
-            },
-        );
+        let mut tracker = corrupted();
+        let at = at(120);
+        tracker.on_event(N1, 8, &Event::SnapshotStarted { to: N2, at });
         assert!(!tracker.is_undetected(N2, 8));
-        tracker.on_event(N2, 8, &Event::SnapshotInstalled { at: at(120) });
+        tracker.on_event(N2, 8, &Event::SnapshotInstalled { at });
         assert!(tracker.is_undetected(N1, 8) && tracker.is_undetected(N2, 8));
         // After a restart, replay has corrected the first replica, while the second has the corruption in its files.
         tracker.on_replay(N1, |_| false);
@@ -149,8 +140,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_that_predates_the_corruption_repairs_a_replica() {
-        let mut tracker = CorruptionTracker::default();
-        tracker.on_corrupt(N1, 8, 100, "unused".into());
+        let mut tracker = corrupted();
         tracker.on_corrupt(N2, 8, 100, "unused".into());
         tracker.on_event(N1, 8, &Event::SnapshotStarted { to: N2, at: at(99) });
         tracker.on_event(N2, 8, &Event::SnapshotInstalled { at: at(99) });
@@ -159,16 +149,14 @@ mod tests {
 
     #[test]
     fn a_tied_scrub_counts_as_detection() {
-        let mut tracker = CorruptionTracker::default();
-        tracker.on_corrupt(N1, 8, 100, "unused".into());
+        let mut tracker = corrupted();
         assert!(tracker.on_event(N2, 8, &Event::Undecided { at: 120 }));
         assert_eq!(tracker.undetected().count(), 0);
     }
 
     #[test]
     fn a_mismatch_is_expected_only_in_a_corrupted_range() {
-        let mut tracker = CorruptionTracker::default();
-        tracker.on_corrupt(N1, 8, 100, "unused".into());
+        let mut tracker = corrupted();
         let mismatch = Event::Mismatch { node: N2, at: 120 };
         assert!(!tracker.on_event(N2, 16, &mismatch));
         assert!(tracker.on_event(N2, 8, &mismatch));

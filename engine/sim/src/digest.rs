@@ -42,12 +42,8 @@ impl Digest {
     }
 
     pub(super) fn add_packet(&mut self, now_us: u64, packet: &Packet) {
-        self.add_all([
-            now_us,
-            packet.from.0,
-            packet.to.0,
-            packet.messages.len() as u64,
-        ]);
+        let count = packet.messages.len() as u64;
+        self.add_all([now_us, packet.from.0, packet.to.0, count]);
         for message in &packet.messages {
             match message {
                 PeerMessage::Replica(message) => self.add_message(message),
@@ -83,40 +79,25 @@ impl Digest {
     }
 
     fn add_message(&mut self, message: &Message) {
-        self.add_all([
-            u64::from(message.range),
-            message.term,
-            message.body.name().len() as u64,
-        ]);
+        let name_len = message.body.name().len() as u64;
+        self.add_all([u64::from(message.range), message.term, name_len]);
         match &message.body {
             Body::Append(append) => {
-                let last = append
-                    .entries
-                    .last()
-                    .map_or(append.prev, |entry| entry.id());
-                self.add_all([
-                    append.prev.index,
-                    last.index,
-                    last.term,
-                    append.commit,
-                    append.round,
-                ]);
+                let last = append.entries.last();
+                let last = last.map_or(append.prev, |entry| entry.id());
+                self.add_all([append.prev.index, last.index, last.term]);
+                self.add_all([append.commit, append.round]);
             }
             Body::Report(report) => {
                 let missing = report.mismatch.map_or(0, |missing| missing.match_hint + 1);
-                self.add_all([
-                    report.stored,
-                    report.applied,
-                    report.round,
-                    missing,
-                    report.wall_ms,
-                ]);
+                self.add_all([report.stored, report.applied, report.round]);
+                self.add_all([missing, report.wall_ms]);
             }
             Body::VoteResponse {
-                request_term: requested,
+                request_term,
                 granted,
                 ..
-            } => self.add_all([*requested, u64::from(*granted)]),
+            } => self.add_all([*request_term, u64::from(*granted)]),
             Body::SnapshotPart(chunk) => {
                 self.add_all([chunk.head.at.index, chunk.number, chunk.bytes.len() as u64])
             }

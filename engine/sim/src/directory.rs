@@ -13,7 +13,6 @@ use trilith_store::sorted::SortedMap;
 /// The last seen run and WAL position of each other member (ring rule 18).
 pub(super) type Sightings = SortedMap<NodeId, LastSeenRun>;
 
-/// The simulated files of a data directory, other than the store's.
 #[derive(Default)]
 pub(super) struct Directory {
     /// Shared with a starting process, which appends its own run.

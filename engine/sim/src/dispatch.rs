@@ -23,14 +23,8 @@ pub(super) async fn execute_observed(
     consistency: Consistency,
     observe: impl FnMut(&Reply),
 ) -> Vec<Reply> {
-    execute_for_client(
-        (&(), node.new_batch()),
-        node,
-        pipeline,
-        consistency,
-        observe,
-    )
-    .await
+    let client: (&dyn Client, _) = (&(), node.new_batch());
+    execute_for_client(client, node, pipeline, consistency, observe).await
 }
 
 /// Like [`execute_observed`], but takes a client that may disconnect, and its connection's initial batch.
@@ -43,12 +37,12 @@ pub(super) async fn execute_for_client(
 ) -> Vec<Reply> {
     let mut replies = Vec::new();
     for command in pipeline {
-        match batch
-            .is_empty()
-            .then(|| execute_now(node, &command, consistency))
+        if batch.is_empty()
+            && let Some(reply) = execute_now(node, &command, consistency)
         {
-            Some(Some(reply)) => replies.push(reply),
-            _ => batch.push(command),
+            replies.push(reply);
+        } else {
+            batch.push(command);
         }
     }
     let consistency = Consistency {
@@ -101,11 +95,8 @@ fn execute_now(node: &Node, command: &Command, consistency: Consistency) -> Opti
         return None;
     }
     let mut bytes = Vec::new();
-    let is_done = node.execute_now(
-        command,
-        consistency,
-        &mut Encoder::new(&mut bytes, Protocol::Resp2),
-    );
+    let mut encoder = Encoder::new(&mut bytes, Protocol::Resp2);
+    let is_done = node.execute_now(command, consistency, &mut encoder);
     is_done.then(|| decode(&bytes))
 }
 

@@ -1,20 +1,16 @@
 //! Simulation runs with a data size limit. Only keys with a TTL may be evicted, so all other checks still apply.
 
-use trilith_cluster::ring::driver::{DataLimit, EvictionPolicy};
+use trilith_cluster::ring::driver::DataLimit;
+use trilith_cluster::ring::driver::EvictionPolicy::{VolatileLru, VolatileRandom, VolatileTtl};
 
 use super::machine::poll_now;
 use super::setup::Setup;
 use super::simulation::Simulation;
 
 pub(super) fn data_limit(setup: &Setup) -> DataLimit {
-    let policies = [
-        EvictionPolicy::VolatileLru,
-        EvictionPolicy::VolatileRandom,
-        EvictionPolicy::VolatileTtl,
-    ];
     DataLimit {
         bytes: setup.max_data,
-        policy: policies[(setup.seed % 3) as usize],
+        policy: [VolatileLru, VolatileRandom, VolatileTtl][(setup.seed % 3) as usize],
     }
 }
 
@@ -27,9 +23,8 @@ impl Simulation {
             for range in 0..self.setup.ranges() as u16 {
                 if let Some(tracked) = sizes.range_size(range)
                     && let Some(Ok(())) = poll_now(node.store().measure(range))
-                    && let Some(measured) = sizes
-                        .range_size(range)
-                        .filter(|&measured| measured != tracked)
+                    && let Some(measured) = sizes.range_size(range)
+                    && measured != tracked
                 {
                     violations.push(format!(
                         "range {range} has {measured} bytes, but a node has counted {tracked}"
@@ -37,8 +32,6 @@ impl Simulation {
                 }
             }
         }
-        violations
-            .into_iter()
-            .for_each(|violation| self.cluster.invariants.add_violation(violation));
+        self.cluster.invariants.add_violations(violations);
     }
 }

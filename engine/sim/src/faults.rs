@@ -120,13 +120,9 @@ impl FromStr for FaultKind {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let kind = Self::ALL.into_iter().find(|kind| kind.name() == name);
-        kind.ok_or_else(|| {
-            let names: Vec<&str> = Self::ALL.iter().map(|kind| kind.name()).collect();
-            format!(
-                "unknown fault {name:?}; expected one of: {}",
-                names.join(", ")
-            )
+        Self::from_name(name).ok_or_else(|| {
+            let names = Self::ALL.map(Self::name).join(", ");
+            format!("unknown fault {name:?}; expected one of: {names}")
         })
     }
 }
@@ -205,14 +201,8 @@ impl Fault {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}@{}+{}:{:x}",
-            self.kind.name(),
-            self.at_ms,
-            self.duration_ms,
-            self.seed
-        )
+        let (kind, seed) = (self.kind.name(), self.seed);
+        write!(f, "{kind}@{}+{}:{seed:x}", self.at_ms, self.duration_ms)
     }
 }
 

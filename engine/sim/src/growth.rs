@@ -55,12 +55,10 @@ pub struct Phase {
     pub failures: Vec<String>,
 }
 
-/// A change to the cluster in the growth scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     /// No change, while clients write some data.
     Warmup,
-    /// A new node joins.
     Join,
     /// The second node is drained and removed.
     Drain,
@@ -84,7 +82,6 @@ struct ActiveChange {
     rolling: RollingRestart,
 }
 
-/// The state of the growth scenario: pending changes, the active change, and the finished phases.
 pub(super) struct Growth {
     changes: VecDeque<Change>,
     current: Option<ActiveChange>,
@@ -119,7 +116,6 @@ impl Growth {
 }
 
 impl Simulation {
-    /// Whether any change is pending or in progress.
     pub(super) fn is_growing(&self) -> bool {
         let growth = self.growth.as_ref();
         growth.is_some_and(|growth| growth.current.is_some() || !growth.changes.is_empty())
@@ -127,9 +123,8 @@ impl Simulation {
 
     /// Checks that every range is on exactly the nodes that the newest cluster map assigns it to.
     pub(super) fn check_all_placed(&self) -> Result<(), String> {
-        self.ranges()
-            .into_iter()
-            .try_for_each(|range| self.check_placement(range))
+        let mut ranges = self.ranges().into_iter();
+        ranges.try_for_each(|range| self.check_placement(range))
     }
 
     /// Polls the active change, or starts the next one.
@@ -150,11 +145,10 @@ impl Simulation {
             }
             Some(mut current) => {
                 if self.poll_change(&mut current, &map) {
-                    let phase = self.measure_phase(&current, &map);
-                    phase
-                        .iter()
-                        .for_each(|phase| self.check_planned(current.change, phase));
-                    growth.phases.extend(phase);
+                    if let Some(phase) = self.measure_phase(&current, &map) {
+                        self.check_planned(current.change, &phase);
+                        growth.phases.push(phase);
+                    }
                 } else if self.cluster.now_ms() > current.start_ms + MAX_PHASE_MS {
                     let placement = self.check_all_placed();
                     let violation = format!("step {:?} timed out: {placement:?}", current.change);
@@ -170,11 +164,8 @@ impl Simulation {
 
     /// Checks that a planned change caused no failed requests, unless a process has crashed.
     fn check_planned(&mut self, change: Change, phase: &Phase) {
-        let has_crashed = self
-            .cluster
-            .machines
-            .iter()
-            .any(|machine| machine.incarnation > 1 && !machine.is_removed);
+        let mut machines = self.cluster.machines.iter();
+        let has_crashed = machines.any(|machine| machine.incarnation > 1 && !machine.is_removed);
         let is_planned = change == Change::Restart || (change != Change::Replace && !has_crashed);
         if is_planned && self.faults.is_empty() && phase.failed > 0 {
             let violation = format!("{}: {} requests have failed", phase.name, phase.failed);
@@ -248,40 +239,30 @@ impl Simulation {
     /// Advances the active change, and returns whether it is complete.
     fn poll_change(&mut self, current: &mut ActiveChange, map: &ClusterMap) -> bool {
         let now_ms = self.cluster.now_ms();
-        if current.change == Change::Drain
-            && let Some(node) = current
-                .leaving
-                .filter(|node| map.members.contains_key(node))
-        {
+        let is_member = |node: &NodeId| map.members.contains_key(node);
+        let leaving_member = current.leaving.filter(is_member);
+        if let (Change::Drain, Some(node)) = (current.change, leaving_member) {
             self.drain(node, map);
         }
         if current.change == Change::Restart && !self.advance_restart(&mut current.rolling) {
             return false;
         }
-        let is_member =
-            |node: Option<NodeId>| node.is_some_and(|node| map.members.contains_key(&node));
-        let has_joined = current
-            .joining
-            .is_none_or(|index| is_member(self.cluster.machines[index].id));
-        let has_left = current
-            .leaving
-            .is_none_or(|node| !map.members.contains_key(&node));
-        if !has_joined || !has_left || self.check_all_placed().is_err() {
+        let has_joined = |index: usize| self.cluster.machines[index].id.iter().any(is_member);
+        let is_map_updated = current.joining.is_none_or(has_joined) && leaving_member.is_none();
+        if !is_map_updated || self.check_all_placed().is_err() {
             return false;
         }
         match current.change {
             Change::Warmup => now_ms >= WARMUP_MS,
             Change::Join | Change::Restart | Change::Replace => true,
             Change::Drain => {
-                let Some(index) = current.leaving.and_then(|node| self.cluster.index_of(node))
-                else {
+                let index = current.leaving.and_then(|node| self.cluster.index_of(node));
+                let Some(index) = index else {
                     return true;
                 };
                 self.cluster.machines[index].is_draining = true;
-                let shutdown_at_ms = *current
-                    .shutdown_at_ms
-                    .get_or_insert(now_ms + SHUTDOWN_DELAY_MS);
-                let is_due = now_ms >= shutdown_at_ms;
+                let earliest_ms = now_ms + SHUTDOWN_DELAY_MS;
+                let is_due = now_ms >= *current.shutdown_at_ms.get_or_insert(earliest_ms);
                 if is_due {
                     self.retire(index);
                 }
@@ -299,37 +280,28 @@ impl Simulation {
             Change::Restart => "restart every node".to_owned(),
             Change::Replace => "replace a dead node".to_owned(),
         };
-        let replicas = current.table.rows().map(<[NodeId]>::len).sum::<usize>();
-        let moved = moves(&current.table, &map.table).added.len();
+        let table = &current.table;
+        let replicas = table.rows().map(<[NodeId]>::len).sum::<usize>();
+        let moved = moves(table, &map.table).added.len();
         let [created, bytes, failed, redirected, failed_transactions] =
             std::array::from_fn(|at| self.growth_counters()[at] - current.start_counters[at]);
-        let ended_ms = current
-            .shutdown_at_ms
-            .map_or(self.cluster.now_ms(), |at_ms| at_ms - SHUTDOWN_DELAY_MS);
+        let ended_ms = match current.shutdown_at_ms {
+            Some(at_ms) => at_ms - SHUTDOWN_DELAY_MS,
+            None => self.cluster.now_ms(),
+        };
+        let failures = &self.clients.failures[current.start_counters[2] as usize..];
         Some(Phase {
             name,
             copies: replicas as u64,
             moved: moved as u64,
             share: moved as f64 / replicas.max(1) as f64,
-            naive_share: naive_share(
-                current.table.range_count(),
-                current.table.copies(),
-                before,
-                after,
-            ),
+            naive_share: naive_share(table.range_count(), table.copies(), before, after),
             begun: created,
             seconds: (ended_ms - current.start_ms) as f64 / 1000.0,
             bytes,
             failed: failed + failed_transactions,
             redirected,
-            failures: self
-                .clients
-                .failures
-                .iter()
-                .skip(current.start_counters[2] as usize)
-                .take(MAX_FAILURES)
-                .cloned()
-                .collect(),
+            failures: failures.iter().take(MAX_FAILURES).cloned().collect(),
         })
     }
 }

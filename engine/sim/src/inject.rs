@@ -40,39 +40,29 @@ impl Simulation {
         let Some(&fault) = self.faults.get(position) else {
             return;
         };
-        let mut random = Random::new(fault.seed);
-        let undo = self.inject_fault(fault, &mut random);
-        if let Some(undo) = undo {
+        if let Some(undo) = self.inject_fault(fault, &mut Random::new(fault.seed)) {
             *self.injected.entry(fault.kind.name()).or_default() += 1;
             self.undo.insert(position, undo);
-            self.cluster
-                .schedule_after(fault.duration_ms * 1000, Event::FaultEnd(position));
+            let end = Event::FaultEnd(position);
+            self.cluster.schedule_after(fault.duration_ms * 1000, end);
         }
     }
 
     fn inject_fault(&mut self, fault: Fault, random: &mut Random) -> Option<Undo> {
+        use LinkFault::{Clog, Cut, Delay, Duplicate, Loss, Reorder};
         let index = random.index(self.cluster.machines.len());
-        let machine_mask = random.next();
+        let mask = random.next();
         let network = &mut self.cluster.network;
-        let mut link = |fault, to| Some(Undo::Link(network.begin(fault, machine_mask, to)));
+        let mut link = |fault, to| Some(Undo::Link(network.begin(fault, mask, to)));
         match fault.kind {
-            FaultKind::Loss => link(LinkFault::Loss(20 + random.below(200)), ALL_MACHINES),
-            FaultKind::Delay => link(
-                LinkFault::Delay(2_000 + random.below(100_000)),
-                random.next(),
-            ),
-            FaultKind::Duplicate => {
-                link(LinkFault::Duplicate(50 + random.below(400)), ALL_MACHINES)
-            }
-            FaultKind::Reorder => link(LinkFault::Reorder, ALL_MACHINES),
-            FaultKind::Clog => link(LinkFault::Clog, random.next()),
-            FaultKind::OneWay => {
-                let id = network.begin(LinkFault::Cut, 1 << index, !(1 << index));
-                Some(Undo::Link(id))
-            }
+            FaultKind::Loss => link(Loss(20 + random.below(200)), ALL_MACHINES),
+            FaultKind::Delay => link(Delay(2_000 + random.below(100_000)), random.next()),
+            FaultKind::Duplicate => link(Duplicate(50 + random.below(400)), ALL_MACHINES),
+            FaultKind::Reorder => link(Reorder, ALL_MACHINES),
+            FaultKind::Clog => link(Clog, random.next()),
+            FaultKind::OneWay => Some(Undo::Link(network.begin(Cut, 1 << index, !(1 << index)))),
             FaultKind::Partition => {
-                let id =
-                    network.begin_between(LinkFault::Cut, machine_mask | 1, !(machine_mask | 1));
+                let id = network.begin_between(Cut, mask | 1, !(mask | 1));
                 Some(Undo::Link(id))
             }
             FaultKind::Link => self.break_link(index, random),
@@ -84,21 +74,14 @@ impl Simulation {
                     Undo::Resume(index, machine.incarnation)
                 })
             }
-            FaultKind::Crash => self.inject_crash(index, false, fault, random),
-            FaultKind::Power => {
-                let is_safe = self.tolerates_power_loss();
-                is_safe
-                    .then(|| self.inject_crash(index, true, fault, random))
-                    .flatten()
-            }
+            FaultKind::Power if !self.tolerates_power_loss() => None,
+            FaultKind::Crash | FaultKind::Power => self.inject_crash(index, fault, random),
             FaultKind::BitRot => self.inject_bit_rot(index, random),
             FaultKind::StateRot => self.inject_state_rot(random),
             FaultKind::Eio | FaultKind::Enospc => self.fail_disk(index, fault.kind, random),
             FaultKind::SlowDisk => {
-                let latency_factor = 10 + random.below(200);
-                self.cluster.machines[index]
-                    .latency_factor
-                    .store(latency_factor, Relaxed);
+                let factor = &self.cluster.machines[index].latency_factor;
+                factor.store(10 + random.below(200), Relaxed);
                 Some(Undo::Disk(index))
             }
             FaultKind::ClockJump => {
@@ -112,13 +95,10 @@ impl Simulation {
                 Some(Undo::Drift(index))
             }
             FaultKind::ClockStep => self.step_clocks(random),
-            FaultKind::DiskSwap => {
-                let is_redundant = self.is_fully_redundant();
-                is_redundant.then(|| {
-                    self.swap_disk(index, fault.duration_ms);
-                    Undo::Nothing
-                })
-            }
+            FaultKind::DiskSwap => self.is_fully_redundant().then(|| {
+                self.swap_disk(index, fault.duration_ms);
+                Undo::Nothing
+            }),
             FaultKind::Members => self.change_members(random),
             FaultKind::Starve => {
                 let process = &self.cluster.machines[index].process;
@@ -203,12 +183,11 @@ impl Simulation {
         self.setup.sync == Sync::Always || self.is_fully_redundant()
     }
 
-    /// Kills a machine's process, and schedules its restart.
     pub(super) fn kill_and_restart(&mut self, index: usize, mode: CrashMode, down_ms: u64) {
         self.kill_process(index, mode);
         let incarnation = self.cluster.machines[index].incarnation;
-        self.cluster
-            .schedule_after(down_ms * 1000, Event::Boot { index, incarnation });
+        let boot = Event::Boot { index, incarnation };
+        self.cluster.schedule_after(down_ms * 1000, boot);
     }
 
     /// Kills a machine's process, and disconnects its clients.
@@ -216,18 +195,11 @@ impl Simulation {
         let cluster = &mut self.cluster;
         self.clients.disconnect(index, cluster);
         cluster.crash(index, mode);
-        cluster
-            .digest
-            .add_all([cluster.now_us, index as u64, 0xdead]);
+        let digest_input = [cluster.now_us, index as u64, 0xdead];
+        cluster.digest.add_all(digest_input);
     }
 
-    fn inject_crash(
-        &mut self,
-        index: usize,
-        is_power_loss: bool,
-        fault: Fault,
-        random: &mut Random,
-    ) -> Option<Undo> {
+    fn inject_crash(&mut self, index: usize, fault: Fault, random: &mut Random) -> Option<Undo> {
         self.cluster.machines[index].node.as_ref()?;
         let seed = random.next();
         // A torn tail holds no acknowledged entries, but the node cannot prove that, so its replicas are flagged as having
@@ -235,7 +207,7 @@ impl Simulation {
         let may_tear = (self.growth.is_none() || self.operator.dead.is_empty())
             && (!self.setup.has_guarantees() || self.is_fully_redundant());
         let is_torn = random.coin_flip() && may_tear;
-        let mode = match (is_power_loss, is_torn) {
+        let mode = match (fault.kind == FaultKind::Power, is_torn) {
             (false, false) => CrashMode::ProcessKilled,
             (false, true) => CrashMode::ProcessKilledTorn { seed },
             (true, false) => CrashMode::PowerLoss,
@@ -254,9 +226,7 @@ impl Simulation {
     /// Restarts a machine with an empty disk. Returns its former node.
     pub(super) fn empty_disk(&mut self, index: usize, down_ms: u64) -> Option<NodeId> {
         self.kill_and_restart(index, CrashMode::PowerLoss, down_ms);
-        self.operator
-            .corrupt_disk
-            .take_if(|corrupt| *corrupt == index);
+        self.operator.corrupt_disk.take_if(|disk| *disk == index);
         let contacts = self.cluster.contacts(index);
         let machine = &mut self.cluster.machines[index];
         (machine.directory, machine.replaces) = (Directory::default(), false);
@@ -284,24 +254,20 @@ impl Simulation {
         if !self.is_fully_redundant() {
             return None;
         }
-        let keys = self.clients.workload.keys();
+        let keys = self.keys();
         let ranges: Vec<RangeId> = keys.ranges().collect();
         let &range = ranges.get(random.index(ranges.len()))?;
         let key = keys.unused(range)?;
         let machines = self.cluster.machines.iter();
-        let holders: Vec<_> = machines
-            .filter(|machine| machine.has_replica(range))
-            .collect();
+        let holders = Vec::from_iter(machines.filter(|machine| machine.has_replica(range)));
         let holder = holders.get(random.index(holders.len().max(1)))?;
         let node = holder.node.as_ref()?;
         let store = node.store().ranges();
         let (applied, _) = store.applied(range).ok()?;
         let value = random.next().to_string();
-        let mut apply_guard = poll_now(store.begin_apply())?.ok()?;
-        apply_guard.tamper(
-            &internal_key(node.mode().namespace_of(0, &key), &key),
-            value.as_bytes(),
-        );
+        let mut guard = poll_now(store.begin_apply())?.ok()?;
+        let stored_key = internal_key(node.mode().namespace_of(0, &key), &key);
+        guard.tamper(&stored_key, value.as_bytes());
         let corruption = &mut self.cluster.invariants.corruption;
         corruption.on_corrupt(node.id(), range, applied.index, key);
         Some(Undo::Nothing)
@@ -348,10 +314,8 @@ impl Simulation {
                 let range = a as RangeId;
                 let to = random.coin_flip().then(|| new_rows[a][0]);
                 let leader = self.cluster.leader_of(range)?;
-                self.cluster.machines[leader.machine]
-                    .node
-                    .as_ref()?
-                    .hand_over(range, to);
+                let node = self.cluster.machines[leader.machine].node.as_ref()?;
+                node.hand_over(range, to);
                 return Some(Undo::Nothing);
             }
         };
@@ -394,11 +358,9 @@ fn replace_table(map: ClusterMap, rows: Vec<Vec<NodeId>>) -> Option<Proposal> {
 
 /// Returns a different quorum with the same guarantees, if there is one.
 fn other_quorum(quorum: Quorum) -> Option<Quorum> {
-    let (n, w, r) = match (quorum.replicas(), quorum.acknowledge(), quorum.read()) {
-        (3, 2, 2) => (3, 3, 1),
-        (3, 3, 1) => (3, 2, 2),
-        _ => return None,
-    };
-    let other = Quorum::new(n, w, r);
-    other.ok()
+    match (quorum.replicas(), quorum.acknowledge(), quorum.read()) {
+        (3, 2, 2) => Quorum::new(3, 3, 1).ok(),
+        (3, 3, 1) => Quorum::new(3, 2, 2).ok(),
+        _ => None,
+    }
 }

@@ -40,11 +40,9 @@ pub(super) struct Invariants {
     pub(super) recovered: u64,
     /// The number of divergent replicas that the scrubber detected.
     pub(super) mismatches: u64,
-    /// The replicas whose state a fault has corrupted.
     pub(super) corruption: CorruptionTracker,
 }
 
-/// The observed history of a range.
 #[derive(Default)]
 struct RangeHistory {
     leaders: SortedMap<Term, NodeId>,
@@ -60,7 +58,6 @@ struct RangeHistory {
 /// A log ID that sorts by index first.
 type LogKey = (Index, Term);
 
-/// The observed state of a replica.
 #[derive(Default)]
 struct ReplicaState {
     /// The last entry that was appended, if it is known.
@@ -102,9 +99,15 @@ impl Invariants {
     }
 
     pub(super) fn add_violation(&mut self, violation: String) {
+        let now_ms = self.now_ms;
         if self.violations.len() < MAX_VIOLATIONS {
-            self.violations
-                .push(format!("at {} ms: {violation}", self.now_ms));
+            self.violations.push(format!("at {now_ms} ms: {violation}"));
+        }
+    }
+
+    pub(super) fn add_violations(&mut self, violations: Vec<String>) {
+        for violation in violations {
+            self.add_violation(violation);
         }
     }
 
@@ -130,9 +133,8 @@ impl Invariants {
             Event::Mismatch { node, at } => {
                 self.mismatches += 1;
                 if !is_explained {
-                    self.add_violation(format!(
-                        "range {range}: replica on {node} diverged at {at}"
-                    ));
+                    let violation = format!("range {range}: replica on {node} diverged at {at}");
+                    self.add_violation(violation);
                 }
             }
             Event::Undecided { at } if !is_explained => {
@@ -169,23 +171,18 @@ impl Invariants {
             Event::Committed { upto } => {
                 let replica = history.replicas.entry(node).or_default();
                 let before = std::mem::replace(&mut replica.commit, upto.index);
-                if upto > history.committed {
-                    history.committed = upto;
-                }
+                history.committed = history.committed.max(upto);
                 if has_guarantees && before > upto.index {
                     self.add_violation(format!(
                         "range {range}: commit index of {node} decreased from {before} to {upto}"
                     ));
                 }
             }
-            // A replica cannot check this itself, because only the simulator knows whether the run's faults may lose
-            // commits.
+            // A replica cannot check this itself: only the simulator knows whether the run's faults may lose commits.
             #[cfg(not(target_os = "unknown"))]
             Event::Truncated { from } => {
-                let commit = history
-                    .replicas
-                    .get(&node)
-                    .map_or(0, |replica| replica.commit);
+                let replica = history.replicas.get(&node);
+                let commit = replica.map_or(0, |replica| replica.commit);
                 if has_guarantees && from <= commit {
                     self.add_violation(format!(
                         "range {range}: {node} truncated its log from {from}, but had committed up to {commit}"
@@ -205,16 +202,14 @@ impl Invariants {
         }
     }
 
-    /// Records entries that a replica is about to apply.
-    pub(super) fn on_apply_start(
-        &mut self,
-        node: NodeId,
-        range: RangeId,
-        entries: Vec<Arc<Entry>>,
-    ) {
+    fn replica(&mut self, node: NodeId, range: RangeId) -> &mut ReplicaState {
         let history = self.ranges.entry(range).or_default();
-        let replica = history.replicas.entry(node).or_default();
-        replica.applying.extend(entries);
+        history.replicas.entry(node).or_default()
+    }
+
+    /// Records entries that a replica is about to apply.
+    pub(super) fn on_apply(&mut self, node: NodeId, range: RangeId, entries: Vec<Arc<Entry>>) {
+        self.replica(node, range).applying.extend(entries);
     }
 
     /// Checks and records what a replica has appended to its log.
@@ -231,24 +226,23 @@ impl Invariants {
         for record in records {
             match record {
                 Record::Entry(entry) => {
+                    let id = entry.id();
                     let previous = replica.last.filter(|last| last.index + 1 == entry.index);
-                    replica.last = Some(entry.id());
+                    replica.last = Some(id);
                     let previous_ms = std::mem::replace(&mut replica.last_time_ms, entry.time_ms);
                     let Some(previous) = previous else {
                         continue;
                     };
                     if entry.time_ms < previous_ms && !is_clock_step_back(entry.payload()) {
                         violations.push(format!(
-                            "range {range}: timestamp decreases in the log of {node} at entry {}",
-                            entry.id()
+                            "range {range}: timestamp decreases in the log of {node} at entry {id}"
                         ));
                     }
                     let actual = (previous.term, hash_of(entry));
-                    let expected = *history.entries.entry(log_key(entry.id())).or_insert(actual);
+                    let expected = *history.entries.entry(log_key(id)).or_insert(actual);
                     if expected != actual {
                         violations.push(format!(
-                            "range {range}: entry {} on {node} differs from other replicas",
-                            entry.id()
+                            "range {range}: entry {id} on {node} differs from other replicas"
                         ));
                     }
                 }
@@ -269,15 +263,12 @@ impl Invariants {
         while history.entries.len() > MAX_ENTRIES {
             history.entries.pop_first();
         }
-        violations
-            .into_iter()
-            .for_each(|violation| self.add_violation(violation));
+        self.add_violations(violations);
     }
 
     /// Records that the appends up to `append` are durable.
     pub(super) fn on_durable(&mut self, node: NodeId, range: RangeId, append: u64) {
-        let history = self.ranges.entry(range).or_default();
-        let replica = history.replicas.entry(node).or_default();
+        let replica = self.replica(node, range);
         while replica.pending.first().is_some_and(|&(at, _)| at <= append) {
             replica.durable = replica.pending.remove(0).1;
         }
@@ -290,12 +281,9 @@ impl Invariants {
         let chain = chain_at(&history.applied, recovered.applied);
         let replica = history.replicas.entry(node).or_default();
         let (durable, recovered_state) = (replica.durable, recovered.state);
+        let last = recovered.entries.last();
         *replica = ReplicaState {
-            last: recovered
-                .entries
-                .last()
-                .map(|entry| entry.id())
-                .or(Some(recovered.base)),
+            last: Some(last.map_or(recovered.base, |entry| entry.id())),
             hard_state: recovered_state,
             durable: recovered_state,
             applied: recovered.applied,
@@ -312,9 +300,10 @@ impl Invariants {
     /// Resets the tracked state of a replica that was removed or is being recreated.
     pub(super) fn reset_replica(&mut self, node: NodeId, range: RangeId) {
         self.corruption.on_replica_destroyed(node, range);
-        let history = self.ranges.entry(range).or_default();
-        history.replicas.remove(&node);
-        history.replicas.entry(node).or_default().last = Some(LogId::default());
+        *self.replica(node, range) = ReplicaState {
+            last: Some(LogId::default()),
+            ..ReplicaState::default()
+        };
     }
 
     /// Discards a node's tracked replicas, because its disk was replaced by an older copy.
@@ -337,10 +326,8 @@ impl Invariants {
         let replica = history.replicas.entry(node).or_default();
         let mut replies = replies.iter().peekable();
         let mut violations = Vec::new();
-        while let Some(entry) = replica
-            .applying
-            .pop_front_if(|entry| entry.index <= upto.index)
-        {
+        let is_applied = |entry: &mut Arc<Entry>| entry.index <= upto.index;
+        while let Some(entry) = replica.applying.pop_front_if(is_applied) {
             let id = entry.id();
             if replica.applied.index + 1 != id.index {
                 // Entries that the driver applies on the solo path are not observed here.
@@ -364,11 +351,8 @@ impl Invariants {
                     "range {range}: state or reply of {node} differs from other replicas after applying {id}"
                 ));
             }
-            let entries_at_index = history
-                .applied
-                .range((id.index, 0)..=(id.index, Term::MAX))
-                .count();
-            if has_guarantees && entries_at_index > 1 {
+            let at_index = history.applied.range((id.index, 0)..=(id.index, Term::MAX));
+            if has_guarantees && at_index.count() > 1 {
                 violations.push(format!(
                     "range {range}: {node} applied {id}, but other replicas applied a different entry at that index"
                 ));
@@ -377,9 +361,7 @@ impl Invariants {
         while history.applied.len() > MAX_ENTRIES {
             history.applied.pop_first();
         }
-        violations
-            .into_iter()
-            .for_each(|violation| self.add_violation(violation));
+        self.add_violations(violations);
     }
 
     /// Checks that a forwarded write has been applied before the leader acknowledges it.
@@ -393,12 +375,12 @@ impl Invariants {
                     self.forwarded.insert(sender, forwarded.range);
                 }
                 PeerMessage::Response { request, outcome } => {
-                    let range = self.forwarded.remove(&(packet.to, *request));
-                    match (range, outcome) {
-                        (Some(range), Outcome::Done { at, .. }) => {
-                            self.check_acknowledged(range, *at)
-                        }
-                        (Some(range), Outcome::Batch { replies, first, .. }) => {
+                    let Some(range) = self.forwarded.remove(&(packet.to, *request)) else {
+                        continue;
+                    };
+                    match outcome {
+                        Outcome::Done { at, .. } => self.check_acknowledged(range, *at),
+                        Outcome::Batch { replies, first, .. } => {
                             let index = first.index + replies.len() as u64 - 1;
                             self.check_acknowledged(range, LogId { index, ..*first });
                         }
@@ -413,10 +395,8 @@ impl Invariants {
     fn check_acknowledged(&mut self, range: RangeId, at: LogId) {
         let history = self.ranges.entry(range).or_default();
         let is_applied = history.applied.contains_key(&log_key(at));
-        let is_trimmed = history
-            .applied
-            .first_key_value()
-            .is_some_and(|(first, _)| *first > log_key(at));
+        let oldest = history.applied.first_key_value();
+        let is_trimmed = oldest.is_some_and(|(oldest, _)| *oldest > log_key(at));
         if !is_applied && !is_trimmed {
             self.add_violation(format!(
                 "range {range}: entry {at} was acknowledged but never applied"

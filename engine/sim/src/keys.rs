@@ -7,7 +7,6 @@ use trilith_cluster::ring::RangeId;
 use trilith_redis::Mode;
 use trilith_redis::slot::{range_of_slot, slot_of};
 
-/// The type of a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Register,
@@ -103,7 +102,7 @@ impl Keys {
             (*key, *uses) = (fresh, 1);
             self.all.push((slot, KINDS[position]));
         }
-        let key = self.slots[slot].live_keys[position].0;
+        let key = *key;
         self.name(key)
     }
 
@@ -114,7 +113,6 @@ impl Keys {
         digits.parse().ok()
     }
 
-    /// Returns the key with the given number, and its name.
     pub(super) fn name(&self, key: Key) -> NamedKey {
         let (slot, kind) = self.all[key as usize];
         let letter = match kind {

@@ -56,7 +56,6 @@ fn blank_disk() -> FaultyStorage {
 }
 
 impl Machine {
-    /// Creates a machine without starting it.
     pub(super) fn new(number: u32, runtime: &TestRuntime, start: StartMode) -> Self {
         Self {
             number,
@@ -132,13 +131,11 @@ impl Machine {
         self.spawn(|node| async move { node.receive(packets).await });
     }
 
-    /// Stops running the process's tasks.
     pub(super) fn pause(&mut self) {
         self.is_paused = true;
         self.process.pause();
     }
 
-    /// Resumes the process's tasks, and delivers the queued packets.
     pub(super) fn resume(&mut self) {
         self.is_paused = false;
         self.process.resume();
@@ -152,7 +149,6 @@ impl Machine {
         self.process.unstarve(Work::Compaction);
     }
 
-    /// Moves the wall clock.
     pub(super) fn skew(&mut self, by_ms: i64) {
         self.skew_ms += by_ms;
         self.process.skew_wall(by_ms);
@@ -189,21 +185,13 @@ impl Machine {
     }
 
     pub(super) fn state(&self) -> State {
-        match self {
-            Self {
-                is_removed: true, ..
-            } => State::Removed,
-            Self {
-                is_starting: true, ..
-            } => State::Starting,
-            Self { node: None, .. } => State::Dead,
-            Self {
-                is_paused: true, ..
-            } => State::Paused,
-            Self {
-                is_draining: true, ..
-            } => State::Draining,
-            _ => State::Running,
+        match self.node {
+            _ if self.is_removed => State::Removed,
+            _ if self.is_starting => State::Starting,
+            None => State::Dead,
+            Some(_) if self.is_paused => State::Paused,
+            Some(_) if self.is_draining => State::Draining,
+            Some(_) => State::Running,
         }
     }
 }

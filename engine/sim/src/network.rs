@@ -4,7 +4,6 @@
 use trilith_cluster::ring::mux::Packet;
 use trilith_store::random::Random;
 
-/// A fault of some links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LinkFault {
     /// The loss rate, in thousandths.
@@ -42,7 +41,6 @@ pub(super) struct Arrival {
     pub(super) packet: Packet,
 }
 
-/// The simulated links between machines, and their active faults.
 pub(super) struct Network {
     random: Random,
     rules: Vec<Rule>,
@@ -53,7 +51,6 @@ pub(super) struct Network {
     held: Vec<(u64, usize, usize, Packet)>,
 }
 
-/// The bit mask of all machines.
 pub(super) const ALL_MACHINES: u64 = u64::MAX;
 /// Limited by the width of a bit mask.
 const MAX_MACHINES: usize = u64::BITS as usize;

@@ -1,6 +1,7 @@
 //! An omniscient simulated operator. It removes nodes whose disks are lost, restarts processes whose storage has failed,
 //! and recovers ranges from their surviving replicas.
 
+use super::keys::Keys;
 use super::machine::Machine;
 use super::replicas::ReplicaStatus;
 use super::simulation::{Event, Simulation};
@@ -34,14 +35,19 @@ pub(super) struct Operator {
 }
 
 impl Simulation {
+    pub(super) fn keys(&self) -> &Keys {
+        self.clients.workload.keys()
+    }
+
     /// Returns the ranges that clients use, and the meta range.
     pub(super) fn ranges(&self) -> Vec<RangeId> {
-        self.clients
-            .workload
-            .keys()
-            .ranges()
-            .chain([META])
-            .collect()
+        self.keys().ranges().chain([META]).collect()
+    }
+
+    /// Returns the replicas of all [`ranges`](Self::ranges) on running nodes.
+    pub(super) fn all_replicas(&self) -> impl Iterator<Item = ReplicaStatus> {
+        let ranges = self.ranges().into_iter();
+        ranges.flat_map(|range| self.cluster.replicas(range))
     }
 
     pub(super) fn check_cluster(&mut self) {
@@ -49,11 +55,11 @@ impl Simulation {
             .schedule_after(CHECK_INTERVAL_US, Event::OperatorCheck);
         self.check_health();
         for index in 0..self.cluster.machines.len() {
-            let node = self.cluster.machines[index].node.as_ref();
-            if let Some(error) = node.and_then(|node| {
-                node.failure()
-                    .or_else(|| self.unexpected_corruption(index, node))
-            }) {
+            let Some(node) = &self.cluster.machines[index].node else {
+                continue;
+            };
+            let failure = node.failure();
+            if let Some(error) = failure.or_else(|| self.unexpected_corruption(index, node)) {
                 self.handle_failure(index, "running", &error);
             }
         }
@@ -80,9 +86,8 @@ impl Simulation {
                 }
             }
         }
-        self.operator
-            .dead
-            .retain(|node| still_members.contains(node));
+        let dead = &mut self.operator.dead;
+        dead.retain(|node| still_members.contains(node));
         self.cluster.send_proposals();
         if self.growth.is_some() {
             self.advance_growth();
@@ -102,16 +107,15 @@ impl Simulation {
     /// its only member.
     fn recover(&self, range: RangeId) {
         // A replica that is down or paused may be the most up-to-date one, or may already be the only member.
-        let is_unavailable = |machine: &Machine| {
-            !machine.is_removed && (machine.node.is_none() || machine.is_paused)
-        };
-        if self.cluster.machines.iter().any(is_unavailable) {
+        let is_up = |machine: &Machine| machine.node.is_some() && !machine.is_paused;
+        let mut machines = self.cluster.machines.iter();
+        if !machines.all(|machine| machine.is_removed || is_up(machine)) {
             return;
         }
         let candidates = self.cluster.replicas(range).into_iter();
         let candidates = candidates.filter(|replica| !replica.has_ended);
-        let Some(best) = candidates.max_by_key(|replica| (!replica.state.void, replica.last))
-        else {
+        let best = candidates.max_by_key(|replica| (!replica.state.void, replica.last));
+        let Some(best) = best else {
             return;
         };
         let is_lost = |voter: &Member| self.cluster.index_of(voter.node).is_none();
@@ -136,8 +140,11 @@ impl Simulation {
         // A cluster that has had fewer than N members has one voter, whose disk it cannot lose.
         let replicas = self.setup.quorum.replicas();
         let lacks_voters = |replica: &ReplicaStatus| {
-            replica.is_sole_voter() && self.cluster.nodes().count() >= usize::from(replicas)
+            replicas > 1
+                && replica.is_sole_voter()
+                && self.cluster.nodes().count() >= usize::from(replicas)
         };
+        let is_at_risk = |replica: ReplicaStatus| replica.may_lack_data() || lacks_voters(&replica);
         operator.dead.is_empty()
             && operator.corrupt_disk.is_none()
             && self.is_repaired()
@@ -145,23 +152,17 @@ impl Simulation {
             && self.undetected_divergence().is_none()
             && !self.has_unrepaired_corruption()
             && self.cluster.machines.iter().enumerate().all(is_available)
-            && !(self.ranges().into_iter())
-                .flat_map(|range| self.cluster.replicas(range))
-                .any(|replica| replica.may_lack_data() || (replicas > 1 && lacks_voters(&replica)))
+            && !self.all_replicas().any(is_at_risk)
     }
 
     /// Whether replicas still differ in a corrupted value. A replica that the scrubber has detected is discarded only once
     /// it has been notified.
     fn has_unrepaired_corruption(&self) -> bool {
-        let (keys, machines) = (self.clients.workload.keys(), &self.cluster.machines);
-        let mut ranges = keys.ranges();
-        ranges.any(|range| {
-            let tracker = &self.cluster.invariants.corruption;
-            let Some(key) = tracker
-                .was_corrupted(range)
-                .then(|| keys.unused(range))
-                .flatten()
-            else {
+        let (keys, machines) = (self.keys(), &self.cluster.machines);
+        let tracker = &self.cluster.invariants.corruption;
+        let mut corrupted = keys.ranges().filter(|&range| tracker.was_corrupted(range));
+        corrupted.any(|range| {
+            let Some(key) = keys.unused(range) else {
                 return false;
             };
             let holders = machines.iter().filter(|machine| machine.has_replica(range));
@@ -173,10 +174,8 @@ impl Simulation {
 
     /// Checks that a range is placed as the newest cluster map specifies, with no leftover replicas.
     pub(super) fn check_placement(&self, range: RangeId) -> Result<(), String> {
-        let map = self
-            .cluster
-            .newest_map()
-            .ok_or("no node has a cluster map")?;
+        let map = self.cluster.newest_map();
+        let map = map.ok_or("no node has a cluster map")?;
         let replicas = self.cluster.replicas(range);
         let no_leader = || format!("range {range} has no leader: {replicas:#?}");
         let leader = self.cluster.leader_of(range).ok_or_else(no_leader)?;
@@ -187,11 +186,8 @@ impl Simulation {
                 "range {range} has configuration {configuration:?}; expected {target:?} with {quorum}"
             ));
         }
-        let is_member = |replica: &ReplicaStatus| {
-            let member = configuration.member(replica.me.node);
-            member == Some(replica.me)
-        };
-        match replicas.iter().find(|replica| !is_member(replica)) {
+        let is_member = |me: Member| configuration.member(me.node) == Some(me);
+        match replicas.iter().find(|replica| !is_member(replica.me)) {
             Some(other) => Err(format!("range {range} has a leftover replica: {other:#?}")),
             None => Ok(()),
         }
@@ -204,17 +200,15 @@ impl Simulation {
         let last = self.cluster.leader_of(range).map(|leader| leader.last);
         // Followers apply a scrub's entry a heartbeat later, and scrubs may be timed so that some range always lags.
         let is_equal = |replica: &ReplicaStatus| {
-            let upto = if replica.lags_by_scrub {
-                replica.last
-            } else {
-                replica.applied
+            let upto = match replica.lags_by_scrub {
+                true => replica.last,
+                false => replica.applied,
             };
             Some(upto) == last && !replica.may_lack_data()
         };
-        let members = replicas
-            .first()
-            .map(|replica| replica.configuration.members().len());
-        match members == Some(replicas.len()) && replicas.iter().all(is_equal) {
+        let is_complete =
+            |first: &ReplicaStatus| first.configuration.members().len() == replicas.len();
+        match replicas.first().is_some_and(is_complete) && replicas.iter().all(is_equal) {
             true => Ok(()),
             false => Err(format!(
                 "the replicas of range {range} differ: {replicas:#?}"
@@ -225,13 +219,12 @@ impl Simulation {
     /// Handles a process whose storage has failed. Without an injected disk fault, that is a violation.
     pub(super) fn handle_failure(&mut self, index: usize, context: &str, error: &Error) {
         use trilith_store::ErrorKind::{Closed, Failed, Full, ReadOnly, Unknown};
+        let has_corrupt_disk = self.operator.corrupt_disk == Some(index);
         let kind = error.kind();
         match kind {
             Closed => {}
             // Corruption may cause any error.
-            _ if self.operator.corrupt_disk == Some(index) && kind != Full => {
-                self.swap_disk(index, 200)
-            }
+            _ if has_corrupt_disk && kind != Full => self.swap_disk(index, 200),
             Full | Failed | ReadOnly | Unknown if self.operator.failed.contains(&index) => {
                 self.kill_and_restart(index, CrashMode::ProcessKilled, 250);
             }

@@ -14,7 +14,6 @@ struct PendingProposal {
     retry_at_us: u64,
 }
 
-/// The proposed changes to the cluster map that have no definite result yet.
 #[derive(Default)]
 pub(super) struct Proposals {
     pending: Vec<PendingProposal>,

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::checkers::{Key, Op, Outcome, Reply as Seen, Ttl, Value};
+use super::checkers::{Key, Op, Outcome, Reply as OpReply, Ttl, Value};
 use super::cluster::{Cluster, Controller};
 use super::wire::{Node, Output};
 use trilith_cluster::ring::RangeId;
@@ -24,7 +24,6 @@ pub(super) struct Request<T> {
     pub(super) context: T,
 }
 
-/// The outstanding requests.
 pub(super) struct Requests<T> {
     pub(super) open: SortedMap<u64, Request<T>>,
     last_id: u64,
@@ -109,19 +108,19 @@ pub(super) trait Decoder {
     }
 
     /// Decodes the reply to an operation on a single key.
-    fn decode(&mut self, op: &Op, reply: &Reply) -> Option<Seen> {
+    fn decode(&mut self, op: &Op, reply: &Reply) -> Option<OpReply> {
         Some(match (op, reply) {
-            (Op::Set(..) | Op::SetWithTtl { .. }, Reply::Simple(_)) => Seen::Done,
-            (Op::Get(key), reply) => Seen::Value(self.decode_get(*key, reply)?),
-            (Op::Incr(_), Reply::Int(count)) => Seen::Count(*count),
+            (Op::Set(..) | Op::SetWithTtl { .. }, Reply::Simple(_)) => OpReply::Done,
+            (Op::Get(key), reply) => OpReply::Value(self.decode_get(*key, reply)?),
+            (Op::Incr(_), Reply::Int(count)) => OpReply::Count(*count),
             (Op::Append(..), Reply::Int(len)) => {
-                Seen::Length(u64::try_from(*len).ok()? / ELEMENT_BYTES as u64)
+                OpReply::Length(u64::try_from(*len).ok()? / ELEMENT_BYTES as u64)
             }
-            (Op::Cas { .. }, Reply::Int(swapped)) => Seen::Swapped(*swapped == 1),
-            (Op::Delete(_), Reply::Int(removed)) => Seen::Existed(*removed == 1),
-            (Op::Ttl(_), Reply::Int(-2)) => Seen::Ttl(Ttl::Missing),
-            (Op::Ttl(_), Reply::Int(-1)) => Seen::Ttl(Ttl::Forever),
-            (Op::Ttl(_), Reply::Int(left)) => Seen::Ttl(Ttl::LeftMs(u64::try_from(*left).ok()?)),
+            (Op::Cas { .. }, Reply::Int(swapped)) => OpReply::Swapped(*swapped == 1),
+            (Op::Delete(_), Reply::Int(removed)) => OpReply::Existed(*removed == 1),
+            (Op::Ttl(_), Reply::Int(-2)) => OpReply::Ttl(Ttl::Missing),
+            (Op::Ttl(_), Reply::Int(-1)) => OpReply::Ttl(Ttl::Forever),
+            (Op::Ttl(_), Reply::Int(left)) => OpReply::Ttl(Ttl::LeftMs(u64::try_from(*left).ok()?)),
             _ => return None,
         })
     }

@@ -9,7 +9,6 @@ use trilith_store::storage::faulty::CrashMode;
 
 const DOWNTIME_MS: u64 = 300;
 
-/// The progress of a rolling restart.
 pub(super) struct RollingRestart {
     /// The machines still to be restarted, with the current one last.
     machines: Vec<usize>,

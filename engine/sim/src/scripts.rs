@@ -19,11 +19,10 @@ use trilith_redis::command::{Interrupt, Reply, Script, ScriptContext, Task};
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::{Runtime, Work};
 
-/// The reply of a script that was [killed](Course::Killed).
+/// The reply of a script that was [killed](Behaviour::Killed).
 pub(super) const KILLED: Reply = Reply::error("ERR killed");
 
 named_enum! {
-    /// The code of a script.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(super) enum Program {
         /// Runs each argument as a command, and returns an array of the replies.
@@ -36,7 +35,7 @@ named_enum! {
 named_enum! {
     /// Whether a script is interrupted halfway, and why.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub(super) enum ScriptBehaviour {
+    pub(super) enum Behaviour {
         Quick => "quick",
         /// The script exceeds the time limit of a batch, and is rerun by itself.
         Slow => "slow",
@@ -44,11 +43,11 @@ named_enum! {
     }
 }
 
-impl ScriptBehaviour {
+impl Behaviour {
     /// Returns the interrupt, if any. A script calls this halfway through.
-    pub(super) fn maybe_interrupt(self, may_take_long: bool) -> Result<(), Interrupt> {
+    pub(super) fn maybe_interrupt(self, has_own_thread: bool) -> Result<(), Interrupt> {
         match self {
-            Self::Slow if !may_take_long => Err(Interrupt::Slow),
+            Self::Slow if !has_own_thread => Err(Interrupt::Slow),
             Self::Killed => Err(Interrupt::Terminated(KILLED)),
             Self::Slow | Self::Quick => Ok(()),
         }
@@ -59,7 +58,7 @@ impl ScriptBehaviour {
 pub(super) fn to_args(
     program: Program,
     keys: &[String],
-    behaviour: ScriptBehaviour,
+    behaviour: Behaviour,
     script_args: &[String],
 ) -> Vec<Bytes> {
     let head = ["EVAL".into(), program.name().into(), keys.len().to_string()];
@@ -77,13 +76,9 @@ pub(super) fn from_args(args: &[Bytes], process: &TestRuntime) -> Option<Arc<dyn
     let (behaviour, script_args) = rest.split_first()?;
     Some(Arc::new(Invocation {
         args: args.to_vec(),
-        program: Program::ALL
-            .into_iter()
-            .find(|variant| variant.name() == program)?,
+        program: Program::from_name(&text(program)?)?,
         keys: keys.to_vec(),
-        behaviour: ScriptBehaviour::ALL
-            .into_iter()
-            .find(|variant| variant.name() == behaviour)?,
+        behaviour: Behaviour::from_name(&text(behaviour)?)?,
         script_args: script_args.iter().map(text).collect::<Option<_>>()?,
         process: process.clone(),
     }))
@@ -93,7 +88,7 @@ struct Invocation {
     args: Vec<Bytes>,
     program: Program,
     keys: Vec<Bytes>,
-    behaviour: ScriptBehaviour,
+    behaviour: Behaviour,
     script_args: Vec<String>,
     process: TestRuntime,
 }

@@ -121,18 +121,12 @@ impl Setup {
     /// Returns the explicit fault schedule, or else generates one from the seed, omitting faults that the quorums do not
     /// tolerate.
     pub fn fault_schedule(&self) -> Vec<Fault> {
-        match &self.schedule {
-            Some(schedule) => schedule.clone(),
-            None => {
-                let tolerated: Vec<FaultKind> = self
-                    .faults
-                    .iter()
-                    .copied()
-                    .filter(|&kind| self.tolerates(kind))
-                    .collect();
-                Fault::schedule(self.seed, &tolerated, self.duration_ms)
-            }
+        if let Some(schedule) = &self.schedule {
+            return schedule.clone();
         }
+        let mut kinds = self.faults.clone();
+        kinds.retain(|&kind| self.tolerates(kind));
+        Fault::schedule(self.seed, &kinds, self.duration_ms)
     }
 
     /// Whether the quorums' guarantees hold under a kind of fault. A known limitation is not a violation: writes
@@ -238,7 +232,6 @@ pub fn mutation_name(mutation: Mutation) -> String {
 
 /// Parses a mutation's name.
 pub fn parse_mutation_name(name: &str) -> Option<Mutation> {
-    Mutation::ALL
-        .into_iter()
-        .find(|&mutation| mutation_name(mutation) == name)
+    let mut all = Mutation::ALL.into_iter();
+    all.find(|&mutation| mutation_name(mutation) == name)
 }

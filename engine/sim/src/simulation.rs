@@ -40,7 +40,6 @@ pub struct Progress {
     pub violations: usize,
 }
 
-/// A scheduled event.
 pub(super) enum Event {
     /// A packet arrives at a machine.
     Packet(usize, Packet),
@@ -48,15 +47,15 @@ pub(super) enum Event {
     Dial,
     /// A process starts, unless the machine has crashed again since this was scheduled.
     Boot { index: usize, incarnation: u64 },
-    /// An event for a client, valid only while the client has this serial number.
+    /// An event for a client, valid only while the client has this generation.
     Client(usize, u64, ClientEvent),
     /// The queue and lock clients perform their next actions.
     Apps,
     /// A burst of transaction clients connects, for the given group of keys.
     Transactions(usize),
-    /// A fault begins.
+    /// The fault at this position in the schedule begins.
     FaultStart(usize),
-    /// A fault ends.
+    /// The fault at this position in the schedule ends.
     FaultEnd(usize),
     /// The operator checks the cluster.
     OperatorCheck,
@@ -83,7 +82,6 @@ pub struct Simulation {
     pub(super) drifts_ms: SortedMap<usize, i64>,
     last_drift_ms: u64,
     pub(super) clock_steps: ClockSteps,
-    /// The growth scenario, if the run has one.
     pub(super) growth: Option<Growth>,
 }
 
@@ -149,13 +147,9 @@ impl Simulation {
         let mut cluster = Cluster::new(setup.seed, options, invariants);
         // Removing this fork would change the run of every seed.
         cluster.random = cluster.random.fork();
-        let ranges = setup.ranges();
+        let ranges = setup.ranges().next_power_of_two() as u16;
         cluster
-            .bootstrap(
-                setup.nodes as u32,
-                setup.quorum,
-                ranges.next_power_of_two() as u16,
-            )
+            .bootstrap(setup.nodes as u32, setup.quorum, ranges)
             .expect("disks have no faults yet, and the ranges divide the ring");
         let clients = Clients::new(&setup, &mut cluster);
         let apps = Apps::new(&setup, clients.workload.keys(), &mut cluster);
@@ -193,6 +187,10 @@ impl Simulation {
     pub fn run_to(&mut self, until_ms: u64) {
         self.run_until(until_ms * 1000);
         self.apply_drift();
+    }
+
+    pub(super) fn run_for(&mut self, ms: u64) {
+        self.run_to(self.cluster.now_ms() + ms);
     }
 
     fn send(&mut self, from: usize, packet: Packet) {
@@ -247,12 +245,10 @@ impl Simulation {
     pub fn run(mut self, mut progress: impl FnMut(&Progress)) -> Report {
         let duration_ms = self.setup.duration_ms;
         while self.cluster.now_ms() < duration_ms || self.is_growing() {
-            let end_ms = if self.is_growing() {
-                u64::MAX
-            } else {
-                duration_ms
-            };
-            let next_ms = (self.cluster.now_ms() + 100).min(end_ms);
+            let mut next_ms = self.cluster.now_ms() + 100;
+            if !self.is_growing() {
+                next_ms = next_ms.min(duration_ms);
+            }
             self.run_to(next_ms);
             progress(&self.progress());
             if !self.cluster.invariants.violations().is_empty() {
@@ -304,14 +300,13 @@ impl Controller for Simulation {
                 cluster.schedule_after(DIAL_INTERVAL_US, Event::Dial);
                 self.dial();
             }
-            Event::Boot { index, incarnation }
-                if cluster.machines[index].incarnation == incarnation =>
-            {
-                cluster.boot(index)
+            Event::Boot { index, incarnation } => {
+                if cluster.machines[index].incarnation == incarnation {
+                    cluster.boot(index);
+                }
             }
-            Event::Boot { .. } => {}
-            Event::Client(client, serial, event) => {
-                self.clients.handle(client, serial, event, cluster)
+            Event::Client(client, generation, event) => {
+                self.clients.handle(client, generation, event, cluster)
             }
             Event::Apps => self.apps.tick(cluster),
             Event::Transactions(group) => self.transactions.open_burst(group, cluster),
@@ -342,7 +337,7 @@ impl Controller for Simulation {
                 invariants.on_append(node, range, append, &records);
             }
             Output::Persisted(range, append) => invariants.on_durable(node, range, append),
-            Output::Apply(range, entries) => invariants.on_apply_start(node, range, entries),
+            Output::Apply(range, entries) => invariants.on_apply(node, range, entries),
             Output::Applied(range, upto, replies) => {
                 invariants.on_applied(node, range, upto, &replies);
             }

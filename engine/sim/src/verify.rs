@@ -1,12 +1,12 @@
 //! The final checks of a run: the checkers verify the clients' history, and all replicas must be equal.
 
-use super::checkers::overtaking::{self, UnknownCause};
+use super::checkers::durability::{self, LostWrite};
+use super::checkers::overtaking::{self, Overtaking, UnknownCause};
 use super::checkers::{
-    History, Key, Op, OpId, Outcome as Ended, Reply as Seen, Value, Verdict, durability, expiry,
-    linearizable,
+    History, Key, Op, OpId, Outcome, Reply as OpReply, Value, Verdict, expiry, linearizable,
 };
 use super::cluster::Cluster;
-use super::keys::Kind;
+use super::keys::{Kind, Slot};
 use super::machine::poll_now;
 use super::report::Report;
 use super::requests::Decoder;
@@ -27,28 +27,22 @@ impl Simulation {
     pub(super) fn final_checks(mut self, healed_ms: u64) -> Report {
         let final_values = self.read_final_values();
         self.check_data_sizes();
-        let app_counts = self
-            .apps
-            .check(self.setup.has_guarantees(), &mut self.cluster);
+        let has_guarantees = self.setup.has_guarantees();
+        let app_stats = self.apps.check(has_guarantees, &mut self.cluster);
         let since_us = self.health.deadlines_since_us.unwrap_or(u64::MAX);
         let transactions = self.transactions.final_checks(&mut self.cluster, since_us);
         let history = &self.clients.history;
         let lost = durability::lost_writes(history, &final_values);
         let mut stale = durability::stale_reads(history);
         // Reads of expiring keys are exempt from the staleness check.
-        let keys = self.clients.workload.keys();
-        stale.retain(|read| keys.all[read.key as usize].1 != Kind::Expiring);
+        stale.retain(|read| self.keys().all[read.key as usize].1 != Kind::Expiring);
         let verdict = linearizable::check(history, SEARCH_BUDGET);
-        let mut violations = match self.setup.has_guarantees() {
+        let mut violations = match has_guarantees {
             true => self.guarantee_violations(&lost, &verdict),
             false => Vec::new(),
         };
-        violations.extend(late_writes(
-            history,
-            &self.clients.unknown_writes,
-            since_us,
-            self.setup.has_guarantees(),
-        ));
+        let unknown = &self.clients.unknown_writes;
+        violations.extend(late_writes(history, unknown, since_us, has_guarantees));
         let unrecorded = self.unrecorded_losses(&lost);
         // A restarted process no longer has the writes in its SSTables in memory, so it cannot record them as lost.
         let prevents_recording =
@@ -56,10 +50,9 @@ impl Simulation {
         if !self.injected.keys().any(|kind| prevents_recording(kind)) {
             violations.extend(unrecorded.iter().cloned());
         }
-        violations
-            .into_iter()
-            .take(10)
-            .for_each(|violation| self.cluster.invariants.add_violation(violation));
+        violations.truncate(10);
+        self.cluster.invariants.add_violations(violations);
+        let phases = self.growth.take().map(|growth| growth.phases);
         let invariants = &self.cluster.invariants;
         let commands = || self.cluster.nodes().map(|node| node.store().commands());
         Report {
@@ -69,8 +62,8 @@ impl Simulation {
             core_seconds: 0.0,
             operations: self.clients.operations,
             acknowledged: self.clients.acknowledged,
-            popped: app_counts.popped,
-            locked: app_counts.locked,
+            popped: app_stats.popped,
+            locked: app_stats.locked,
             evicted: commands().map(CommandMachine::evicted).sum(),
             expired_fields: commands().map(CommandMachine::expired_fields).sum(),
             transactions,
@@ -93,20 +86,13 @@ impl Simulation {
             mismatches: invariants.mismatches,
             violations: invariants.violations().to_vec(),
             faults: self.injected.clone(),
-            phases: self
-                .growth
-                .take()
-                .map_or(Vec::new(), |growth| growth.phases),
+            phases: phases.unwrap_or_default(),
             trace_hash: self.cluster.digest.to_hex(),
         }
     }
 
     /// Describes the findings that are violations under a strong quorum.
-    fn guarantee_violations(
-        &self,
-        lost: &[durability::LostWrite],
-        verdict: &Verdict,
-    ) -> Vec<String> {
+    fn guarantee_violations(&self, lost: &[LostWrite], verdict: &Verdict) -> Vec<String> {
         use expiry::ExpiryViolation::{AliveAgain, Overdue, Vanished};
         let describe = |lost| format!("an acknowledged write was lost: {lost:?}");
         let mut violations: Vec<String> = lost.iter().map(describe).collect();
@@ -122,17 +108,9 @@ impl Simulation {
                 {
                     continue;
                 }
-                AliveAgain {
-                    gone: absent,
-                    alive,
-                    ..
-                } => [absent, alive],
+                AliveAgain { gone, alive, .. } => [gone, alive],
                 Overdue { write, alive, .. } => [write, alive],
-                Vanished {
-                    write,
-                    gone: absent,
-                    ..
-                } => [write, absent],
+                Vanished { write, gone, .. } => [write, gone],
             };
             let [first, second] = ops.map(|op| history.operations().get(op));
             violations.push(format!("TTL violation: {fault:?}: {first:?}, {second:?}"));
@@ -143,36 +121,33 @@ impl Simulation {
     /// Reads every non-expiring key on every replica, checks that the replicas agree, and adds the reads to the history.
     fn read_final_values(&mut self) -> SortedMap<Key, Option<Value>> {
         let mut final_values = SortedMap::new();
-        for key in 0..self.clients.workload.keys().all.len() {
-            let (slot, kind) = self.clients.workload.keys().all[key];
+        for key in 0..self.keys().all.len() as Key {
+            let keys = self.keys();
+            let (slot, kind) = keys.all[key as usize];
             if kind == Kind::Expiring {
                 continue;
             }
-            let (range, slot) = {
-                let slot = &self.clients.workload.keys().slots[slot];
-                (slot.range, slot.slot)
-            };
-            let get = Command::Get(self.clients.workload.keys().name(key as Key).name);
+            let Slot { range, slot, .. } = keys.slots[slot];
+            let get = Command::Get(keys.name(key).name);
             let Some(reply) = read_replicas(&mut self.cluster, range, &get) else {
                 continue;
             };
-            let Some(value) = self.clients.workload.decode_get(key as Key, &reply) else {
-                self.cluster
-                    .invariants
-                    .add_violation(format!("key {key} has an unexpected value: {reply:?}"));
+            let Some(value) = self.clients.workload.decode_get(key, &reply) else {
+                let violation = format!("key {key} has an unexpected value: {reply:?}");
+                self.cluster.invariants.add_violation(violation);
                 continue;
             };
             let now_us = self.cluster.now_us;
             let history = &mut self.clients.history;
-            let op = history.invoke(FINAL_READ_CLIENT, slot, Op::Get(key as Key), now_us);
-            history.finish(op, Ended::Ok(Seen::Value(value.clone())), now_us);
-            final_values.insert(key as Key, value);
+            let op = history.invoke(FINAL_READ_CLIENT, slot, Op::Get(key), now_us);
+            history.finish(op, Outcome::Ok(OpReply::Value(value.clone())), now_us);
+            final_values.insert(key, value);
         }
         final_values
     }
 
     /// Describes the lost writes that no lost-writes file records.
-    fn unrecorded_losses(&self, lost: &[durability::LostWrite]) -> Vec<String> {
+    fn unrecorded_losses(&self, lost: &[LostWrite]) -> Vec<String> {
         if self.injected.keys().any(|kind| may_destroy_files(kind)) {
             return Vec::new();
         }
@@ -219,18 +194,18 @@ pub(super) fn late_writes(
     since_us: u64,
     trusts_reads: bool,
 ) -> Vec<String> {
-    let rules = overtaking::Assumptions {
+    let assumptions = overtaking::Assumptions {
         bound_us: MAX_WRITE_DELAY_US,
         trusts_reads,
     };
-    let describe = |anomaly: overtaking::Overtaking| {
-        let [late, overtaken] =
-            [anomaly.late, anomaly.overtaken].map(|op| &history.operations()[op]);
-        let cause = unknown_writes.get(&anomaly.late);
+    let describe = |finding: Overtaking| {
+        let ops = history.operations();
+        let (late, overtaken) = (&ops[finding.late], &ops[finding.overtaken]);
+        let cause = unknown_writes.get(&finding.late);
         format!("a write took effect after a later one: {late:?} ({cause:?}) follows {overtaken:?}")
     };
-    let mut found = overtaking::check(history, unknown_writes, rules);
-    found.retain(|anomaly| history.operations()[anomaly.late].invoked_at >= since_us);
+    let mut found = overtaking::check(history, unknown_writes, assumptions);
+    found.retain(|finding| history.operations()[finding.late].invoked_at >= since_us);
     found.into_iter().map(describe).collect()
 }
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::checkers::{Key, Op, Reply as Seen, Value};
+use super::checkers::{Key, Op, Reply as OpReply, Value};
 use super::keys::{KINDS, Keys, Kind, NamedKey};
 use super::requests::{Decoder, ELEMENT_BYTES};
 use trilith_cluster::ring::RangeId;
@@ -12,7 +12,6 @@ use trilith_redis::command::{Command, Deadline, Expiry, Parsed, Reply, parse};
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
 
-/// The content of a request to a node.
 #[derive(Clone, Debug)]
 pub(super) enum RequestBody {
     Command(Command),
@@ -31,7 +30,6 @@ pub(super) struct PlannedRequest {
     pub(super) consistency: Consistency,
 }
 
-/// Generates requests.
 pub(super) struct Workload {
     keys: Keys,
     /// The last value generated. Each value is written only once.
@@ -72,20 +70,19 @@ impl Workload {
         let position = random.index(KINDS.len());
         let key = self.keys.use_key(slot, position);
         let (op, command) = match KINDS[position] {
-            Kind::Register => self.random_register_op(slot, key, random),
+            Kind::Register => self.register_op(slot, key, random),
             Kind::Counter if random.below(10) < 6 => (Op::Incr(key.key), key.command("INCR", [])),
             Kind::List if random.below(10) < 6 => self.next_append(&key),
-            Kind::Expiring if self.is_field(key.key) => self.random_field_op(slot, key.key, random),
-            Kind::Expiring => self.random_expiring_op(key, random),
+            Kind::Expiring if self.is_field(key.key) => self.field_op(slot, key.key, random),
+            Kind::Expiring => self.expiring_op(key, random),
             _ => (Op::Get(key.key), Command::Get(key.name)),
         };
         let is_read = !command.is_write();
         // Some multi-key reads become scans.
-        let (op, body) = match op {
-            Op::Multi(_) if is_read && self.last_value.is_multiple_of(4) => {
-                (Op::Scan, RequestBody::Scan)
-            }
-            op => (op, RequestBody::Command(command)),
+        let is_scan = matches!(op, Op::Multi(_)) && is_read && self.last_value.is_multiple_of(4);
+        let (op, body) = match is_scan {
+            true => (Op::Scan, RequestBody::Scan),
+            false => (op, RequestBody::Command(command)),
         };
         let consistency = match is_read {
             true => self.random_read_level(random),
@@ -133,10 +130,8 @@ impl Workload {
     fn next_append(&mut self, list: &NamedKey) -> (Op, Command) {
         let element = self.unique_value();
         let text = format!("{element:0ELEMENT_BYTES$}").into();
-        (
-            Op::Append(list.key, element),
-            list.command("APPEND", [text]),
-        )
+        let command = list.command("APPEND", [text]);
+        (Op::Append(list.key, element), command)
     }
 
     fn random_read_level(&self, random: &mut Random) -> Consistency {
@@ -153,27 +148,19 @@ impl Workload {
         }
     }
 
-    fn random_register_op(
-        &mut self,
-        slot: usize,
-        target: NamedKey,
-        random: &mut Random,
-    ) -> (Op, Command) {
+    fn register_op(&mut self, slot: usize, target: NamedKey, random: &mut Random) -> (Op, Command) {
         let (key, value) = (target.key, self.unique_value());
         let text = padded(value, random);
         match random.below(20) {
             0..=6 => (Op::Set(key, value), target.command("SET", [text])),
             7..=12 => (Op::Get(key), Command::Get(target.name)),
             13 => {
-                let expected = None;
-                (
-                    Op::Cas {
-                        key,
-                        expected,
-                        value,
-                    },
-                    target.command("SETNX", [text]),
-                )
+                let op = Op::Cas {
+                    key,
+                    expected: None,
+                    value,
+                };
+                (op, target.command("SETNX", [text]))
             }
             14 => {
                 let op = Op::Multi(vec![Op::Get(key), Op::Set(key, value)]);
@@ -188,9 +175,7 @@ impl Workload {
     /// Generates a read or write of several registers of a slot at once.
     fn multi_key_op(&mut self, slot: usize, write: bool, random: &mut Random) -> (Op, Command) {
         let registers = (0..KINDS.len()).filter(|&position| KINDS[position] == Kind::Register);
-        let keys: Vec<NamedKey> = registers
-            .map(|position| self.keys.use_key(slot, position))
-            .collect();
+        let keys = Vec::from_iter(registers.map(|position| self.keys.use_key(slot, position)));
         if !write {
             let ops = keys.iter().map(|key| Op::Get(key.key)).collect();
             let names = keys.into_iter().map(|key| key.name).collect();
@@ -205,7 +190,7 @@ impl Workload {
         (Op::Multi(ops), Command::MSet(args))
     }
 
-    fn random_expiring_op(&mut self, target: NamedKey, random: &mut Random) -> (Op, Command) {
+    fn expiring_op(&mut self, target: NamedKey, random: &mut Random) -> (Op, Command) {
         let key = target.key;
         match random.below(10) {
             0..=2 => {
@@ -224,16 +209,15 @@ impl Workload {
         self.field_ttls && key % 5 >= 2
     }
 
-    fn random_field_op(&mut self, slot: usize, key: Key, random: &mut Random) -> (Op, Command) {
+    fn field_op(&mut self, slot: usize, key: Key, random: &mut Random) -> (Op, Command) {
         let hash = format!("{{{}}}fields", self.keys.slots[slot].tag);
         let (op, line) = match random.below(10) {
             0..=2 => {
                 let (value, ttl_ms) = (self.unique_value(), 20 + random.below(1_500));
                 // The second field is never overwritten, so that the hash has many deadlines.
-                (
-                    Op::SetWithTtl { key, value, ttl_ms },
-                    format!("HSETEX {hash} PX {ttl_ms} FIELDS 2 {key} {value} other-{value} 0"),
-                )
+                let line =
+                    format!("HSETEX {hash} PX {ttl_ms} FIELDS 2 {key} {value} other-{value} 0");
+                (Op::SetWithTtl { key, value, ttl_ms }, line)
             }
             3..=5 => (Op::Ttl(key), format!("HPTTL {hash} FIELDS 1 {key}")),
             _ => (Op::Get(key), format!("HGET {hash} {key}")),
@@ -242,25 +226,20 @@ impl Workload {
     }
 
     /// Decodes the reply to any operation of this workload. Returns `None` if it is invalid for the operation.
-    pub(super) fn decode_reply(&mut self, op: &Op, reply: &Reply) -> Option<Seen> {
+    pub(super) fn decode_reply(&mut self, op: &Op, reply: &Reply) -> Option<OpReply> {
         Some(match (op, reply) {
-            (Op::SetWithTtl { .. }, Reply::Int(1)) => Seen::Done,
+            (Op::SetWithTtl { .. }, Reply::Int(1)) => OpReply::Done,
             (Op::Ttl(_), Reply::Array(fields)) => self.decode(op, fields.first()?)?,
-            (Op::Scan, Reply::Array(items)) => Seen::Scan(self.values_of(items)?),
-            (Op::Multi(ops), Reply::Simple(_)) => {
-                Seen::Many(ops.iter().map(|_| Seen::Done).collect())
-            }
+            (Op::Scan, Reply::Array(items)) => OpReply::Scan(self.values_of(items)?),
+            (Op::Multi(ops), Reply::Simple(_)) => OpReply::Many(vec![OpReply::Done; ops.len()]),
             (Op::Multi(ops), Reply::Array(replies)) if ops.len() == replies.len() => {
                 let parts = ops.iter().zip(replies);
-                Seen::Many(
-                    parts
-                        .map(|(op, reply)| self.decode(op, reply))
-                        .collect::<Option<_>>()?,
-                )
+                let decoded = parts.map(|(op, reply)| self.decode(op, reply));
+                OpReply::Many(decoded.collect::<Option<_>>()?)
             }
             (Op::Multi(ops), reply) => match ops.as_slice() {
                 [get @ Op::Get(_), Op::Set(..)] => {
-                    Seen::Many(vec![self.decode(get, reply)?, Seen::Done])
+                    OpReply::Many(vec![self.decode(get, reply)?, OpReply::Done])
                 }
                 _ => return None,
             },
@@ -306,15 +285,13 @@ impl Decoder for Workload {
 impl NamedKey {
     /// Builds a command whose first argument is this key.
     fn command<const N: usize>(&self, name: &'static str, arguments: [Bytes; N]) -> Command {
-        let argv = [name.into(), self.name.clone()]
-            .into_iter()
-            .chain(arguments);
-        parse_command(argv.collect())
+        let head = [name.into(), self.name.clone()];
+        parse_command(head.into_iter().chain(arguments).collect())
     }
 }
 
 /// Parses a command that the simulator itself has generated.
-pub(super) fn parse_command(mut args: Vec<Bytes>) -> Command {
+fn parse_command(mut args: Vec<Bytes>) -> Command {
     match parse(&mut args) {
         Ok(Parsed::Store(command)) => command,
         other => unreachable!("the generated command {args:?} is invalid: {other:?}"),
@@ -332,10 +309,9 @@ pub(super) fn parse_line(line: &str) -> Command {
 
 /// Formats a value for storage. Some values are padded, so that SSTables and WAL segments fill up.
 fn padded(value: u64, random: &mut Random) -> Bytes {
-    let width = if random.below(4) == 0 {
-        random.index(800)
-    } else {
-        0
+    let width = match random.below(4) {
+        0 => random.index(800),
+        _ => 0,
     };
     format!("{value:<width$}").into()
 }

@@ -7,14 +7,13 @@ use std::ops::Range;
 use super::{App, AppStats, DirectRead, command, numbers_in};
 use crate::TestRuntime;
 use crate::keys::Slot;
-use crate::scripts::{Program, ScriptBehaviour, from_args, to_args};
+use crate::scripts::{Behaviour, Program, from_args, to_args};
 use trilith_redis::command::{Command, Interrupt, Reply, ScriptContext};
 use trilith_store::random::Random;
 
 const CLIENTS: usize = 4;
 const TORN: Reply = Reply::error("TORN the keys are out of step");
 
-/// The names of a lock's keys.
 #[derive(Clone, Debug)]
 struct LockKeys {
     /// A string with the holder's token. Absent while the lock is free.
@@ -39,17 +38,16 @@ impl LockKeys {
         &self,
         mut query: impl FnMut(String) -> Result<Vec<u64>, E>,
     ) -> Result<LockState, E> {
-        let turns = query(format!("HGET {} turns", self.counts))?
-            .pop()
-            .unwrap_or(0);
+        let Self {
+            holder,
+            log,
+            counts,
+        } = self;
+        let turns = query(format!("HGET {counts} turns"))?.pop().unwrap_or(0);
         Ok(LockState {
-            holder: query(format!("GET {}", self.holder))?.pop(),
+            holder: query(format!("GET {holder}"))?.pop(),
             turns,
-            tail: query(format!(
-                "LRANGE {} {} -1",
-                self.log,
-                turns.saturating_sub(1)
-            ))?,
+            tail: query(format!("LRANGE {log} {} -1", turns.saturating_sub(1)))?,
         })
     }
 }
@@ -65,7 +63,7 @@ impl LockState {
 /// if a lease had expired. The arguments are the three keys and a token.
 pub(crate) fn toggle_lock(
     arguments: &[String],
-    behaviour: ScriptBehaviour,
+    behaviour: Behaviour,
     calls: &mut ScriptContext<'_, '_>,
 ) -> Result<Reply, Interrupt> {
     let [holder, log, counts, token] = arguments else {
@@ -76,7 +74,7 @@ pub(crate) fn toggle_lock(
         log: log.clone(),
         counts: counts.clone(),
     };
-    let may_take_long = calls.has_own_thread();
+    let has_own_thread = calls.has_own_thread();
     let mut call = |line: String| match calls.call(&command(&line))? {
         error @ Reply::Error(_) => Err(Interrupt::Terminated(error)),
         reply => Ok(numbers_in(&reply)),
@@ -85,11 +83,9 @@ pub(crate) fn toggle_lock(
     if !state.is_consistent() {
         return Ok(TORN);
     }
-    let logged = state
-        .holder
-        .map_or(token.clone(), |holder| holder.to_string());
+    let logged = state.holder.as_ref().map_or(token.clone(), u64::to_string);
     call(format!("RPUSH {log} {logged}"))?;
-    behaviour.maybe_interrupt(may_take_long)?;
+    behaviour.maybe_interrupt(has_own_thread)?;
     call(format!("HSET {counts} turns {}", state.turns + 1))?;
     if state.holder.is_some() {
         call(format!("DEL {holder}"))?;
@@ -167,18 +163,14 @@ impl App for Lock {
     ) -> Option<Command> {
         let behaviour = match random.below(8) {
             0 | 1 => return Some(command(&format!("HINCRBY {} plain 1", self.keys.counts))),
-            2 => ScriptBehaviour::Slow,
-            3 => ScriptBehaviour::Killed,
-            _ => ScriptBehaviour::Quick,
+            2 => Behaviour::Slow,
+            3 => Behaviour::Killed,
+            _ => Behaviour::Quick,
         };
         self.last_token += 1;
         self.in_flight[client] = Some(self.last_token);
-        let LockKeys {
-            holder,
-            log,
-            counts,
-        } = self.keys.clone();
-        let arguments = [holder, log, counts, self.last_token.to_string()];
+        let (keys, token) = (self.keys.clone(), self.last_token.to_string());
+        let arguments = [keys.holder, keys.log, keys.counts, token];
         // Only the holder is declared.
         let args = to_args(Program::Lock, &arguments[..1], behaviour, &arguments);
         from_args(&args, process).map(Command::script)
@@ -200,14 +192,11 @@ impl App for Lock {
     }
 
     fn check(&mut self, read: DirectRead<'_>, has_guarantees: bool) -> Vec<String> {
+        let keys = &self.keys;
         let mut query = |line: String| read(&command(&line)).unwrap_or_default();
-        let log = query(format!("LRANGE {} 0 -1", self.keys.log));
-        let increments = query(format!("HGET {} plain", self.keys.counts))
-            .pop()
-            .unwrap_or(0);
-        let Ok(state) = self
-            .keys
-            .read_state(|line| Ok::<_, Infallible>(query(line)));
+        let log = query(format!("LRANGE {} 0 -1", keys.log));
+        let increments = query(format!("HGET {} plain", keys.counts)).pop();
+        let Ok(state) = keys.read_state(|line| Ok::<_, Infallible>(query(line)));
         let mut violations = Vec::new();
         if self.was_torn || !state.is_consistent() {
             violations.push(format!(
@@ -215,10 +204,10 @@ impl App for Lock {
             ));
         }
         let mut seen = BTreeSet::new();
-        for tenure in log.chunks(2) {
-            let token = tenure[0];
-            if tenure.last() != Some(&token) {
-                violations.push(format!("tokens {tenure:?} held the lock at the same time"));
+        for pair in log.chunks(2) {
+            let token = pair[0];
+            if pair.last() != Some(&token) {
+                violations.push(format!("tokens {pair:?} held the lock at the same time"));
             } else if !self.acquired.contains_key(&token) || !seen.insert(token) {
                 violations.push(format!(
                     "token {token} acquired the lock twice, or acquired it but was told it had failed"
@@ -226,7 +215,7 @@ impl App for Lock {
             }
         }
         if has_guarantees {
-            violations.extend(self.lost_writes(&log, increments));
+            violations.extend(self.lost_writes(&log, increments.unwrap_or(0)));
         }
         violations
     }
@@ -246,19 +235,14 @@ mod tests {
     fn violations(positions: &[usize], log: &str, turns: u64) -> String {
         let slot = &Keys::new(1, trilith_redis::Mode::Cluster).slots[0];
         let mut lock = Lock::new(0, slot, slot);
-        lock.acquired
-            .extend((1..).zip(positions.iter().copied().map(Some)));
+        let positions = positions.iter().copied().map(Some);
+        lock.acquired.extend((1..).zip(positions));
         let mut store = MemoryKeyspace::default();
-        store.run(&command(&format!("RPUSH {} {log}", lock.keys.log)), 1);
-        store.run(
-            &command(&format!("HSET {} turns {turns}", lock.keys.counts)),
-            1,
-        );
-        lock.check(
-            &mut |command| Some(numbers_in(&store.run(command, 1))),
-            true,
-        )
-        .join("; ")
+        let mut run = |command: &Command| Some(numbers_in(&store.run(command, 1)));
+        let keys = &lock.keys;
+        run(&command(&format!("RPUSH {} {log}", keys.log)));
+        run(&command(&format!("HSET {} turns {turns}", keys.counts)));
+        lock.check(&mut run, true).join("; ")
     }
 
     #[test]

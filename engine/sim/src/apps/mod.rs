@@ -97,7 +97,7 @@ struct Connection {
 struct Request {
     sent_us: u64,
     /// The target machine, and the incarnation of its process when the request was sent.
-    machine_index: usize,
+    machine: usize,
     incarnation: u64,
     connection: Arc<Connection>,
 }
@@ -110,7 +110,6 @@ struct Client {
     request: Option<Request>,
 }
 
-/// All applications of a run, and their clients.
 pub(super) struct Apps {
     apps: Vec<Box<dyn App>>,
     clients: Vec<Client>,
@@ -152,7 +151,6 @@ impl Apps {
         }
     }
 
-    /// Stops the clients from sending new requests.
     pub(super) fn stop(&mut self) {
         self.is_stopped = true;
     }
@@ -195,7 +193,7 @@ impl Apps {
             true => "has received no reply",
             false => "is still blocked although an element is available",
         };
-        let (name, machine) = (self.apps[app].name(), request.machine_index + 1);
+        let (name, machine) = (self.apps[app].name(), request.machine + 1);
         Err(format!("a client of {name} on machine {machine} {state}"))
     }
 
@@ -213,9 +211,8 @@ impl Apps {
                 Some(numbers_in(&reply))
             };
             for violation in app.check(&mut read, has_guarantees) {
-                cluster
-                    .invariants
-                    .add_violation(format!("{}: {violation}", app.name()));
+                let violation = format!("{}: {violation}", app.name());
+                cluster.invariants.add_violation(violation);
             }
             app.add_stats(&mut stats);
         }
@@ -225,25 +222,22 @@ impl Apps {
 
 impl Client {
     fn send(&mut self, app: &mut dyn App, cluster: &Cluster<Simulation>) -> Option<Request> {
-        let machine_index = self.random.index(cluster.machines.len());
-        let machine =
-            Some(&cluster.machines[machine_index]).filter(|machine| machine.accepts_clients())?;
+        let index = self.random.index(cluster.machines.len());
+        let machine = Some(&cluster.machines[index]).filter(|machine| machine.accepts_clients())?;
         let command = app.next_request(self.number, &mut self.random, &machine.process)?;
         let connection = Arc::<Connection>::default();
         let shared = Arc::clone(&connection);
         machine.spawn(|node| async move {
             let cancel = shared.cancelled.wait(|| {
-                shared
-                    .is_cancelled
-                    .load(Relaxed)
-                    .then_some(Reply::NullArray)
+                let is_cancelled = shared.is_cancelled.load(Relaxed);
+                is_cancelled.then_some(Reply::NullArray)
             });
             let reply = dispatch::execute_one(&node, command, Consistency::default(), cancel).await;
             *shared.reply.lock() = Some(reply);
         });
         Some(Request {
             sent_us: cluster.now_us,
-            machine_index,
+            machine: index,
             incarnation: machine.incarnation,
             connection,
         })
@@ -253,26 +247,19 @@ impl Client {
     fn take_reply(&mut self, app: &mut dyn App, cluster: &mut Cluster<Simulation>) {
         let is_finished = |request: &mut Request| {
             request.connection.reply.lock().is_some()
-                || cluster.machines[request.machine_index].incarnation != request.incarnation
+                || cluster.machines[request.machine].incarnation != request.incarnation
         };
         let Some(request) = self.request.take_if(is_finished) else {
             return;
         };
-        let reply = request
-            .connection
-            .reply
-            .lock()
-            .take()
-            .filter(|reply| !is_unknown(reply));
+        let reply = request.connection.reply.lock().take();
+        let reply = reply.filter(|reply| !is_unknown(reply));
         app.record(self.number, request.sent_us..cluster.now_us, reply.as_ref());
         cluster.digest.add_all([cluster.now_us, self.app as u64]);
-        let alignment_us = if self.random.coin_flip() {
-            RACE_INTERVAL_US
-        } else {
-            1
-        };
-        self.next_send_us =
-            (cluster.now_us + self.random.below(MAX_THINK_TIME_US)).next_multiple_of(alignment_us);
+        let races = self.random.coin_flip();
+        let alignment_us = if races { RACE_INTERVAL_US } else { 1 };
+        let send_us = cluster.now_us + self.random.below(MAX_THINK_TIME_US);
+        self.next_send_us = send_us.next_multiple_of(alignment_us);
     }
 }
 

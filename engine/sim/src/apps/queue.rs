@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::{App, AppStats, DirectRead, command, numbers_in};
 use crate::TestRuntime;
-use crate::checkers::queue::{QueueHistory, QueueViolation, check};
+use crate::checkers::queue::{QueueHistory, QueueViolation::Invented, check};
 use crate::keys::Slot;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::random::Random;
@@ -18,7 +18,7 @@ const CLIENTS: usize = 4;
 const CANCEL_ONE_IN: u64 = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum QueuePattern {
+enum Pattern {
     /// Several consumers pop, with timeouts and cancellations. Elements are sometimes pushed in bursts.
     Shared,
     /// Several consumers move elements to a second list, which is never trimmed and so reveals the effect of pops with an
@@ -38,7 +38,7 @@ enum QueueOp {
 
 /// The queue application, which records pushes and pops for the queue checker.
 pub(super) struct Queue {
-    pattern: QueuePattern,
+    pattern: Pattern,
     /// Each client's request in flight.
     in_flight: [Option<QueueOp>; CLIENTS],
     key: String,
@@ -52,11 +52,7 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(number: usize, slot: &Slot) -> Self {
         Self {
-            pattern: [
-                QueuePattern::Shared,
-                QueuePattern::Reliable,
-                QueuePattern::Handoff,
-            ][number % 3],
+            pattern: [Pattern::Shared, Pattern::Reliable, Pattern::Handoff][number % 3],
             in_flight: Default::default(),
             key: format!("{{{}}}queue-{number}", slot.tag),
             history: QueueHistory::default(),
@@ -83,16 +79,13 @@ impl Queue {
     /// Generates the producer's next request, if any.
     fn next_push(&mut self, random: &mut Random) -> Option<(QueueOp, Command)> {
         let count = match self.pattern {
-            QueuePattern::Handoff if self.is_pending => return None,
-            QueuePattern::Shared if random.below(16) == 0 => 1 + random.below(40),
+            Pattern::Handoff if self.is_pending => return None,
+            Pattern::Shared if random.below(16) == 0 => 1 + random.below(40),
             _ => 1,
         };
         let elements = self.next_element..self.next_element + count;
         (self.next_element, self.is_pending) = (elements.end, true);
-        let args: Vec<String> = elements
-            .clone()
-            .map(|element| element.to_string())
-            .collect();
+        let args = Vec::from_iter(elements.clone().map(|element| element.to_string()));
         let command = self.command(&format!("RPUSH {} {}", self.key, args.join(" ")));
         Some((QueueOp::Push(elements), command))
     }
@@ -101,12 +94,12 @@ impl Queue {
         let key = &self.key;
         let timeout = ["0", "0", "0.5", "0.02"][random.index(4)];
         let (count, line) = match self.pattern {
-            QueuePattern::Handoff => (1, format!("BLPOP {key} 0")),
-            QueuePattern::Reliable => (1, format!("BLMOVE {key} {key}-moved LEFT RIGHT {timeout}")),
-            QueuePattern::Shared if random.coin_flip() => {
+            Pattern::Handoff => (1, format!("BLPOP {key} 0")),
+            Pattern::Reliable => (1, format!("BLMOVE {key} {key}-moved LEFT RIGHT {timeout}")),
+            Pattern::Shared if random.coin_flip() => {
                 (1, format!("BLPOP {key}-empty {key} {timeout}"))
             }
-            QueuePattern::Shared => (
+            Pattern::Shared => (
                 3,
                 format!("BLMPOP {timeout} 2 {key} {key}-empty LEFT COUNT 3"),
             ),
@@ -121,10 +114,9 @@ impl App for Queue {
     }
 
     fn client_count(&self) -> usize {
-        if self.pattern == QueuePattern::Handoff {
-            2
-        } else {
-            CLIENTS
+        match self.pattern {
+            Pattern::Handoff => 2,
+            _ => CLIENTS,
         }
     }
 
@@ -143,7 +135,7 @@ impl App for Queue {
     }
 
     fn should_cancel(&self, random: &mut Random) -> bool {
-        self.pattern != QueuePattern::Handoff && random.below(CANCEL_ONE_IN) == 0
+        self.pattern != Pattern::Handoff && random.below(CANCEL_ONE_IN) == 0
     }
 
     fn is_drained(&self, read: DirectRead<'_>) -> bool {
@@ -160,33 +152,25 @@ impl App for Queue {
             (_, Some(Reply::Error(_))) => {}
             (QueueOp::Push(elements), reply) => {
                 let end_us = reply.map_or(u64::MAX, |_| time_us.end);
-                history
-                    .pushed
-                    .extend(elements.map(|element| (element, time_us.start..end_us)));
+                let pushes = elements.map(|element| (element, time_us.start..end_us));
+                history.pushed.extend(pushes);
             }
             (QueueOp::Pop(count), None) => history.unknown_pops += count,
             (QueueOp::Pop(_), Some(reply)) => {
-                history.popped.extend(
-                    numbers_in(reply)
-                        .into_iter()
-                        .map(|element| (element, time_us.clone())),
-                );
+                for element in numbers_in(reply) {
+                    history.popped.push((element, time_us.clone()));
+                }
             }
         }
     }
 
     fn check(&mut self, read: DirectRead<'_>, has_guarantees: bool) -> Vec<String> {
         self.history.remaining = read(&self.read_remaining()).unwrap_or_default();
-        self.history.moved =
-            read(&self.read_moved()).filter(|_| self.pattern == QueuePattern::Reliable);
-        let mut violations = check(&self.history);
+        self.history.moved = read(&self.read_moved()).filter(|_| self.pattern == Pattern::Reliable);
+        let mut found = check(&self.history);
         // If acknowledged writes may be lost, so may pops, and their elements are delivered again.
-        violations
-            .retain(|violation| has_guarantees || matches!(violation, QueueViolation::Invented(_)));
-        violations
-            .iter()
-            .map(|violation| format!("{violation:?}"))
-            .collect()
+        found.retain(|violation| has_guarantees || matches!(violation, Invented(_)));
+        Vec::from_iter(found.iter().map(|violation| format!("{violation:?}")))
     }
 
     fn add_stats(&self, stats: &mut AppStats) {

@@ -263,3 +263,14 @@ pub(super) fn push_leaves<'a>(
         _ => push(op, reply),
     }
 }
+
+/// Replaces each entry's second field with the running maximum, and its third with the operation that has that maximum. The
+/// entries are in event order.
+pub(super) fn prefix_max<T: Copy + PartialOrd>(entries: &mut [(u64, T, OpId)]) {
+    for i in 1..entries.len() {
+        let (_, max, op) = entries[i - 1];
+        if max >= entries[i].1 {
+            (entries[i].1, entries[i].2) = (max, op);
+        }
+    }
+}

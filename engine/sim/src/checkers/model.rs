@@ -5,14 +5,12 @@
 use super::history::{Key, Op, Reply, Ttl, Value};
 use trilith_store::sorted::SortedMap;
 
-/// The contents of one slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Model {
     pub(super) values: SortedMap<Key, Value>,
 }
 
 impl Model {
-    /// Executes `op` and returns its reply.
     pub(super) fn apply(&mut self, op: &Op) -> Reply {
         match op {
             Op::Get(key) => Reply::Value(self.values.get(key).cloned()),

@@ -60,14 +60,10 @@ fn check_conservation(
             violations.push(QueueViolation::Duplicated(element));
         }
     }
-    let acknowledged = history
-        .pushed
-        .iter()
-        .filter(|(_, push)| push.end != u64::MAX);
-    let missing: Vec<u64> = acknowledged
-        .map(|(element, _)| *element)
-        .filter(|element| !seen.contains(element))
-        .collect();
+    let is_acknowledged = |(_, push): &(&u64, &Range<u64>)| push.end != u64::MAX;
+    let acknowledged = history.pushed.iter().filter(is_acknowledged);
+    let elements = acknowledged.map(|(element, _)| *element);
+    let missing: Vec<u64> = elements.filter(|element| !seen.contains(element)).collect();
     if missing.len() > max_missing {
         violations.push(QueueViolation::Lost(missing));
     }
@@ -86,10 +82,9 @@ fn check_order(history: &QueueHistory) -> Vec<QueueViolation> {
         received[later - 1].1 = received[later - 1].1.min(received[later].1);
     }
     let remaining = history.remaining.iter().map(|element| (element, u64::MAX));
-    let queued_until = pops
-        .map(|(element, pop)| (element, pop.start))
-        .chain(remaining);
-    let violations = queued_until.filter_map(|(element, until_us)| {
+    let popped = pops.map(|(element, pop)| (element, pop.start));
+    // Each element was queued until its pop began.
+    let violations = popped.chain(remaining).filter_map(|(element, until_us)| {
         let pushed_us = history.pushed.get(element)?.end;
         let (_, received_us) =
             received.get(received.partition_point(|&(start, _)| start <= pushed_us))?;
@@ -100,6 +95,7 @@ fn check_order(history: &QueueHistory) -> Vec<QueueViolation> {
 
 #[cfg(test)]
 mod tests {
+    use super::QueueViolation::{Duplicated, Invented, Lost, Overtaken};
     use super::*;
 
     /// A history in which elements 1 and 2 were pushed in order, the push of 3 has an unknown outcome, and pops are
@@ -123,20 +119,11 @@ mod tests {
 
     #[test]
     fn each_kind_of_violation_is_detected() {
-        assert_eq!(
-            check(&history(&[1, 2, 4], &[])),
-            [QueueViolation::Invented(4)]
-        );
-        assert_eq!(
-            check(&history(&[1, 2], &[2])),
-            [QueueViolation::Duplicated(2)]
-        );
-        assert_eq!(check(&history(&[2], &[])), [QueueViolation::Lost(vec![1])]);
-        assert_eq!(
-            check(&history(&[2, 1], &[])),
-            [QueueViolation::Overtaken(1)]
-        );
-        assert_eq!(check(&history(&[2], &[1])), [QueueViolation::Overtaken(1)]);
+        assert_eq!(check(&history(&[1, 2, 4], &[])), [Invented(4)]);
+        assert_eq!(check(&history(&[1, 2], &[2])), [Duplicated(2)]);
+        assert_eq!(check(&history(&[2], &[])), [Lost(vec![1])]);
+        assert_eq!(check(&history(&[2, 1], &[])), [Overtaken(1)]);
+        assert_eq!(check(&history(&[2], &[1])), [Overtaken(1)]);
     }
 
     #[test]
@@ -145,6 +132,6 @@ mod tests {
         history.unknown_pops = 1;
         assert_eq!(check(&history), []);
         history.moved = Some(vec![2]);
-        assert_eq!(check(&history), [QueueViolation::Lost(vec![1])]);
+        assert_eq!(check(&history), [Lost(vec![1])]);
     }
 }

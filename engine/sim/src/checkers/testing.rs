@@ -1,14 +1,16 @@
 //! Test histories: helpers to list them explicitly, one operation per row, and a random generator.
 
-use super::history::{History, NEVER, Op, OpId, Operation, Outcome, Reply, Value};
+use super::history::{History, Key, NEVER, Op, OpId, Operation, Outcome, Reply, Value};
 use super::model::Model;
 use trilith_store::random::Random;
 
 pub(super) const SLOT: u16 = 7;
 
-/// Builds a history from rows of `(from, to, op, outcome)`. `to` is `None` if the operation never returns. At equal times,
-/// invocations precede returns.
-pub(super) fn history(ops: Vec<(u64, Option<u64>, Op, Outcome)>) -> History {
+/// An operation as `(from, to, op, outcome)`. `to` is `None` if the operation never returns.
+pub(super) type Row = (u64, Option<u64>, Op, Outcome);
+
+/// Builds a history. At equal times, invocations precede returns.
+pub(super) fn history(ops: Vec<Row>) -> History {
     let mut events = Vec::new();
     for (index, (from, to, ..)) in ops.iter().enumerate() {
         events.push((*from, 0, index));
@@ -28,73 +30,65 @@ pub(super) fn history(ops: Vec<(u64, Option<u64>, Op, Outcome)>) -> History {
     history
 }
 
-pub(super) fn ok(from: u64, to: u64, op: Op, reply: Reply) -> (u64, Option<u64>, Op, Outcome) {
+pub(super) fn ok(from: u64, to: u64, op: Op, reply: Reply) -> Row {
     (from, Some(to), op, Outcome::Ok(reply))
 }
 
-pub(super) fn unknown(from: u64, op: Op) -> (u64, Option<u64>, Op, Outcome) {
+pub(super) fn unknown(from: u64, op: Op) -> Row {
     (from, None, op, Outcome::Unknown)
 }
 
-pub(super) fn set(from: u64, to: u64, key: u32, value: u64) -> (u64, Option<u64>, Op, Outcome) {
+pub(super) fn set(from: u64, to: u64, key: Key, value: u64) -> Row {
     ok(from, to, Op::Set(key, value), Reply::Done)
 }
 
-pub(super) fn get(
-    from: u64,
-    to: u64,
-    key: u32,
-    value: Option<u64>,
-) -> (u64, Option<u64>, Op, Outcome) {
-    ok(
-        from,
-        to,
-        Op::Get(key),
-        Reply::Value(value.map(Value::Register)),
-    )
+pub(super) fn get(from: u64, to: u64, key: Key, value: Option<u64>) -> Row {
+    let reply = Reply::Value(value.map(Value::Register));
+    ok(from, to, Op::Get(key), reply)
 }
 
-pub(super) fn append(
-    from: u64,
-    to: u64,
-    key: u32,
-    element: u64,
-    len: u64,
-) -> (u64, Option<u64>, Op, Outcome) {
+pub(super) fn deleted(from: u64, to: u64, key: Key) -> Row {
+    ok(from, to, Op::Delete(key), Reply::Existed(true))
+}
+
+pub(super) fn append(from: u64, to: u64, key: Key, element: u64, len: u64) -> Row {
     ok(from, to, Op::Append(key, element), Reply::Length(len))
 }
 
-pub(super) fn list(from: u64, to: u64, key: u32, list: &[u64]) -> (u64, Option<u64>, Op, Outcome) {
+pub(super) fn list(from: u64, to: u64, key: Key, list: &[u64]) -> Row {
     let value = (!list.is_empty()).then(|| Value::List(list.to_vec()));
     ok(from, to, Op::Get(key), Reply::Value(value))
 }
 
-pub(super) fn incr(from: u64, to: u64, key: u32, count: i64) -> (u64, Option<u64>, Op, Outcome) {
+pub(super) fn incr(from: u64, to: u64, key: Key, count: i64) -> Row {
     ok(from, to, Op::Incr(key), Reply::Count(count))
+}
+
+pub(super) fn scan(from: u64, to: u64, values: &[(Key, u64)]) -> Row {
+    let register = |&(key, value): &(Key, u64)| (key, Value::Register(value));
+    let values = values.iter().map(register).collect();
+    ok(from, to, Op::Scan, Reply::Scan(values))
+}
+
+pub(super) fn cas(key: Key, expected: Option<u64>, value: u64) -> Op {
+    Op::Cas {
+        key,
+        expected,
+        value,
+    }
 }
 
 /// Whether one slot's history is linearizable, by trying every order.
 pub(super) fn brute_force(history: &History) -> bool {
-    let ops: Vec<&Operation> = history
-        .operations()
-        .iter()
-        .filter(|op| op.may_have_effect())
-        .collect();
+    let ops = history.operations().iter();
+    let ops: Vec<&Operation> = ops.filter(|op| op.may_have_effect()).collect();
     has_linearization(&ops, &mut vec![false; ops.len()], &Model::default())
 }
 
 fn has_linearization(ops: &[&Operation], is_linearized: &mut [bool], model: &Model) -> bool {
-    let earliest_return = |is_linearized: &[bool]| {
-        let remaining = ops
-            .iter()
-            .zip(is_linearized)
-            .filter(|(_, is_linearized)| !**is_linearized);
-        remaining
-            .map(|(op, _)| op.effective_by())
-            .min()
-            .unwrap_or(NEVER)
-    };
-    let first_return = earliest_return(is_linearized);
+    let remaining = (0..ops.len()).filter(|&index| !is_linearized[index]);
+    let returns = remaining.map(|index| ops[index].effective_by());
+    let first_return = returns.min().unwrap_or(NEVER);
     if first_return == NEVER {
         return true;
     }
@@ -106,7 +100,7 @@ fn has_linearization(ops: &[&Operation], is_linearized: &mut [bool], model: &Mod
         let reply = next.apply(&ops[index].op);
         let reply_matches = match ops[index].reply() {
             None => true,
-            // The `watch` checker verifies that an abort was justified.
+            // A transaction may always abort, provided that it then has no effect.
             Some(Reply::Aborted) => {
                 next = model.clone();
                 true
@@ -181,83 +175,66 @@ pub(super) fn random_history(shape: HistoryShape, seed: u64) -> (History, Model)
     (history, model)
 }
 
-fn random_op(shape: HistoryShape, random: &mut Random, unique_value: u64, model: &Model) -> Op {
+/// `serial` is the operation's number, from which its unique values are derived.
+fn random_op(shape: HistoryShape, random: &mut Random, serial: u64, model: &Model) -> Op {
     let kinds = if shape.with_transactions { 10 } else { 7 };
+    let parts = |count: u64, random: &mut Random| {
+        let part = |part| random_simple_op(shape, random, serial * 4 + part, model);
+        (0..count).map(part).collect()
+    };
     match random.below(kinds) {
         7 => Op::Scan,
-        8 => Op::Multi(
-            (0..3)
-                .map(|part| random_simple_op(shape, random, unique_value * 4 + part, model))
-                .collect(),
-        ),
+        8 => Op::Multi(parts(3, random)),
         9 => {
             let key = random.below(u64::from(shape.keys)) as u32;
-            let ops =
-                (0..2).map(|part| random_simple_op(shape, random, unique_value * 4 + part, model));
             Op::Exec {
                 watched: vec![(key, model.values.get(&key).cloned())],
                 watched_by: 0,
-                ops: ops.collect(),
+                ops: parts(2, random),
             }
         }
-        _ => random_simple_op(shape, random, unique_value * 4, model),
+        _ => random_simple_op(shape, random, serial * 4, model),
     }
 }
 
-fn random_simple_op(
-    shape: HistoryShape,
-    random: &mut Random,
-    unique_value: u64,
-    model: &Model,
-) -> Op {
+fn random_simple_op(shape: HistoryShape, random: &mut Random, value: u64, model: &Model) -> Op {
     let register = random.below(u64::from(shape.keys)) as u32;
     let mut kinds: Vec<u32> = (0..7).collect();
-    let optional_kinds = [
-        (7, shape.with_transactions),
-        (8, shape.with_deletes),
-        (9, shape.with_recurring_values),
-        (10, shape.with_recurring_values),
-    ];
-    kinds.extend(
-        optional_kinds
-            .iter()
-            .filter(|(_, is_enabled)| *is_enabled)
-            .map(|(kind, _)| kind),
-    );
+    kinds.extend(shape.with_transactions.then_some(7));
+    kinds.extend(shape.with_deletes.then_some(8));
+    if shape.with_recurring_values {
+        kinds.extend([9, 10]);
+    }
     match kinds[random.index(kinds.len())] {
         0 => Op::Get(register),
-        1 => Op::Set(register, unique_value),
+        1 => Op::Set(register, value),
         2 => Op::Incr(100 + register),
         3 => Op::Get(100 + register),
-        4 | 5 => Op::Append(200 + register, unique_value),
+        4 | 5 => Op::Append(200 + register, value),
         6 => Op::Get(200 + register),
         7 => Op::Cas {
             key: register,
             expected: match model.values.get(&register) {
-                Some(Value::Register(value)) if random.coin_flip() => Some(*value),
+                Some(Value::Register(current)) if random.coin_flip() => Some(*current),
                 _ => None,
             },
-            value: unique_value,
+            value,
         },
         8 => Op::Delete(register),
         9 => Op::Delete(register + 100 * random.below(3) as u32),
-        _ => Op::Set(register, unique_value % 3),
+        _ => Op::Set(register, value % 3),
     }
 }
 
 /// Replaces a random reply with another plausible one. Returns false if the history has no replies.
 pub(super) fn tamper(history: &mut History, random: &mut Random) -> bool {
-    let has_reply = |op: &Operation| op.reply().is_some();
-    let ids: Vec<OpId> = (0..history.operations().len())
-        .filter(|&id| has_reply(&history.operations()[id]))
-        .collect();
+    let ops = history.operations();
+    let ids = Vec::from_iter((0..ops.len()).filter(|&id| ops[id].reply().is_some()));
     if ids.is_empty() {
         return false;
     }
     let id = ids[random.index(ids.len())];
-    let Some(mut reply) = history.operations()[id].reply().cloned() else {
-        return false;
-    };
+    let mut reply = ops[id].reply().unwrap().clone();
     mutate_reply(&mut reply, random);
     history.set_reply(id, reply);
     true
@@ -270,13 +247,8 @@ fn mutate_reply(reply: &mut Reply, random: &mut Random) {
         Reply::Value(Some(value)) => mutate_value(value, random),
         Reply::Existed(flag) | Reply::Swapped(flag) => *flag = !*flag,
         Reply::Count(count) => *count += if random.coin_flip() { 1 } else { -1 },
-        Reply::Length(len) => {
-            *len = if random.coin_flip() {
-                *len + 1
-            } else {
-                len.saturating_sub(1)
-            }
-        }
+        Reply::Length(len) if random.coin_flip() => *len += 1,
+        Reply::Length(len) => *len = len.saturating_sub(1),
         Reply::Scan(values) => {
             let index = random.index(values.len());
             if let Some(value) = values.values_mut().nth(index) {

@@ -51,31 +51,18 @@ fn modified_key(op: &Op, reply: Option<&Reply>) -> Option<Key> {
 #[cfg(test)]
 mod tests {
     use super::super::history::Outcome;
-    use super::super::testing::{history, ok, set, unknown};
+    use super::super::testing::{Row, history, ok, set, unknown};
     use super::*;
 
-    fn count_spurious(other: (u64, Option<u64>, Op, Outcome)) -> usize {
+    fn count_spurious(other: Row) -> usize {
         let watch = ok(10, 11, Op::Watch(vec![0]), Reply::Done);
         let exec = Op::Exec {
             watched: vec![(0, None)],
-            watched_by: 0,
+            // Operation IDs are in invocation order, and `other` may be invoked first.
+            watched_by: usize::from(other.0 < 10),
             ops: vec![Op::Set(0, 9)],
         };
-        let (mut rows, aborted_exec) = (vec![watch], ok(20, 21, exec, Reply::Aborted));
-        if other.0 < 10 {
-            // Operation IDs are in invocation order, and `other` is invoked first.
-            let Op::Exec { watched, ops, .. } = aborted_exec.2 else {
-                unreachable!();
-            };
-            let exec = Op::Exec {
-                watched,
-                watched_by: 1,
-                ops,
-            };
-            rows.extend([other, ok(20, 21, exec, Reply::Aborted)]);
-        } else {
-            rows.extend([other, aborted_exec]);
-        }
+        let rows = vec![watch, other, ok(20, 21, exec, Reply::Aborted)];
         spurious_aborts(&history(rows)).len()
     }
 
@@ -85,10 +72,8 @@ mod tests {
         assert_eq!(count_spurious(set(5, 12, 0, 1)), 0);
         assert_eq!(count_spurious(unknown(5, Op::Set(0, 1))), 0);
         let transaction = Op::Multi(vec![Op::Incr(0)]);
-        assert_eq!(
-            count_spurious(ok(12, 13, transaction, Reply::Many(vec![Reply::Count(1)]))),
-            0
-        );
+        let reply = Reply::Many(vec![Reply::Count(1)]);
+        assert_eq!(count_spurious(ok(12, 13, transaction, reply)), 0);
     }
 
     #[test]
@@ -96,13 +81,9 @@ mod tests {
         assert_eq!(count_spurious(set(5, 6, 0, 1)), 1);
         assert_eq!(count_spurious(set(22, 23, 0, 1)), 1);
         assert_eq!(count_spurious(set(12, 13, 1, 1)), 1);
-        assert_eq!(
-            count_spurious((12, Some(13), Op::Set(0, 1), Outcome::Failed)),
-            1
-        );
-        assert_eq!(
-            count_spurious(ok(12, 13, Op::Delete(0), Reply::Existed(false))),
-            1
-        );
+        let rejected = (12, Some(13), Op::Set(0, 1), Outcome::Failed);
+        assert_eq!(count_spurious(rejected), 1);
+        let noop_delete = ok(12, 13, Op::Delete(0), Reply::Existed(false));
+        assert_eq!(count_spurious(noop_delete), 1);
     }
 }

@@ -12,7 +12,7 @@ use crate::workload::PlannedRequest;
 use trilith_store::random::Random;
 
 /// The time for which a client avoids a machine after a failed operation.
-const AVOID_MACHINE_US: u64 = 3_000_000;
+const AVOID_US: u64 = 3_000_000;
 
 pub(super) struct Client {
     pub(super) number: usize,
@@ -28,7 +28,7 @@ pub(super) struct Client {
 
 /// An operation in progress. It may take several requests.
 pub(super) struct Operation {
-    pub(super) intent: PlannedRequest,
+    pub(super) planned: PlannedRequest,
     /// The operation's ID in the history. Weak reads are not recorded.
     pub(super) op: Option<OpId>,
     /// The ID of the request in flight, if any.
@@ -46,7 +46,6 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    /// The reason why the operation's outcome is unknown.
     pub(super) fn unknown_cause(&self) -> UnknownCause {
         match (self.request, &self.last_result) {
             (None, Some(AttemptResult::Reply(_))) => UnknownCause::RepliedUnknown,
@@ -62,9 +61,7 @@ impl Client {
     pub(super) fn choose_machine(&mut self, cluster: &Cluster<Simulation>) -> usize {
         let count = cluster.machines.len();
         match self.avoided {
-            Some((index, since_us))
-                if count > 1 && cluster.now_us < since_us + AVOID_MACHINE_US =>
-            {
+            Some((index, since_us)) if count > 1 && cluster.now_us < since_us + AVOID_US => {
                 (index + 1 + self.random.index(count - 1)) % count
             }
             _ => self.random.index(count),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use crate::dispatch;
+use crate::dispatch::execute_for_client;
 use crate::wire::Node;
 use crate::workload::{PlannedRequest, RequestBody};
 use trilith_cluster::ring::RangeId;
@@ -36,28 +36,22 @@ impl Client for Connection {
 pub(super) fn serve(
     node: Node,
     connection: Arc<Connection>,
-    intent: PlannedRequest,
+    planned: PlannedRequest,
     request_id: u64,
 ) -> impl Future<Output = Reply> {
     // A suspended process accepts a new connection only when it resumes.
     let established = request_id.is_multiple_of(2).then(|| node.new_batch());
-    let is_piggybacked = !intent.is_write && request_id.is_multiple_of(4);
+    let is_piggybacked = !planned.is_write && request_id.is_multiple_of(4);
     async move {
-        let RequestBody::Command(command) = intent.body else {
-            return scan(&node, intent.range)
-                .await
-                .unwrap_or(NO_CURRENT_REPLICA);
+        let RequestBody::Command(command) = planned.body else {
+            let reply = scan(&node, planned.range).await;
+            return reply.unwrap_or(NO_CURRENT_REPLICA);
         };
         let noop_write = is_piggybacked.then(|| noop_write_for(&command)).flatten();
         let pipeline = noop_write.into_iter().chain([command]).collect();
         let batch = established.unwrap_or_else(|| node.new_batch());
-        let replies = dispatch::execute_for_client(
-            (&*connection, batch),
-            &node,
-            pipeline,
-            intent.consistency,
-            |_| (),
-        );
+        let client: (&dyn Client, _) = (&*connection, batch);
+        let replies = execute_for_client(client, &node, pipeline, planned.consistency, |_| ());
         replies.await.pop().unwrap_or(Reply::Null)
     }
 }
@@ -72,7 +66,7 @@ fn noop_write_for(read: &Command) -> Option<Command> {
 
 /// Returns all string keys of a range and their values at one point in time, by taking a backup and reading it back.
 async fn scan(node: &Node, range: RangeId) -> Result<Reply> {
-    let file = back_up(node, range).await?;
+    let file = back_up(node, range, 1 << 10).await?;
     let (storage, object) = (MemoryStorage::new(), Object::Archive("range.rdb".into()));
     let mut writer = storage.create(object.clone()).await?;
     let len = writer.append(&file)?;
@@ -87,14 +81,14 @@ async fn scan(node: &Node, range: RangeId) -> Result<Reply> {
     Ok(Reply::Array(pairs))
 }
 
-/// Encodes a backup of a range as an RDB file.
-async fn back_up(node: &Node, range: RangeId) -> Result<Vec<u8>> {
+/// Encodes a backup of a range as an RDB file, reading it in parts of `part_bytes`.
+pub(crate) async fn back_up(node: &Node, range: RangeId, part_bytes: usize) -> Result<Vec<u8>> {
     let mut pinned = node.backup(range).await?;
     let mut encoder = rdb::Encoder::new(rdb::EncodeOptions::default())?;
     let mut file = Vec::new();
     encoder.header(&mut file, &[], rdb::KeyCounts::default());
     loop {
-        let part = pinned.next_rdb(1 << 10).await?;
+        let part = pinned.next_rdb(part_bytes).await?;
         if part.bytes.is_empty() {
             encoder.end(&mut file);
             return Ok(file);

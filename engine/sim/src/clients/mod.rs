@@ -16,8 +16,10 @@ use crate::requests::{Requests, classify};
 use crate::setup::{Scenario, Setup};
 use crate::simulation::Simulation;
 use crate::wire::Node;
-use crate::workload::{PlannedRequest, RequestBody, Workload};
+use crate::workload::{RequestBody, Workload};
 use client::{Client, Operation};
+#[cfg(all(test, not(target_family = "wasm")))]
+pub(super) use connection::back_up;
 use trilith_cluster::ring::{NodeId, RangeId};
 use trilith_redis::command::{Command, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -29,7 +31,6 @@ const LONG_TIMEOUT_US: u64 = 6_000_000;
 /// The longest random delay before a retry.
 const MAX_BACKOFF_US: u64 = 30_000;
 
-/// A scheduled event of one client.
 pub(super) enum ClientEvent {
     /// The client starts a new operation, or retries the current one.
     Send,
@@ -79,10 +80,9 @@ impl Clients {
         let replicas = setup.quorum.replicas();
         // A range correctly rejects a request that needs more replicas than it has, and it has fewer than N during a
         // rolling restart.
-        let has_rolling_restart =
-            setup.scenario == Scenario::Grow && setup.fault_schedule().is_empty();
+        let has_restarts = setup.scenario == Scenario::Grow && setup.fault_schedule().is_empty();
         let varies_consistency =
-            setup.has_guarantees() && setup.nodes >= usize::from(replicas) && !has_rolling_restart;
+            setup.has_guarantees() && setup.nodes >= usize::from(replicas) && !has_restarts;
         let start_client = |number| {
             let client = Client {
                 number,
@@ -95,14 +95,10 @@ impl Clients {
             client.schedule(200_000, ClientEvent::Send, cluster);
             client
         };
+        let keys = Keys::new(setup.ranges(), setup.mode);
         Self {
             clients: (0..setup.clients as usize).map(start_client).collect(),
-            workload: Workload::new(
-                Keys::new(setup.ranges(), setup.mode),
-                replicas,
-                varies_consistency,
-                setup.field_ttls,
-            ),
+            workload: Workload::new(keys, replicas, varies_consistency, setup.field_ttls),
             history: History::new(),
             unknown_writes: SortedMap::new(),
             paused_us: SortedMap::new(),
@@ -118,12 +114,10 @@ impl Clients {
         }
     }
 
-    /// Stops clients from starting new operations.
     pub(super) fn stop(&mut self) {
         self.is_stopped = true;
     }
 
-    /// Whether no operation is in progress.
     pub(super) fn are_idle(&self) -> bool {
         self.clients.iter().all(|client| client.operation.is_none())
     }
@@ -135,10 +129,8 @@ impl Clients {
     /// Adds the duration of a pause that has ended to the operations that are still waiting on that machine.
     pub(super) fn on_resume(&mut self, index: usize, now_us: u64) {
         let paused_us = self.paused_us.remove(&index).unwrap_or(now_us);
-        let operations = self
-            .clients
-            .iter_mut()
-            .flat_map(|client| &mut client.operation);
+        let clients = self.clients.iter_mut();
+        let operations = clients.flat_map(|client| &mut client.operation);
         for operation in operations.filter(|op| op.machine == index) {
             operation.suspended_us += now_us - paused_us.max(operation.sent_us);
         }
@@ -169,12 +161,12 @@ impl Clients {
                 self.handle_result(number, &mut operation, result, cluster)
             }
             ClientEvent::Timeout => {
-                let is_sent = operation.request.is_some();
                 operation.connection.hang_up();
-                operation
-                    .request
-                    .and_then(|id| self.requests.open.remove(&id));
-                classify(is_sent && operation.intent.is_write, None).err()
+                if let Some(id) = operation.request {
+                    self.requests.open.remove(&id);
+                }
+                let is_sent = operation.request.is_some();
+                classify(is_sent && operation.planned.is_write, None).err()
             }
         };
         match outcome {
@@ -186,18 +178,17 @@ impl Clients {
     fn start(&mut self, number: usize, cluster: &mut Cluster<Simulation>) -> Operation {
         let client = &mut self.clients[number];
         let follow_up = client.follow_up.take();
-        let intent = follow_up.unwrap_or_else(|| self.workload.random_request(&mut client.random));
-        let op = (!intent.consistency.weak).then(|| {
-            let op = intent.op.clone();
-            self.history
-                .invoke(number as u32, intent.slot, op, cluster.now_us)
+        let planned = follow_up.unwrap_or_else(|| self.workload.random_request(&mut client.random));
+        let op = (!planned.consistency.weak).then(|| {
+            let (history, op) = (&mut self.history, planned.op.clone());
+            history.invoke(number as u32, planned.slot, op, cluster.now_us)
         });
         self.operations += 1;
         client.generation += 1;
         let timeout_us = [TIMEOUT_US, TIMEOUT_US, LONG_TIMEOUT_US][number % 3];
         client.schedule(timeout_us, ClientEvent::Timeout, cluster);
         Operation {
-            intent,
+            planned,
             op,
             request: None,
             machine: 0,
@@ -220,10 +211,10 @@ impl Clients {
             "a client has at most one request in flight"
         );
         let client = &mut self.clients[number];
-        let range = operation.intent.range;
+        let range = operation.planned.range;
         let any_machine = client.choose_machine(cluster);
         // Some requests go to any node, which has to find the leader itself.
-        let is_unrouted = match operation.intent.is_write {
+        let is_unrouted = match operation.planned.is_write {
             false => client.random.coin_flip(),
             true => client.random.below(5) == 0,
         };
@@ -235,12 +226,9 @@ impl Clients {
             return client.schedule(500, ClientEvent::Result(AttemptResult::Refused), cluster);
         };
         let redirect = redirect_target(node, range).filter(|_| !is_unrouted && !machine.is_paused);
-        if let Some(leader_index) = redirect.and_then(|node| cluster.index_of(node)) {
-            return client.schedule(
-                500,
-                ClientEvent::Result(AttemptResult::Moved(leader_index)),
-                cluster,
-            );
+        if let Some(leader) = redirect.and_then(|node| cluster.index_of(node)) {
+            let result = AttemptResult::Moved(leader);
+            return client.schedule(500, ClientEvent::Result(result), cluster);
         }
         let request = self.requests.create(index, number);
         operation.request = Some(request.id);
@@ -248,7 +236,7 @@ impl Clients {
         cluster.digest.add_all(digest_input);
         (operation.sent_us, operation.suspended_us) = (cluster.now_us, 0);
         let (connection, id) = (Arc::clone(&operation.connection), request.id);
-        let serve = |node| connection::serve(node, connection, operation.intent.clone(), id);
+        let serve = |node| connection::serve(node, connection, operation.planned.clone(), id);
         self.requests.send(cluster, request, serve);
     }
 
@@ -257,16 +245,12 @@ impl Clients {
         let Some(request) = self.requests.open.remove(&id) else {
             return;
         };
-        cluster
-            .digest
-            .add_all([cluster.now_us, id, hash_reply(&reply)]);
+        let digest_input = [cluster.now_us, id, hash_reply(&reply)];
+        cluster.digest.add_all(digest_input);
         let client = &mut self.clients[request.context];
         let delay_us = 100 + client.random.below(600);
-        client.schedule(
-            delay_us,
-            ClientEvent::Result(AttemptResult::Reply(reply)),
-            cluster,
-        );
+        let result = AttemptResult::Reply(reply);
+        client.schedule(delay_us, ClientEvent::Result(result), cluster);
     }
 
     /// Breaks the connections to a machine. Replies that are already in transit still arrive.
@@ -285,9 +269,7 @@ impl Clients {
         attempt: AttemptResult,
         cluster: &mut Cluster<Simulation>,
     ) -> Option<Outcome> {
-        let PlannedRequest {
-            range, is_write, ..
-        } = operation.intent;
+        let (range, is_write) = (operation.planned.range, operation.planned.is_write);
         (operation.request, operation.last_result) = (None, Some(attempt.clone()));
         let result = match &attempt {
             AttemptResult::Reply(reply) => classify(is_write, Some(reply)),
@@ -318,15 +300,15 @@ impl Clients {
         reply: &Reply,
         cluster: &mut Cluster<Simulation>,
     ) -> Outcome {
-        let intent = &operation.intent;
+        let planned = &operation.planned;
         if let (Some(op), true, RequestBody::Command(command)) =
-            (operation.op, intent.is_write, &intent.body)
+            (operation.op, planned.is_write, &planned.body)
         {
-            self.acknowledged_writes
-                .insert(op, (intent.range, command.clone()));
+            let write = (planned.range, command.clone());
+            self.acknowledged_writes.insert(op, write);
         }
-        let Some(decoded) = self.workload.decode_reply(&intent.op, reply) else {
-            let violation = format!("unexpected reply to {:?}: {reply:?}", intent.op);
+        let Some(decoded) = self.workload.decode_reply(&planned.op, reply) else {
+            let violation = format!("unexpected reply to {:?}: {reply:?}", planned.op);
             cluster.invariants.add_violation(violation);
             return Outcome::Unknown;
         };
@@ -342,14 +324,14 @@ impl Clients {
         cluster: &mut Cluster<Simulation>,
     ) {
         if !matches!(outcome, Outcome::Ok(_)) {
-            self.leaders.remove(&operation.intent.range);
+            self.leaders.remove(&operation.planned.range);
             self.clients[number].avoided = Some((operation.machine, cluster.now_us));
             self.failures.push(format!(
                 "at {} ms: range {} on machine {}, {:?}: {outcome:?}, in flight: {}, last reply: {:?}",
                 cluster.now_ms(),
-                operation.intent.range,
+                operation.planned.range,
                 operation.machine,
-                operation.intent.consistency,
+                operation.planned.consistency,
                 operation.request.is_some(),
                 operation.last_result
             ));
@@ -357,9 +339,8 @@ impl Clients {
         let client = &mut self.clients[number];
         if let (Some(op), Outcome::Unknown) = (operation.op, &outcome) {
             self.unknown_writes.insert(op, operation.unknown_cause());
-            client.follow_up = self
-                .workload
-                .follow_up_write(&operation.intent, &mut client.random);
+            let (workload, planned) = (&mut self.workload, &operation.planned);
+            client.follow_up = workload.follow_up_write(planned, &mut client.random);
         }
         if let Some(op) = operation.op {
             self.history.finish(op, outcome, cluster.now_us);

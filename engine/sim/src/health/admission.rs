@@ -12,31 +12,25 @@ pub(crate) const DIAL_INTERVAL_US: u64 = 50_000;
 /// The interval at which a server saves its sightings.
 const SAVE_INTERVAL_MS: u64 = 1_000;
 
-/// The connections between machines.
 #[derive(Default)]
 pub(crate) struct Connections {
-    /// For each (machine, peer), the incarnation of the machine's process at their last successful handshake.
-    incarnations: SortedMap<(usize, usize), u64>,
-    /// For each (machine, peer), the incarnation of the peer's process at that handshake.
-    peer_incarnations: SortedMap<(usize, usize), u64>,
+    /// For each (machine, peer), the incarnations of their processes at their last successful handshake.
+    incarnations: SortedMap<(usize, usize), (u64, u64)>,
     last_save_ms: u64,
 }
 
 /// Exchanges claims and verdicts between two nodes, each given with its address. Returns each node's verdict on the other.
 pub(super) fn handshake(endpoints: [(&Node, String); 2]) -> [Verdict; 2] {
-    let claims = endpoints.each_ref().map(|(node, _)| node.claim());
+    let nodes = endpoints.each_ref().map(|&(node, _)| node);
+    let claims = nodes.map(Node::claim);
     let verdicts = [0, 1].map(|side| {
         let (peer, address) = &endpoints[1 - side];
-        endpoints[side]
-            .0
-            .verify_peer(peer.id(), address, &claims[1 - side])
+        nodes[side].verify_peer(peer.id(), address, &claims[1 - side])
     });
     for side in [0, 1] {
         if verdicts[side] == Verdict::Admitted {
-            let witness = endpoints[1 - side].0.id();
-            endpoints[side]
-                .0
-                .apply_verdict(witness, verdicts[1 - side].clone());
+            let witness = nodes[1 - side].id();
+            nodes[side].apply_verdict(witness, verdicts[1 - side].clone());
         }
     }
     verdicts
@@ -52,19 +46,19 @@ impl Simulation {
     /// Whether a machine's current process accepts packets from `peer`. Packets from an earlier process of the peer may
     /// still arrive, because a transport may delay packets arbitrarily.
     pub(crate) fn accepts_packets_from(&self, index: usize, peer: usize) -> bool {
-        let incarnation = self.health.connections.incarnations.get(&(index, peer));
-        incarnation == Some(&self.cluster.machines[index].incarnation)
+        let admitted = self.health.connections.incarnations.get(&(index, peer));
+        admitted.is_some_and(|&(own, _)| own == self.cluster.machines[index].incarnation)
     }
 
     /// Whether the current processes of two machines have admitted each other.
     pub(crate) fn are_connected(&self, index: usize, peer: usize) -> bool {
-        let incarnation = self
-            .health
-            .connections
-            .peer_incarnations
-            .get(&(index, peer));
-        self.accepts_packets_from(index, peer)
-            && incarnation == Some(&self.cluster.machines[peer].incarnation)
+        let admitted = self.health.connections.incarnations.get(&(index, peer));
+        admitted == Some(&self.incarnations(index, peer))
+    }
+
+    fn incarnations(&self, index: usize, peer: usize) -> (u64, u64) {
+        let machines = &self.cluster.machines;
+        (machines[index].incarnation, machines[peer].incarnation)
     }
 
     /// Attempts a handshake between every pair of processes that are not connected.
@@ -87,10 +81,8 @@ impl Simulation {
         for (index, peer) in [(a, b), (b, a)] {
             self.cluster.set_connected(index, peer, is_connected);
             if is_connected {
-                let (machines, connections) =
-                    (&self.cluster.machines, &mut self.health.connections);
-                (connections.incarnations).insert((index, peer), machines[index].incarnation);
-                (connections.peer_incarnations).insert((index, peer), machines[peer].incarnation);
+                let current = self.incarnations(index, peer);
+                (self.health.connections.incarnations).insert((index, peer), current);
                 self.check_admitted(index);
             }
         }

@@ -8,8 +8,11 @@ use parking_lot::Mutex;
 
 use super::admission::{endpoint_of, handshake};
 use crate::TestRuntime;
+use crate::cluster;
 use crate::directory::Directory;
 use crate::faults::{Fault, FaultKind};
+use crate::machine::Machine;
+use crate::replicas::ReplicaStatus;
 use crate::simulation::Simulation;
 use crate::wire::Node;
 use trilith_cluster::ring::NodeId;
@@ -96,7 +99,6 @@ impl DirectoryCopies {
         }
     }
 
-    /// Discards the copies that have not been used.
     pub(crate) fn discard_backups(&mut self) {
         self.backups.clear();
     }
@@ -117,13 +119,7 @@ impl Simulation {
         fault: Fault,
         mut random: Random,
     ) -> Option<()> {
-        let has_corruption = self
-            .cluster
-            .invariants
-            .corruption
-            .undetected()
-            .next()
-            .is_some();
+        let has_corruption = self.cluster.invariants.corruption.undetected().count() > 0;
         let node = self.cluster.machines[index].node.clone()?;
         let is_healthy = node.failure().or_else(|| node.transient_error()).is_none()
             && self.operator.corrupt_disk != Some(index)
@@ -160,11 +156,8 @@ impl Simulation {
     pub(super) fn poll_copies(&mut self) {
         self.dial_from_clones();
         if let Some(index) = self.health.copies.restored {
-            let run = self.cluster.machines[index]
-                .directory
-                .lineage
-                .lock()
-                .current();
+            let lineage = &self.cluster.machines[index].directory.lineage;
+            let run = lineage.lock().current();
             let is_superseded = self.health.copies.unadmitted.is_none()
                 && self.all_sightings_match(index, |sighting| sighting.run == run);
             self.health.copies.restored.take_if(|_| is_superseded);
@@ -189,26 +182,21 @@ impl Simulation {
 
     /// Whether every other machine has a synced sighting of this machine's node that satisfies `condition`.
     fn all_sightings_match(&self, index: usize, condition: impl Fn(&LastSeenRun) -> bool) -> bool {
-        let (machines, mut witnesses) = (&self.cluster.machines, 0);
+        let machines = &self.cluster.machines;
         let id = machines[index].id.unwrap_or_default();
-        let mut others = machines
-            .iter()
-            .filter(|machine| machine.id != Some(id) && !machine.is_removed);
-        let all_match = others.all(|other| {
-            witnesses += 1;
-            let sighting = other.directory.synced_sightings.get(&id);
+        let is_witness = |machine: &&Machine| machine.id != Some(id) && !machine.is_removed;
+        let mut witnesses = machines.iter().filter(is_witness).peekable();
+        let matches = |witness: &Machine| {
+            let sighting = witness.directory.synced_sightings.get(&id);
             sighting.is_some_and(&condition)
-        });
-        all_match && witnesses > 0
+        };
+        witnesses.peek().is_some() && witnesses.all(matches)
     }
 
     fn roll_back(&mut self, mut backup: Backup) {
         let index = backup.machine;
-        self.kill_and_restart(
-            index,
-            CrashMode::ProcessKilled,
-            50 + backup.random.below(800),
-        );
+        let down_ms = 50 + backup.random.below(800);
+        self.kill_and_restart(index, CrashMode::ProcessKilled, down_ms);
         let machine = &mut self.cluster.machines[index];
         (machine.disk, machine.directory) = (backup.disk, backup.directory);
         self.cluster.invariants.on_rollback(backup.id);
@@ -226,9 +214,8 @@ impl Simulation {
         present.any(|&node| {
             self.ranges().into_iter().any(|range| {
                 let replicas = self.cluster.replicas(range);
-                replicas
-                    .iter()
-                    .any(|replica| replica.configuration.is_voter(node))
+                let mut configurations = replicas.iter().map(|replica| &replica.configuration);
+                configurations.any(|configuration| configuration.is_voter(node))
                     && replicas.iter().all(|replica| replica.me.node != node)
             })
         })
@@ -240,9 +227,9 @@ impl Simulation {
         if unadmitted.take_if(|machine| *machine == index).is_none() {
             return;
         }
-        let replicas = self.ranges().into_iter();
-        let mut replicas = replicas.flat_map(|range| self.cluster.replicas(range));
-        if replicas.any(|replica| replica.machine == index && !replica.may_lack_data()) {
+        let is_unflagged =
+            |replica: ReplicaStatus| replica.machine == index && !replica.may_lack_data();
+        if self.all_replicas().any(is_unflagged) {
             let number = self.cluster.machines[index].number;
             self.cluster.invariants.add_violation(format!(
                 "machine {number}: a rolled-back directory was admitted without flagging its replicas"
@@ -263,12 +250,7 @@ impl Simulation {
         options.health.sightings = backup.directory.sightings;
         let clone = ClonedNode {
             original: backup.id,
-            witnesses: self
-                .cluster
-                .machines
-                .iter()
-                .filter_map(|machine| machine.id)
-                .collect(),
+            witnesses: self.cluster.node_ids().collect(),
             process: self.cluster.new_process(),
             start_result: Arc::default(),
         };
@@ -277,8 +259,7 @@ impl Simulation {
         clone.process.spawn(Work::Ring, async move {
             let transport = Arc::new(NoPeers);
             let node =
-                crate::cluster::start(backup.disk, process, transport, options, Some(lineage))
-                    .await;
+                cluster::start(backup.disk, process, transport, options, Some(lineage)).await;
             if let (Ok(node), Some(map)) = (&node, &map) {
                 node.restore_map(map);
             }

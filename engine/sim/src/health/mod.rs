@@ -14,7 +14,6 @@ use replacement::Replacements;
 use stalls::ProgressCheck;
 use trilith_redis::command::SEMANTICS_0_3;
 
-/// The state of the health faults and their checks in one run.
 #[derive(Default)]
 pub(super) struct Health {
     pub(super) connections: Connections,
@@ -33,10 +32,9 @@ impl Simulation {
             (node.view().map.as_ref())
                 .is_some_and(|map| map.semantics >= SEMANTICS_0_3 && map.members.len() > 1)
         };
-        let mut machines = self.cluster.machines.iter();
-        if machines.all(|machine| {
-            machine.is_removed || machine.node.as_ref().is_some_and(supports_deadlines)
-        }) {
+        let machines = self.cluster.machines.iter();
+        let mut members = machines.filter(|machine| !machine.is_removed);
+        if members.all(|machine| machine.node.as_ref().is_some_and(supports_deadlines)) {
             (self.health.deadlines_since_us).get_or_insert(self.cluster.now_us);
         }
         self.save_sightings();

@@ -24,7 +24,6 @@ pub(crate) struct Replacements {
 }
 
 impl Replacements {
-    /// Turns `replace-after` off.
     pub(crate) fn disable(&mut self) {
         self.after_ms = 0;
     }
@@ -40,8 +39,8 @@ impl Simulation {
     pub(crate) fn wipe(&mut self, index: usize, fault: Fault) -> Option<Undo> {
         let (old, map) = (self.cluster.machines[index].id?, self.cluster.newest_map()?);
         // A replacement needs a majority of the members.
-        if !self.is_fully_redundant() || !map.members.contains_key(&old) || map.active().count() < 3
-        {
+        let has_majority = map.active().count() >= 3;
+        if !self.is_fully_redundant() || !map.members.contains_key(&old) || !has_majority {
             return None;
         }
         self.empty_disk(index, fault.duration_ms);
@@ -67,13 +66,8 @@ impl Simulation {
     pub(crate) fn is_replacing(&self) -> bool {
         let replacements = &self.health.replacements;
         let is_pending = |map: ClusterMap| {
-            let mut ids = self
-                .cluster
-                .machines
-                .iter()
-                .filter_map(|machine| machine.id);
-            map.replacements.after_ms != 0
-                || ids.any(|id| map.replacements.replaced.contains_key(&id))
+            let is_replaced = |id| map.replacements.replaced.contains_key(&id);
+            map.replacements.after_ms != 0 || self.cluster.node_ids().any(is_replaced)
         };
         replacements.wiped.is_some()
             || replacements.after_ms != 0
@@ -92,13 +86,11 @@ impl Simulation {
             return;
         };
         // A replica that is down may be the only one with a configuration change.
-        let are_all_up = (self.cluster.machines.iter())
-            .all(|machine| machine.node.is_some() || machine.is_removed);
+        let mut machines = self.cluster.machines.iter();
+        let are_all_up = machines.all(|machine| machine.node.is_some() || machine.is_removed);
         let has_vote = |&range: &_| {
-            let replicas = self.cluster.replicas(range);
-            replicas
-                .iter()
-                .all(|replica| replica.configuration.is_voter(old))
+            let mut replicas = self.cluster.replicas(range).into_iter();
+            replicas.all(|replica| replica.configuration.is_voter(old))
         };
         if let Some(range) = self.ranges().into_iter().find(has_vote)
             && are_all_up

@@ -61,28 +61,18 @@ impl Simulation {
     /// While exactly one machine is stalled or frozen, checks that every probed range accepts writes through the others.
     pub(super) fn check_progress(&mut self) {
         let (now_ms, fault_count) = (self.cluster.now_ms(), self.injected.values().sum());
-        let (period, faulty) = (
-            self.health.progress.period.take(),
-            self.sole_faulty_machine(),
-        );
-        let Some(machine) = faulty else {
+        let period = self.health.progress.period.take();
+        let Some(machine) = self.sole_faulty_machine() else {
             return;
         };
-        let period =
-            period.filter(|period| (period.machine, period.fault_count) == (machine, fault_count));
+        let period = period.filter(|old| old.machine == machine && old.fault_count == fault_count);
         let period = period.unwrap_or_else(|| {
-            let ranges = self
-                .clients
-                .workload
-                .keys()
-                .ranges()
-                .take(MAX_PROBED_RANGES);
+            let ranges = self.keys().ranges().take(MAX_PROBED_RANGES);
+            let last_writes = ranges.map(|range| (range, Arc::new(now_ms.into())));
             StallPeriod {
                 machine,
                 fault_count,
-                last_write_ms: ranges
-                    .map(|range| (range, Arc::new(now_ms.into())))
-                    .collect(),
+                last_write_ms: last_writes.collect(),
                 start_ms: now_ms,
             }
         });
@@ -114,28 +104,21 @@ impl Simulation {
             configuration.has_election_quorum(is_other)
                 && configuration.can_acknowledge(0, is_other)
         };
-        let ranges = self.ranges().into_iter();
-        let is_dispensable =
-            (ranges.flat_map(|range| self.cluster.replicas(range))).all(has_quorum_without);
-        (is_dispensable && self.is_fully_redundant()).then_some(index)
+        let has_quorums = self.all_replicas().all(has_quorum_without);
+        (has_quorums && self.is_fully_redundant()).then_some(index)
     }
 
-    /// Sends a write to a random machine other than the faulty one.
-    fn probe(
-        &mut self,
-        range: RangeId,
-        faulty: usize,
-        last_write_ms: Arc<AtomicU64>,
-    ) -> Option<()> {
+    /// Sends a write to a random machine other than the faulty one. If it succeeds, its send time is stored in `written_ms`.
+    fn probe(&mut self, range: RangeId, faulty: usize, written_ms: Arc<AtomicU64>) -> Option<()> {
         let mut others = self.cluster.indexes(|machine| machine.accepts_clients());
         others.retain(|&index| index != faulty);
         let index = *others.get(self.cluster.random.index(others.len().max(1)))?;
-        let (keys, now_ms) = (self.clients.workload.keys(), self.cluster.now_ms());
+        let (keys, now_ms) = (self.keys(), self.cluster.now_ms());
         let slot = keys.slots.iter().find(|slot| slot.range == range)?;
         let write = parse_line(&format!("SET {{{}}}probe {now_ms}", slot.tag));
         self.cluster.machines[index].spawn(|node| async move {
             if dispatch::execute(&node, vec![write], Consistency::default()).await == [Reply::OK] {
-                last_write_ms.fetch_max(now_ms, Relaxed);
+                written_ms.fetch_max(now_ms, Relaxed);
             }
         });
         Some(())

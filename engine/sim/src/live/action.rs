@@ -107,13 +107,6 @@ named_enum! {
     }
 }
 
-impl Pattern {
-    /// Parses a pattern's name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|pattern| pattern.name() == name)
-    }
-}
-
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let write_node = |f: &mut fmt::Formatter<'_>, node: &Option<NodeNumber>| match node {
@@ -172,13 +165,10 @@ impl fmt::Display for Action {
             Self::Skew { node, ms } => write!(f, "skew {node} {ms}"),
             Self::Add => f.write_str("add"),
             Self::Drain(node) => write!(f, "drain {node}"),
-            Self::Quorum(quorum) => write!(
-                f,
-                "quorum {} {} {}",
-                quorum.replicas(),
-                quorum.acknowledge(),
-                quorum.read()
-            ),
+            Self::Quorum(quorum) => {
+                let (n, w, r) = (quorum.replicas(), quorum.acknowledge(), quorum.read());
+                write!(f, "quorum {n} {w} {r}")
+            }
         }
     }
 }
@@ -232,9 +222,7 @@ fn parse_action(tokens: &[&str]) -> Option<Action> {
         _ => None,
     };
     Some(match *tokens {
-        ["ask", node, consistency, ref args @ ..] => {
-            parse_request(number(node)?, consistency, args)?
-        }
+        ["ask", node, levels, ref args @ ..] => parse_request(number(node)?, levels, args)?,
         ["load", "0"] => Action::Load(Load::default()),
         ["load", per_s, keys, pattern, reads_percent, value_bytes] => Action::Load(Load {
             per_s: number(per_s)?,
@@ -275,8 +263,8 @@ fn parse_action(tokens: &[&str]) -> Option<Action> {
     })
 }
 
-fn parse_request(node: NodeNumber, consistency: &str, args: &[&str]) -> Option<Action> {
-    let (w, r) = consistency.split_once('/')?;
+fn parse_request(node: NodeNumber, levels: &str, args: &[&str]) -> Option<Action> {
+    let (w, r) = levels.split_once('/')?;
     let weak = r == "weak";
     let consistency = Consistency {
         accepts_streaming: false,

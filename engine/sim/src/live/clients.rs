@@ -12,12 +12,12 @@ use super::recorder::KeyOp;
 use super::ring::{Ring, ScheduledEvent};
 use crate::checkers::Outcome;
 use crate::digest::hash_reply;
-use crate::dispatch;
+use crate::dispatch::execute_unencoded;
 use crate::requests::{Request, Requests, classify, range_of};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::{Consistency, ImportResult, Service};
 use trilith_redis::command::table::{Group, find};
-use trilith_redis::command::{Command, Parsed, Reply, Session, parse, parse_database};
+use trilith_redis::command::{Command, Expiry, Parsed, Reply, Session, parse, parse_database};
 use trilith_store::random::Random;
 use trilith_store::task::Task;
 use trilith_store::{Error, Result};
@@ -33,8 +33,7 @@ const MAX_VALUE_BYTES: u32 = 64 << 10;
 const NO_SCRIPTS: Reply = Reply::error(
     "scripts and functions need a server: the simulated cluster has no Lua interpreter",
 );
-const CONNECTION_REFUSED: Reply =
-    Reply::error("REFUSED connection refused; the command was not executed");
+const REFUSED: Reply = Reply::error("REFUSED connection refused; the command was not executed");
 const READ_INTERRUPTED: Reply = Reply::error("BROKEN connection lost before the reply arrived");
 const WRITE_INTERRUPTED: Reply =
     Reply::error("UNKNOWN connection lost; the write may or may not take effect");
@@ -74,7 +73,6 @@ pub(super) struct RequestCounts {
     pub(super) unknown: u64,
 }
 
-/// The state of an outstanding request.
 pub(super) struct RequestState {
     pub(super) sent_us: u64,
     pub(super) is_write: bool,
@@ -84,7 +82,6 @@ pub(super) struct RequestState {
     key_ops: Vec<KeyOp>,
 }
 
-/// The outstanding requests, buffered replies and load generator of a ring.
 pub(super) struct Clients {
     random: Random,
     pub(super) requests: Requests<RequestState>,
@@ -190,28 +187,20 @@ impl Ring {
         consistency: Consistency,
         keeps_reply: bool,
     ) -> u64 {
-        let mut request = self.create_request(
-            index,
-            command.is_write(),
-            range_of(&command, self.cluster.mode()),
-            keeps_reply,
-        );
+        let range = range_of(&command, self.cluster.mode());
+        let mut request = self.create_request(index, command.is_write(), range, keeps_reply);
         let (id, cluster) = (request.id, &self.cluster);
         let machine = &cluster.machines[index];
         if machine.node.is_none() {
-            return self.complete_request(request, Some(CONNECTION_REFUSED));
+            return self.complete_request(request, Some(REFUSED));
         }
         // A weak read may return old data, so it is not checked.
         if !consistency.weak {
-            request.context.key_ops =
-                self.recorder
-                    .invoke(machine.number, &command, cluster.now_us);
+            let (node, now_us) = (machine.number, cluster.now_us);
+            request.context.key_ops = self.recorder.invoke(node, &command, now_us);
         }
-        self.clients
-            .requests
-            .send(cluster, request, |node| async move {
-                dispatch::execute_unencoded(&node, command, consistency).await
-            });
+        let execute = |node| async move { execute_unencoded(&node, command, consistency).await };
+        self.clients.requests.send(cluster, request, execute);
         id
     }
 
@@ -230,12 +219,9 @@ impl Ring {
 
     /// Completes a request with its reply, or with `None` if its connection broke. Returns the request id.
     fn complete_request(&mut self, request: Request<RequestState>, reply: Option<Reply>) -> u64 {
-        let Request {
-            id,
-            machine,
-            context,
-        } = request;
-        let (now_us, node) = (self.cluster.now_us, self.cluster.machines[machine].number);
+        let (id, context) = (request.id, request.context);
+        let node = self.cluster.machines[request.machine].number;
+        let now_us = self.cluster.now_us;
         let result = classify(context.is_write, reply.as_ref());
         let counts = &mut self.clients.counts;
         let (count, detail) = match result {
@@ -250,9 +236,8 @@ impl Ring {
             true => WRITE_INTERRUPTED,
             false => READ_INTERRUPTED,
         });
-        self.cluster
-            .digest
-            .add_all([now_us, id, hash_reply(&reply)]);
+        let digest_input = [now_us, id, hash_reply(&reply)];
+        self.cluster.digest.add_all(digest_input);
         let row = Row {
             node,
             range: context.range,
@@ -279,7 +264,6 @@ impl Ring {
         std::mem::take(&mut self.clients.replies)
     }
 
-    /// Checks a load's limits.
     pub(super) fn check_load(load: &Load) -> Result<()> {
         let reject = |detail: String| Err(invalid("setting the load", detail));
         if load.per_s == 0 {
@@ -295,10 +279,8 @@ impl Ring {
             return reject("the number of keys must be at least 1".into());
         }
         if load.reads_percent > 100 {
-            return reject(format!(
-                "reads must be 0 to 100%, got {}%",
-                load.reads_percent
-            ));
+            let percent = load.reads_percent;
+            return reject(format!("reads must be 0 to 100%, got {percent}%"));
         }
         if load.value_bytes > MAX_VALUE_BYTES {
             return reject(format!(
@@ -320,24 +302,18 @@ impl Ring {
         }
     }
 
-    /// Sends the next request of the load.
     pub(super) fn send_load_request(&mut self, serial: u64) {
         if serial != self.clients.load_serial {
             return;
         }
-        let Load {
-            per_s,
-            keys,
-            pattern,
-            ..
-        } = self.clients.load;
-        if pattern == Pattern::Sequence && self.clients.generated >= u64::from(keys) {
+        let load = self.clients.load;
+        if load.pattern == Pattern::Sequence && self.clients.generated >= u64::from(load.keys) {
             return self.set_load(Load::default());
         }
-        let interval_us = (1_000_000 / u64::from(per_s.max(1))).max(1);
+        let interval_us = (1_000_000 / u64::from(load.per_s.max(1))).max(1);
         let next_us = interval_us / 2 + self.clients.random.below(interval_us + 1);
-        self.cluster
-            .schedule_after(next_us.max(1), ScheduledEvent::Load(serial));
+        let next = ScheduledEvent::Load(serial);
+        self.cluster.schedule_after(next_us.max(1), next);
         let running = self.cluster.indexes(|machine| machine.accepts_clients());
         if running.is_empty() || self.clients.requests.open.len() >= MAX_OPEN_REQUESTS {
             return;
@@ -349,28 +325,21 @@ impl Ring {
 
     fn generate_command(&mut self) -> Command {
         let clients = &mut self.clients;
-        let Load {
-            keys,
-            pattern,
-            reads_percent,
-            value_bytes,
-            ..
-        } = clients.load;
-        let number = match pattern {
+        let load = clients.load;
+        let number = match load.pattern {
             Pattern::Sequence => clients.generated,
             Pattern::Hot if clients.random.coin_flip() => 0,
-            _ => clients.random.below(u64::from(keys)),
+            _ => clients.random.below(u64::from(load.keys)),
         };
         clients.generated += 1;
         let key: Bytes = format!("user:{number:03}").into();
-        let is_read =
-            pattern != Pattern::Sequence && clients.random.below(100) < u64::from(reads_percent);
-        if is_read {
+        let may_read = load.pattern != Pattern::Sequence;
+        if may_read && clients.random.below(100) < u64::from(load.reads_percent) {
             return Command::Get(key);
         }
         let (serial, generated) = (clients.load_serial, clients.generated);
-        let width = value_bytes as usize;
+        let width = load.value_bytes as usize;
         let value = format!("{:<width$}", format!("v{serial}.{generated}"));
-        Command::set(key, value.into(), trilith_redis::command::Expiry::Clear)
+        Command::set(key, value.into(), Expiry::Clear)
     }
 }

@@ -118,10 +118,8 @@ impl TraceBuffer {
 
     /// Returns the rows since the last call, concatenated, and the number of rows dropped before them.
     pub(super) fn take(&mut self) -> (Vec<f64>, u64) {
-        (
-            std::mem::take(&mut self.rows),
-            std::mem::take(&mut self.dropped),
-        )
+        let rows = std::mem::take(&mut self.rows);
+        (rows, std::mem::take(&mut self.dropped))
     }
 }
 

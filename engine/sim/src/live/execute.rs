@@ -13,7 +13,6 @@ use trilith_store::Result;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::faulty::CrashMode;
 
-/// The maximum packet delay.
 const MAX_DELAY_MS: u32 = 60_000;
 /// One day.
 const MAX_SKEW_MS: u64 = 86_400_000;
@@ -100,10 +99,8 @@ impl Ring {
     fn index(&self, number: NodeNumber) -> Result<usize> {
         let (index, machines) = ((number as usize).wrapping_sub(1), &self.cluster.machines);
         match machines.get(index) {
-            Some(machine) if machine.is_removed => {
-                reject(format!("node {number} has been removed"))
-            }
-            Some(_) => Ok(index),
+            Some(machine) if !machine.is_removed => Ok(index),
+            Some(_) => reject(format!("node {number} has been removed")),
             None => reject(format!(
                 "node {number} does not exist; nodes are numbered 1 to {}",
                 machines.len()
@@ -118,9 +115,8 @@ impl Ring {
                 consistency,
                 ref args,
             } => {
-                return self
-                    .send_command(self.index(node)?, args, consistency)
-                    .map(Some);
+                let index = self.index(node)?;
+                return self.send_command(index, args, consistency).map(Some);
             }
             Action::Load(load) => {
                 Self::check_load(&load)?;

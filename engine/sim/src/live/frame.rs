@@ -59,6 +59,7 @@ impl Ring {
         }
         for (id, flight) in shown() {
             let message = flight.main_message;
+            let range = message.and_then(|message| message.range);
             frame.extend([
                 *id as f64,
                 f64::from(flight.from),
@@ -66,9 +67,7 @@ impl Ring {
                 message.map_or(0.0, |summary| summary.kind as f64),
                 flight.sent_us as f64 / 1e3,
                 flight.arrival.at_us as f64 / 1e3,
-                message
-                    .and_then(|summary| summary.range)
-                    .map_or(-1.0, range_number),
+                range.map_or(-1.0, range_number),
                 message.map_or(0.0, |summary| summary.index as f64),
             ]);
         }
@@ -87,18 +86,15 @@ impl Ring {
         for machine in &self.cluster.machines {
             let store = machine.node.as_ref().map(|node| node.store());
             let stats = store.map(|store| store.db().stats());
+            let stats = stats.as_ref();
             frame.extend([
                 f64::from(machine.number),
                 f64::from(machine.state() as u8),
                 self.leaderships.led_by(machine.number) as f64,
                 self.leaderships.held_by(machine.number) as f64,
                 machine.skew_ms as f64,
-                stats
-                    .as_ref()
-                    .map_or(0.0, |stats| stats.memtable_bytes as f64),
-                stats
-                    .as_ref()
-                    .map_or(0.0, |stats| stats.stored_bytes() as f64),
+                stats.map_or(0.0, |stats| stats.memtable_bytes as f64),
+                stats.map_or(0.0, |stats| stats.stored_bytes() as f64),
                 store.map_or(0.0, |store| store.dbsize() as f64),
             ]);
         }
@@ -108,10 +104,8 @@ impl Ring {
     fn preferred_leaders(&self) -> Vec<f64> {
         let map = self.cluster.newest_map();
         let rows = map.iter().flat_map(|map| map.table.rows());
-        rows.map(|row| {
-            let first = row.first().map_or(0, |&node| self.cluster.number_of(node));
-            f64::from(first)
-        })
-        .collect()
+        let number_of = |&node| self.cluster.number_of(node);
+        let numbers = rows.map(|row| row.first().map_or(0, number_of));
+        numbers.map(f64::from).collect()
     }
 }

@@ -5,11 +5,12 @@ use serde::Serialize;
 use super::action::NodeNumber;
 use super::options::invalid;
 use super::ring::Ring;
+use crate::wire::Node;
 use trilith_cluster::ring::driver::RangeStatus;
 use trilith_cluster::ring::{NodeId, RangeId};
 use trilith_store::db::{MemtableAnatomy, TableAnatomy};
 use trilith_store::sorted::SortedMap;
-use trilith_store::{Object, Result};
+use trilith_store::{FaultyStorage, Object, Result};
 
 /// The state of a machine and its node, as returned by [`Ring::inspect`].
 #[derive(Clone, Debug, Serialize)]
@@ -80,7 +81,7 @@ pub struct RunningView {
 pub struct ReplicaView {
     /// The range id; 4294967295 is the meta range.
     pub range: RangeId,
-    /// `leader` (the leader), `voter`, `learner`, `candidate` or `void`.
+    /// `master` (the leader), `voter`, `learner`, `candidate` or `void`.
     pub role: String,
     /// The machine number of the leader known to this replica; 0 for none.
     #[serde(rename = "master")]
@@ -211,21 +212,17 @@ impl Ring {
     /// `Invalid` if there is no such node.
     pub fn inspect(&self, number: NodeNumber) -> Result<NodeView> {
         let Some(machine) = self.cluster.machines.get((number as usize).wrapping_sub(1)) else {
-            return Err(invalid(
-                "inspecting a node",
-                format!("node {number} does not exist"),
-            ));
+            let detail = format!("node {number} does not exist");
+            return Err(invalid("inspecting a node", detail));
         };
         let objects = machine.disk.objects();
+        let view = |node| self.running_view(node, &objects, &machine.disk);
         Ok(NodeView {
             number,
             id: machine.id.map(|id| id.to_string()),
             state: machine.state().name(),
             skew_ms: machine.skew_ms,
-            running: machine
-                .node
-                .as_ref()
-                .map(|node| self.running_view(node, &objects, &machine.disk)),
+            running: machine.node.as_ref().map(view),
             objects: (objects.into_iter())
                 .map(|(object, bytes)| (object.to_string(), bytes))
                 .collect(),
@@ -256,33 +253,25 @@ impl Ring {
 
     fn running_view(
         &self,
-        node: &crate::wire::Node,
+        node: &Node,
         objects: &[(Object, u64)],
-        disk: &trilith_store::FaultyStorage,
+        disk: &FaultyStorage,
     ) -> RunningView {
         let (view, stats, db) = (node.view(), node.stats(), node.store().db());
         let anatomy = db.anatomy();
         let size_of = |segment: u64| {
             let is_segment = |(object, _): &&(Object, u64)| *object == Object::Segment(segment);
-            objects
-                .iter()
-                .find(is_segment)
-                .map_or(0, |&(_, bytes)| bytes)
+            let found = objects.iter().find(is_segment);
+            found.map_or(0, |&(_, bytes)| bytes)
         };
         let store = &stats.store.db;
         let memory = &store.memory;
+        let number_of = |&node| self.cluster.number_of(node);
+        let replica_view = |status: &RangeStatus| self.replica_view(status);
         RunningView {
             map_version: view.map.as_ref().map_or(0, |map| map.version),
-            silent: view
-                .unreachable
-                .iter()
-                .map(|&node| self.cluster.number_of(node))
-                .collect(),
-            ranges: node
-                .ranges()
-                .iter()
-                .map(|status| self.replica_view(status))
-                .collect(),
+            silent: view.unreachable.iter().map(number_of).collect(),
+            ranges: node.ranges().iter().map(replica_view).collect(),
             keys: node.store().dbsize(),
             log: LogView {
                 segments: (anatomy.segments.iter())
@@ -328,16 +317,12 @@ impl Ring {
     }
 
     fn replica_view(&self, status: &RangeStatus) -> ReplicaView {
-        let numbers = |nodes: &[NodeId]| {
-            nodes
-                .iter()
-                .map(|&node| self.cluster.number_of(node))
-                .collect()
-        };
+        let number_of = |node| self.cluster.number_of(node);
+        let numbers = |nodes: &[NodeId]| nodes.iter().copied().map(number_of).collect();
         ReplicaView {
             range: status.range,
             role: status.role.clone(),
-            leader: status.leader.map_or(0, |node| self.cluster.number_of(node)),
+            leader: status.leader.map_or(0, number_of),
             term: status.term,
             last: status.last,
             commit: status.commit,
@@ -352,15 +337,14 @@ impl Ring {
 }
 
 /// Returns the end of the newest append-only file.
-fn aof_tail(objects: &[(Object, u64)], disk: &trilith_store::FaultyStorage) -> String {
+fn aof_tail(objects: &[(Object, u64)], disk: &FaultyStorage) -> String {
     let files = objects.iter().filter_map(|(object, _)| match object {
         Object::Archive(name) if name.ends_with(".aof") && name.contains(".incr.") => Some(object),
         _ => None,
     });
     let newest = files.max_by_key(|object| object.to_string());
-    let bytes = newest
-        .and_then(|object| disk.bytes_of(object))
-        .unwrap_or_default();
+    let bytes = newest.and_then(|object| disk.bytes_of(object));
+    let bytes = bytes.unwrap_or_default();
     let tail = &bytes[bytes.len().saturating_sub(TAIL_BYTES)..];
     String::from_utf8_lossy(tail).into_owned()
 }

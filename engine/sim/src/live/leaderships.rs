@@ -25,10 +25,7 @@ pub(super) struct Leaderships {
     all: Vec<Leadership>,
 }
 
-fn machine_mask(
-    nodes: impl Iterator<Item = NodeId>,
-    number_of: impl Fn(NodeId) -> NodeNumber,
-) -> u64 {
+fn mask_of(nodes: impl Iterator<Item = NodeId>, number_of: impl Fn(NodeId) -> NodeNumber) -> u64 {
     let numbers = nodes.map(number_of).filter(|&number| number > 0);
     numbers.fold(0, |mask, number| mask | 1 << (number - 1))
 }
@@ -44,7 +41,7 @@ impl Leaderships {
     pub(super) fn new(map: &ClusterMap, number_of: impl Fn(NodeId) -> NodeNumber) -> Self {
         let ranges = (0..RangeId::from(RANGE_COUNT)).chain([META]);
         let leadership = |range| Leadership {
-            replica_mask: machine_mask(map.target_placement(range).0.iter().copied(), &number_of),
+            replica_mask: mask_of(map.target_placement(range).0.iter().copied(), &number_of),
             ..Leadership::default()
         };
         Self {
@@ -78,7 +75,7 @@ impl Leaderships {
             } if *at >= leadership.configured_at => {
                 let all = voters.iter().chain(outgoing).chain(learners);
                 leadership.configured_at = *at;
-                leadership.replica_mask = machine_mask(all.copied(), number_of);
+                leadership.replica_mask = mask_of(all.copied(), number_of);
             }
             _ => {}
         }

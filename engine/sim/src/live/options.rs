@@ -61,7 +61,6 @@ pub(super) fn invalid(context: &'static str, detail: impl Into<String>) -> Error
 }
 
 impl RingOptions {
-    /// Returns the options of each node's driver.
     pub(super) fn driver(&self) -> DriverOptions {
         let mut store = db::Options {
             sync: self.sync,
@@ -120,11 +119,8 @@ impl RingOptions {
 
 impl fmt::Display for RingOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "nodes={} quorum={} seed={}",
-            self.nodes, self.quorum, self.seed
-        )?;
+        let (nodes, quorum, seed) = (self.nodes, self.quorum, self.seed);
+        write!(f, "nodes={nodes} quorum={quorum} seed={seed}")?;
         let defaults = Self::default();
         if self.sync != defaults.sync {
             write!(f, " sync={}", sync_name(self.sync))?;

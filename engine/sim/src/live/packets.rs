@@ -60,20 +60,14 @@ pub(super) struct HeartbeatFilter(SortedMap<(RangeId, usize), Index>);
 
 impl HeartbeatFilter {
     /// Summarises the messages in a machine's packet that are more than heartbeats.
-    pub(super) fn significant_messages(
-        &mut self,
-        from: usize,
-        packet: &Packet,
-    ) -> Vec<MessageSummary> {
-        let significant = packet
-            .messages
-            .iter()
-            .filter(|significant| self.is_significant(from, significant));
+    pub(super) fn summarize(&mut self, from: usize, packet: &Packet) -> Vec<MessageSummary> {
+        let messages = packet.messages.iter();
+        let significant = messages.filter(|message| self.is_significant(from, message));
         significant.map(summary_of).collect()
     }
 
-    fn is_significant(&mut self, from: usize, peer_message: &PeerMessage) -> bool {
-        match peer_message {
+    fn is_significant(&mut self, from: usize, message: &PeerMessage) -> bool {
+        match message {
             PeerMessage::Replica(message) => match &message.body {
                 Body::Append(append) => !append.entries.is_empty(),
                 Body::Report(report) => {
@@ -95,19 +89,17 @@ impl HeartbeatFilter {
     }
 }
 
-pub(super) fn summary_of(peer_message: &PeerMessage) -> MessageSummary {
-    let (name, range, term, index) = match peer_message {
+pub(super) fn summary_of(message: &PeerMessage) -> MessageSummary {
+    let (name, range, term, index) = match message {
         PeerMessage::Replica(message) => {
             let (name, index) = (message.body.name(), index_of(message));
             (name, Some(message.range), message.term, index)
         }
-        PeerMessage::Request(request)
-        | PeerMessage::RequestInTerm {
-            forwarded: request, ..
+        PeerMessage::Request(forwarded)
+        | PeerMessage::RequestInTerm { forwarded, .. }
+        | PeerMessage::RequestWithDeadline { forwarded, .. } => {
+            ("write", Some(forwarded.range), 0, 0)
         }
-        | PeerMessage::RequestWithDeadline {
-            forwarded: request, ..
-        } => ("write", Some(request.range), 0, 0),
         PeerMessage::Response { .. } => ("written", None, 0, 0),
         PeerMessage::ReadRequest(request) | PeerMessage::PagedReadRequest(request) => {
             ("read", Some(request.range), 0, 0)
@@ -188,21 +180,15 @@ pub struct MessageView {
 }
 
 /// Decodes a message in full.
-pub(super) fn view(peer_message: &PeerMessage) -> MessageView {
-    let MessageSummary {
-        kind, range, term, ..
-    } = summary_of(peer_message);
-    let fields = match peer_message {
+pub(super) fn view(message: &PeerMessage) -> MessageView {
+    let summary = summary_of(message);
+    let fields = match message {
         PeerMessage::Replica(message) => fields_of(message),
-        PeerMessage::Request(request)
-        | PeerMessage::RequestInTerm {
-            forwarded: request, ..
-        }
-        | PeerMessage::RequestWithDeadline {
-            forwarded: request, ..
-        } => vec![
-            ("command", command_of(&request.payload)),
-            ("atLeast", request.min_replicas.to_string()),
+        PeerMessage::Request(forwarded)
+        | PeerMessage::RequestInTerm { forwarded, .. }
+        | PeerMessage::RequestWithDeadline { forwarded, .. } => vec![
+            ("command", command_of(&forwarded.payload)),
+            ("atLeast", forwarded.min_replicas.to_string()),
         ],
         PeerMessage::ReadRequest(request) | PeerMessage::PagedReadRequest(request) => vec![
             ("command", command_of(&request.payload)),
@@ -230,9 +216,9 @@ pub(super) fn view(peer_message: &PeerMessage) -> MessageView {
         }
     };
     MessageView {
-        kind: KINDS[kind],
-        range,
-        term,
+        kind: KINDS[summary.kind],
+        range: summary.range,
+        term: summary.term,
         fields,
     }
 }
@@ -245,12 +231,12 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
             ("handover", handover.to_string()),
         ],
         Body::VoteResponse {
-            request_term: election_term,
+            request_term,
             is_pre_vote,
             granted,
             flagged,
         } => vec![
-            ("asked", election_term.to_string()),
+            ("asked", request_term.to_string()),
             ("preVote", is_pre_vote.to_string()),
             ("granted", granted.to_string()),
             ("mayHaveForgotten", flagged.to_string()),

@@ -43,7 +43,6 @@ impl Decoder for Interner {
     }
 }
 
-/// The history of one slot.
 #[derive(Default)]
 pub(super) struct SlotHistory {
     pub(super) history: History,
@@ -130,13 +129,8 @@ impl Recorder {
     }
 
     /// Records the result of a request, as [`classify`](crate::requests::classify) returns it.
-    pub(super) fn finish(
-        &mut self,
-        key_ops: &[KeyOp],
-        result: Result<&Reply, Outcome>,
-        now_us: u64,
-    ) {
-        for (position, key_op) in key_ops.iter().enumerate() {
+    pub(super) fn finish(&mut self, ops: &[KeyOp], result: Result<&Reply, Outcome>, now_us: u64) {
+        for (position, key_op) in ops.iter().enumerate() {
             let slot = self.slots.get_mut(&key_op.slot);
             let (Some(slot), Some(id)) = (slot.filter(|slot| !slot.is_excluded), key_op.op) else {
                 continue;
@@ -145,16 +139,14 @@ impl Recorder {
             let outcome = match &result {
                 Ok(reply) => {
                     let reply = match reply {
-                        Reply::Array(replies) if replies.len() == key_ops.len() => {
-                            &replies[position]
-                        }
+                        Reply::Array(replies) if replies.len() == ops.len() => &replies[position],
                         reply => reply,
                     };
                     let decoded = slot.values.decode(op, reply);
                     decoded.map_or(Outcome::Unknown, Outcome::Ok)
                 }
                 // An MSET is not atomic across slots, so it may have written some keys before it failed.
-                Err(_) if key_ops.len() > 1 && matches!(op, Op::Set(..)) => Outcome::Unknown,
+                Err(_) if ops.len() > 1 && matches!(op, Op::Set(..)) => Outcome::Unknown,
                 Err(outcome) => outcome.clone(),
             };
             slot.history.finish(id, outcome, now_us);

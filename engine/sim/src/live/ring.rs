@@ -63,7 +63,7 @@ impl Ring {
         let mut cluster = Cluster::new(options.seed, options.driver(), Invariants::new(false));
         let clients = Clients::new(cluster.random.fork());
         let map = cluster.bootstrap(options.nodes, options.quorum, RANGE_COUNT)?;
-        for node in cluster.machines.iter().flat_map(|machine| &machine.node) {
+        for node in cluster.nodes() {
             node.set_service(Arc::new(NoScripts));
         }
         cluster.schedule_after(CHECK_INTERVAL_US, ScheduledEvent::Membership);
@@ -155,13 +155,11 @@ impl Ring {
     pub(super) fn trace_node(&mut self, kind: Kind, node: NodeNumber) {
         let fields = [self.cluster.now_us, kind as u64, u64::from(node)];
         self.cluster.digest.add_all(fields);
-        self.trace(
-            kind,
-            Row {
-                node,
-                ..Row::default()
-            },
-        );
+        let row = Row {
+            node,
+            ..Row::default()
+        };
+        self.trace(kind, row);
     }
 
     fn record_replica_event(&mut self, index: usize, range: RangeId, event: &Event) {
@@ -229,7 +227,7 @@ impl Controller for Ring {
 impl Cluster<Ring> {
     /// Returns the number of a node's machine, or 0 if the node's disk is lost.
     pub(super) fn number_of(&self, node: NodeId) -> NodeNumber {
-        self.index_of(node)
-            .map_or(0, |index| index as NodeNumber + 1)
+        let index = self.index_of(node);
+        index.map_or(0, |index| index as NodeNumber + 1)
     }
 }

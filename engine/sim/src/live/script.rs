@@ -57,9 +57,8 @@ impl FromStr for Script {
         if text.len() > MAX_SCRIPT_BYTES {
             return Err(error(format!("script exceeds {MAX_SCRIPT_BYTES} bytes")));
         }
-        let lines = text
-            .lines()
-            .filter(|line| !line.trim_start().starts_with('#'));
+        let is_comment = |line: &str| line.trim_start().starts_with('#');
+        let lines = text.lines().filter(|line| !is_comment(line));
         let parts = lines.flat_map(|line| line.split(';')).map(str::trim);
         let mut parts = parts.filter(|part| !part.is_empty());
         if parts.next() != Some(HEADER) {
@@ -73,10 +72,8 @@ impl FromStr for Script {
         };
         let mut has_ended = false;
         for part in parts {
-            let split = part.split_once(' ').and_then(|(at, action)| {
-                let at_us: u64 = at.parse().ok()?;
-                Some((at_us, action))
-            });
+            let split = part.split_once(' ');
+            let split = split.and_then(|(at, action)| Some((at.parse::<u64>().ok()?, action)));
             let (at_us, action) = split.ok_or_else(|| {
                 error(format!(
                     "step {part:?} must be a time in microseconds followed by an action"
@@ -136,10 +133,7 @@ mod tests {
             ("seed=1; 5 end; 6 heal", "6 heal"),
         ] {
             let error = error_of(&format!("trilith-ring 1; {text}"));
-            assert!(
-                error.contains(expected),
-                "{error} does not contain {expected}"
-            );
+            assert!(error.contains(expected), "{error} lacks {expected}");
         }
     }
 }

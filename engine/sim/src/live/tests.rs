@@ -2,9 +2,23 @@
 
 use super::*;
 use crate::cluster::Controller;
+use trilith_redis::command::Reply;
+use trilith_redis::command::testing::format_reply;
+use trilith_redis::slot::{range_of_slot, slot_of};
+use trilith_store::random::Random;
 
 fn ring(options: &str) -> Ring {
     Ring::open(options.parse().unwrap()).unwrap()
+}
+
+fn act(ring: &mut Ring, action: &str) {
+    ring.act(action.parse().unwrap()).unwrap();
+}
+
+#[track_caller]
+fn assert_rejected(ring: &mut Ring, action: &str, expected: &str) {
+    let error = ring.act(action.parse().unwrap()).unwrap_err().to_string();
+    assert!(error.contains(expected), "{action}: {error}");
 }
 
 /// Executes actions at the given times, in virtual milliseconds from now.
@@ -12,7 +26,7 @@ fn play(ring: &mut Ring, actions: &[(u64, &str)]) {
     let since_us = ring.now_us();
     for (at_ms, action) in actions {
         ring.run_until(since_us + at_ms * 1_000);
-        ring.act(action.parse().unwrap()).unwrap();
+        act(ring, action);
     }
 }
 
@@ -38,27 +52,21 @@ fn a_ring_serves_through_any_node() {
     let mut ring = ring("nodes=5 seed=1");
     await_healthy(&mut ring);
     for node in 1..=5 {
-        play(
-            &mut ring,
-            &[(0, &format!("ask {node} 0/0 SET k{node} v{node}"))],
-        );
+        let write = format!("ask {node} 0/0 SET k{node} v{node}");
+        play(&mut ring, &[(0, &write)]);
     }
     ring.advance(200_000);
     for node in 1..=5 {
-        play(
-            &mut ring,
-            &[(0, &format!("ask {node} 0/0 MGET k1 k2 k3 k4 k5"))],
-        );
+        let read = format!("ask {node} 0/0 MGET k1 k2 k3 k4 k5");
+        play(&mut ring, &[(0, &read)]);
     }
     ring.advance(200_000);
     let replies = ring.take_replies();
     assert_eq!(replies.len(), 10);
-    let expected = (1..=5).map(|node| trilith_redis::command::Reply::text(format!("v{node}")));
-    let expected = trilith_redis::command::Reply::Array(expected.collect());
-    assert!(
-        replies[5..].iter().all(|reply| reply.reply == expected),
-        "{replies:?}"
-    );
+    let expected = (1..=5).map(|node| Reply::text(format!("v{node}")));
+    let expected = Reply::Array(expected.collect());
+    let is_expected = |reply: &ClientReply| reply.reply == expected;
+    assert!(replies[5..].iter().all(is_expected), "{replies:?}");
     let verdict = assert_consistent(&mut ring);
     assert_eq!((verdict.acknowledged, verdict.completed_reads), (5, 5));
 }
@@ -114,15 +122,9 @@ fn nodes_can_be_added_wiped_and_drained() {
     ring.advance(1_500_000);
     play(&mut ring, &[(0, "load 50 40 uniform 20 16"), (500, "add")]);
     await_healthy(&mut ring);
-    let replica_count = |ring: &Ring, number| {
-        let running = ring.inspect(number).unwrap().running.unwrap();
-        running.ranges.len()
-    };
-    assert!(
-        (150..=156).contains(&replica_count(&ring, 5)),
-        "{}",
-        replica_count(&ring, 5)
-    );
+    let replicas = |ring: &Ring, number| ring.inspect(number).unwrap().running.unwrap().ranges;
+    let count = replicas(&ring, 5).len();
+    assert!((150..=156).contains(&count), "{count}");
     play(&mut ring, &[(0, "wipe 2")]);
     await_healthy(&mut ring);
     play(&mut ring, &[(0, "drain 1")]);
@@ -135,13 +137,12 @@ fn nodes_can_be_added_wiped_and_drained() {
     assert_eq!(ring.inspect(1).unwrap().state, "gone");
     play(&mut ring, &[(0, "quorum 3 3 1"), (2_000, "load 0")]);
     await_healthy(&mut ring);
-    let replicas = ring.inspect(3).unwrap().running.unwrap().ranges;
-    assert!(
-        replicas
-            .iter()
-            .filter(|replica| replica.range < 256)
-            .all(|replica| replica.quorum == [3, 3, 1])
-    );
+    for replica in replicas(&ring, 3)
+        .iter()
+        .filter(|replica| replica.range < 256)
+    {
+        assert_eq!(replica.quorum, [3, 3, 1]);
+    }
     assert!(assert_consistent(&mut ring).acknowledged > 100);
     assert!(ring.act("kill 1".parse().unwrap()).is_err());
 }
@@ -154,7 +155,7 @@ fn a_partitioned_leader_loses_acknowledged_writes_at_3_1_1() {
     ring.advance(4_000_000);
     play(&mut ring, &[(0, "ask 1 0/0 SET user:001 first")]);
     ring.advance(200_000);
-    let range = trilith_redis::slot::range_of_slot(trilith_redis::slot::slot_of(b"user:001"));
+    let range = range_of_slot(slot_of(b"user:001"));
     let leader = ring.leaderships.all()[usize::from(range)].leader;
     let other = leader % 3 + 1;
     play(
@@ -172,12 +173,9 @@ fn a_partitioned_leader_loses_acknowledged_writes_at_3_1_1() {
     let verdict = ring.check();
     assert!(!verdict.has_guarantees && !verdict.green, "{verdict:#?}");
     assert_eq!((verdict.lost, verdict.stale), (1, 1), "{verdict:#?}");
-    assert_eq!(verdict.lost_writes[0].value, "lost");
-    assert!(
-        verdict.lost_writes[0]
-            .text
-            .starts_with("SET user:001 lost was acknowledged by node")
-    );
+    let Finding { value, text, .. } = &verdict.lost_writes[0];
+    assert_eq!(value, "lost");
+    assert!(text.starts_with("SET user:001 lost was acknowledged by node"));
     assert_eq!(verdict.stale_reads[0].value, "first");
 }
 
@@ -213,24 +211,16 @@ fn a_replay_matches_the_run_despite_inspections() {
         "quorum 3 3 1",
         "ask 2 3/3 GET a%20key",
     ] {
-        ring.act(action.parse().unwrap()).unwrap();
+        act(&mut ring, action);
         run_for(&mut ring, 400);
     }
-    let script = ring.script();
+    let mut script = ring.script();
     let replayed = Ring::replay(&script.to_string().parse().unwrap()).unwrap();
     assert_eq!(replayed.trace_hash(), ring.trace_hash());
     assert_eq!(replayed.script(), script);
-    let other = Script {
-        options: RingOptions {
-            seed: 7,
-            ..script.options.clone()
-        },
-        ..script
-    };
-    assert_ne!(
-        Ring::replay(&other).unwrap().trace_hash(),
-        ring.trace_hash()
-    );
+    script.options.seed = 7;
+    let reseeded = Ring::replay(&script).unwrap();
+    assert_ne!(reseeded.trace_hash(), ring.trace_hash());
 }
 
 #[test]
@@ -255,15 +245,12 @@ fn an_invalid_action_fails_and_changes_nothing() {
         ("load 99999 1 uniform 0 1", "10000"),
         ("load 5 0 uniform 0 1", "keys must be at least 1"),
     ] {
-        let error = ring.act(action.parse().unwrap()).unwrap_err().to_string();
-        assert!(error.contains(expected), "{action}: {error}");
+        assert_rejected(&mut ring, action, expected);
     }
     assert_eq!(ring.script(), script);
-    ring.act("kill 2".parse().unwrap()).unwrap();
-    for (action, expected) in [("kill 2", "already down"), ("pause 2", "not running")] {
-        let error = ring.act(action.parse().unwrap()).unwrap_err().to_string();
-        assert!(error.contains(expected), "{action}: {error}");
-    }
+    act(&mut ring, "kill 2");
+    assert_rejected(&mut ring, "kill 2", "already down");
+    assert_rejected(&mut ring, "pause 2", "not running");
     assert!(ring.inspect(4).is_err());
 }
 
@@ -305,10 +292,8 @@ fn a_bulk_load_is_flushed_to_sstables_and_archived() {
     play(&mut ring, &[(0, "ask 1 0/0 EXPLAIN GET user:007")]);
     ring.advance(200_000);
     let reply = format!("{:?}", ring.take_replies());
-    assert!(
-        reply.contains("ring position") && reply.contains("found, 100 bytes"),
-        "{reply}"
-    );
+    assert!(reply.contains("ring position"), "{reply}");
+    assert!(reply.contains("found, 100 bytes"), "{reply}");
 }
 
 #[test]
@@ -334,11 +319,8 @@ fn a_packet_in_flight_can_be_inspected() {
             break;
         }
     }
-    let packet = seen.expect("an append is in flight");
-    assert!(
-        format!("{packet:?}").contains("SET user:001 Alex"),
-        "{packet:?}"
-    );
+    let packet = format!("{:?}", seen.expect("an append is in flight"));
+    assert!(packet.contains("SET user:001 Alex"), "{packet}");
 }
 
 /// The leader steps down because no follower has responded within the election timeout. It then gets the outcomes of the
@@ -366,7 +348,7 @@ fn pausing_followers_during_a_join_leaves_no_write_unknown() {
 }
 
 /// Returns a random action that N = 3, W = 2 and R = 2 are guaranteed to tolerate.
-fn random_action(ring: &Ring, rng: &mut trilith_store::random::Random) -> String {
+fn random_action(ring: &Ring, rng: &mut Random) -> String {
     let node = 1 + rng.below(ring.cluster.machines.len() as u64);
     match rng.below(16) {
         0 | 1 => format!("kill {node}"),
@@ -397,7 +379,7 @@ proptest::proptest! {
     #[test]
     fn strong_quorums_stay_consistent_under_random_actions(seed in 0_u64..1_000_000) {
         let mut ring = ring(&format!("nodes=5 seed={seed}"));
-        let mut rng = trilith_store::random::Random::new(seed ^ 0x9a9e);
+        let mut rng = Random::new(seed ^ 0x9a9e);
         ring.advance(1_000_000);
         play(&mut ring, &[(0, "load 60 30 uniform 40 16")]);
         for _ in 0..24 {
@@ -427,15 +409,16 @@ fn a_blocking_pop_uses_the_selected_database() {
     ring.advance(200_000);
     let mut replies = ring.take_replies();
     replies.sort_by_key(|reply| reply.id);
-    let texts = replies
-        .iter()
-        .map(|reply| trilith_redis::command::testing::format_reply(&reply.reply));
+    let texts = replies.iter().map(|reply| format_reply(&reply.reply));
     assert_eq!(texts.collect::<Vec<_>>(), [":1", "+OK", "[$k $one]", ":1"]);
     assert!(ring.act("ask 1 0/0 SELECT 16".parse().unwrap()).is_err());
 }
 
 #[test]
 fn scripts_are_rejected_with_the_reason() {
-    let result = ring("nodes=3").act("ask 1 0/0 EVAL return 0".parse().unwrap());
-    assert!(result.unwrap_err().to_string().contains("has no Lua"));
+    assert_rejected(
+        &mut ring("nodes=3"),
+        "ask 1 0/0 EVAL return 0",
+        "has no Lua",
+    );
 }

@@ -22,7 +22,6 @@ pub(super) struct InFlightPacket {
     pub(super) main_message: Option<MessageSummary>,
 }
 
-/// The packets in flight, and the recent packets that [`Ring::packet`] returns.
 #[derive(Default)]
 pub(super) struct Traffic {
     pub(super) in_flight: SortedMap<u64, InFlightPacket>,
@@ -47,10 +46,7 @@ impl Ring {
         let (sent_us, cluster) = (self.cluster.now_us, &mut self.cluster);
         cluster.digest.add_packet(sent_us, &packet);
         let (from, to) = (cluster.machines[index].number, cluster.number_of(packet.to));
-        let summaries = self
-            .traffic
-            .heartbeat_filter
-            .significant_messages(index, &packet);
+        let summaries = self.traffic.heartbeat_filter.summarize(index, &packet);
         self.traffic.last_id += 1;
         let id = self.traffic.last_id;
         if !summaries.is_empty() {
@@ -76,8 +72,8 @@ impl Ring {
                 main_message,
             };
             self.traffic.in_flight.insert(id, flight);
-            self.cluster
-                .schedule_at(arrives_us, ScheduledEvent::Arrival(id));
+            let event = ScheduledEvent::Arrival(id);
+            self.cluster.schedule_at(arrives_us, event);
         } else if let Some(main_message) = &main_message {
             self.trace(Kind::Dropped, packet_row(from, to, id, main_message, 0));
         }
@@ -92,10 +88,8 @@ impl Ring {
             count: packet.messages.len(),
             messages: Vec::new(),
         };
-        let messages = packet
-            .messages
-            .iter()
-            .filter(|message| summary_of(message).kind > 0);
+        let messages = packet.messages.iter();
+        let messages = messages.filter(|message| summary_of(message).kind > 0);
         let recent = &mut self.traffic.recent;
         if recent.len() >= MAX_RECENT_PACKETS {
             recent.pop_front();

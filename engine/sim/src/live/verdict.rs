@@ -105,8 +105,8 @@ impl Ring {
         self.find_lost_writes();
         for (&number, slot) in &mut self.recorder.slots {
             if std::mem::take(&mut slot.is_dirty) {
-                slot.findings.linearizability =
-                    Some(linearizable::check(&slot.history, SEARCH_BUDGET));
+                let linearizability = linearizable::check(&slot.history, SEARCH_BUDGET);
+                slot.findings.linearizability = Some(linearizability);
                 let stale = durability::stale_reads(&slot.history);
                 let stale = stale.iter().map(|read| stale_read(slot, number, read));
                 slot.findings.stale = stale.collect();
@@ -164,10 +164,8 @@ impl Ring {
         let mut replicas: SortedMap<RangeId, Vec<_>> = SortedMap::new();
         for machine in &self.cluster.machines {
             for status in machine.node.iter().flat_map(|node| node.ranges()) {
-                replicas
-                    .entry(status.range)
-                    .or_default()
-                    .push((machine, status));
+                let of_range = replicas.entry(status.range).or_default();
+                of_range.push((machine, status));
             }
         }
         self.unverified_ranges.retain(|&range| {
@@ -193,9 +191,8 @@ fn established_leader<'a>(
     replicas: &[(&'a Machine, RangeStatus)],
     leaderships: &Leaderships,
 ) -> Option<(&'a Machine, bool)> {
-    let leaders = replicas
-        .iter()
-        .filter(|(_, status)| status.role == "master");
+    let statuses = replicas.iter();
+    let leaders = statuses.filter(|(_, status)| status.role == "master");
     let (machine, leader) = leaders.max_by_key(|(_, status)| status.term)?;
     let (mut voters, mut are_equal) = (0, true);
     for (machine, status) in replicas {

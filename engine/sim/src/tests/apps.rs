@@ -14,10 +14,7 @@ fn only_queues(seed: u64, faults: &[FaultKind]) -> Setup {
 #[test]
 fn packed_and_large_queues_deliver_while_their_ranges_move() {
     for seed in [1, 2] {
-        let report = assert_guarantees(only_queues(
-            seed,
-            &[FaultKind::Members, FaultKind::DiskSwap],
-        ));
+        let report = assert_guarantees(only_queues(seed, &[Members, DiskSwap]));
         assert!(report.popped > 50 && report.snapshots > 0, "{report:#?}");
     }
 }
@@ -37,12 +34,7 @@ fn a_missed_wake_up_is_detected() {
 
 #[test]
 fn scripts_are_atomic_in_a_cluster_and_across_the_ranges_of_one_node() {
-    let faults = [
-        FaultKind::Crash,
-        FaultKind::Power,
-        FaultKind::Partition,
-        FaultKind::Delay,
-    ];
+    let faults = [Crash, Power, Partition, Delay];
     // A single node runs scripts only while it owns all 256 ranges.
     for (nodes, range_count, quorum) in [(5, 8, (3, 2, 2)), (1, 256, (1, 1, 1))] {
         for seed in [1, 2] {

@@ -7,7 +7,7 @@ fn with_clock_steps(seed: u64, nodes: usize, quorum: (u8, u8, u8)) -> Setup {
     let step = |number: u64| Fault {
         at_ms: 1_500 + number * 2_000,
         duration_ms: 1_000,
-        kind: FaultKind::ClockStep,
+        kind: ClockStep,
         seed: seed * 100 + number,
     };
     Setup {
@@ -39,13 +39,7 @@ fn keys_expire_by_the_clock_of_the_majority() {
 
 #[test]
 fn clocks_step_while_nodes_crash_and_the_network_fails() {
-    let faults = [
-        FaultKind::ClockStep,
-        FaultKind::Crash,
-        FaultKind::Pause,
-        FaultKind::Partition,
-        FaultKind::Clog,
-    ];
+    let faults = [ClockStep, Crash, Pause, Partition, Clog];
     for (seed, nodes, quorum) in [(1, 1, (1, 1, 1)), (2, 3, (3, 2, 2)), (3, 5, (3, 2, 2))] {
         let report = assert_guarantees(Setup {
             nodes,
@@ -68,10 +62,7 @@ fn each_clock_mutation_is_detected() {
                 mutation: parse_mutation_name(mutation),
                 ..with_clock_steps(seed, 3, (3, 2, 2))
             });
-            report
-                .violations
-                .iter()
-                .any(|violation| violation.contains(fault))
+            has_violation(&report, fault)
         };
         let seed = (1..200).find(|&seed| is_detected(seed));
         println!("{mutation}: seed {seed:?}");

@@ -21,37 +21,37 @@ fn phase<'a>(report: &'a Report, name: &str) -> &'a Phase {
     phases.find(|phase| phase.name.starts_with(name)).unwrap()
 }
 
-/// Runs until the given phase of the scenario is in progress.
-fn run_to_phase(simulation: &mut Simulation, step: Change) {
-    while simulation
-        .growth
-        .as_ref()
-        .and_then(|growth| growth.current_change())
-        != Some(step)
-    {
-        let next_ms = simulation.progress().now_ms + 10;
-        assert!(next_ms < 60_000, "{step:?} never begins");
-        simulation.run_to(next_ms);
+/// Starts a run with 16 ranges and no faults.
+fn start(seed: u64) -> Simulation {
+    Simulation::new(Setup {
+        range_count: 16,
+        ..growth_setup(seed, &[])
+    })
+}
+
+/// Runs until the first node is joining.
+fn run_to_join(simulation: &mut Simulation) {
+    while simulation.growth.as_ref().unwrap().current_change() != Some(Change::Join) {
+        assert!(simulation.cluster.now_ms() + 10 < 60_000, "no node joins");
+        simulation.run_for(10);
     }
 }
 
 fn run_to_end(mut simulation: Simulation) -> Report {
     while simulation.is_growing() {
-        let next_ms = simulation.progress().now_ms + 100;
-        simulation.run_to(next_ms);
+        simulation.run_for(100);
     }
     simulation.finish()
 }
 
-fn propose(simulation: &mut Simulation, proposal: Proposal) {
+fn propose(simulation: &mut Simulation, settings: MoveSettings) {
+    let proposal = Proposal::MoveSettings(settings);
     simulation.cluster.proposals.add(proposal);
 }
 
 #[test]
 fn a_fifth_node_takes_a_fifth_of_the_replicas_without_failed_requests() {
-    let report = run(growth_setup(1, &[]));
-    assert!(report.is_clean(), "{report:#?}");
-    assert_eq!(report.linearizable, Some(true));
+    let report = assert_guarantees(growth_setup(1, &[]));
     let join = phase(&report, "join: 4 to 5");
     assert!((join.share - 0.2).abs() <= 0.01, "{join:#?}");
     assert_eq!((join.begun, join.failed), (join.moved, 0), "{join:#?}");
@@ -68,87 +68,60 @@ fn draining_a_node_fails_no_request() {
 
 #[test]
 fn a_cluster_of_one_grows_to_five() {
-    let report = run(Setup {
+    let report = assert_guarantees(Setup {
         nodes: 1,
         range_count: 16,
         ..growth_setup(3, &[])
     });
-    assert!(report.is_clean(), "{report:#?}");
-    assert_eq!(report.linearizable, Some(true));
     assert_eq!(report.phases.len(), 7);
 }
 
 #[test]
 fn growth_continues_through_crashes_and_packet_loss() {
     for seed in 1..4 {
-        let setup = Setup {
+        let report = assert_guarantees(Setup {
             range_count: 16,
             duration_ms: 10_000,
-            ..growth_setup(seed, &[FaultKind::Crash, FaultKind::Loss])
-        };
-        let report = run(setup);
-        assert!(report.is_clean(), "{report:#?}");
-        assert_eq!(report.linearizable, Some(true));
+            ..growth_setup(seed, &[Crash, Loss])
+        });
         assert_eq!(report.phases.len(), 3);
     }
 }
 
 #[test]
 fn a_move_survives_a_crash_of_the_meta_leader() {
-    let mut simulation = Simulation::new(Setup {
-        range_count: 16,
-        ..growth_setup(5, &[])
-    });
-    run_to_phase(&mut simulation, Change::Join);
-    let now_ms = simulation.progress().now_ms;
-    simulation.run_to(now_ms + 300);
+    let mut simulation = start(5);
+    run_to_join(&mut simulation);
+    simulation.run_for(300);
     let index = simulation.cluster.leader_of(META).unwrap().machine;
     simulation.kill_and_restart(index, CrashMode::PowerLoss, 1_500);
     let report = run_to_end(simulation);
-    assert!(report.is_clean(), "{report:#?}");
+    assert_clean(&report);
     assert_eq!(report.linearizable, Some(true));
 }
 
 #[test]
 fn nothing_moves_while_moving_is_paused() {
-    let mut simulation = Simulation::new(Setup {
-        range_count: 16,
-        ..growth_setup(6, &[])
-    });
-    run_to_phase(&mut simulation, Change::Join);
-    propose(
-        &mut simulation,
-        Proposal::MoveSettings(MoveSettings {
-            paused: true,
-            ..MoveSettings::default()
-        }),
-    );
-    let is_paused = |simulation: &Simulation| {
-        simulation
-            .cluster
-            .newest_map()
-            .is_some_and(|map| map.moving.paused)
+    let mut simulation = start(6);
+    run_to_join(&mut simulation);
+    let paused = MoveSettings {
+        paused: true,
+        ..MoveSettings::default()
     };
-    while !is_paused(&simulation) {
-        let next_ms = simulation.progress().now_ms + 50;
-        simulation.run_to(next_ms);
+    propose(&mut simulation, paused);
+    while !(simulation.cluster.newest_map()).is_some_and(|map| map.moving.paused) {
+        simulation.run_for(50);
     }
     // By then every node has the cluster map that pauses moves.
-    let paused_ms = simulation.progress().now_ms;
-    simulation.run_to(paused_ms + 2_000);
-    let before = (simulation.created_replicas, simulation.moved_bytes);
-    simulation.run_to(paused_ms + 5_000);
-    assert_eq!(
-        (simulation.created_replicas, simulation.moved_bytes),
-        before
-    );
+    simulation.run_for(2_000);
+    let moved = |simulation: &Simulation| (simulation.created_replicas, simulation.moved_bytes);
+    let before = moved(&simulation);
+    simulation.run_for(3_000);
+    assert_eq!(moved(&simulation), before);
     assert!(simulation.check_all_placed().is_err());
-    propose(
-        &mut simulation,
-        Proposal::MoveSettings(MoveSettings::default()),
-    );
+    propose(&mut simulation, MoveSettings::default());
     let report = run_to_end(simulation);
-    assert!(report.is_clean(), "{report:#?}");
+    assert_clean(&report);
     assert_eq!(report.phases.len(), 4);
 }
 
@@ -158,30 +131,20 @@ fn snapshots_obey_the_rate_limit_in_the_cluster_map() {
         bytes_per_second: 50,
         ..MoveSettings::default()
     };
-    let mut simulation = Simulation::new(Setup {
-        range_count: 16,
-        ..growth_setup(7, &[])
-    });
+    let mut simulation = start(7);
     simulation.run_to(1_500);
-    propose(&mut simulation, Proposal::MoveSettings(slow));
-    run_to_phase(&mut simulation, Change::Join);
-    let since_ms = simulation.progress().now_ms;
-    simulation.run_to(since_ms + 6_000);
+    propose(&mut simulation, slow);
+    run_to_join(&mut simulation);
+    simulation.run_for(6_000);
     // Without the limit, the moves take two or three seconds.
     assert!(simulation.check_all_placed().is_err());
     let sent = simulation.moved_bytes;
-    simulation.run_to(since_ms + 12_000);
+    simulation.run_for(6_000);
     let later = simulation.moved_bytes - sent;
-    assert!(
-        later <= 5 * 6 * 50 + MAX_BURST_BYTES,
-        "{later} bytes in six seconds"
-    );
-    propose(
-        &mut simulation,
-        Proposal::MoveSettings(MoveSettings::default()),
-    );
-    let report = run_to_end(simulation);
-    assert!(report.is_clean(), "{report:#?}");
+    let limit = 5 * 6 * 50 + MAX_BURST_BYTES;
+    assert!(later <= limit, "{later} bytes in six seconds");
+    propose(&mut simulation, MoveSettings::default());
+    assert_clean(&run_to_end(simulation));
 }
 
 /// The maximum bytes of snapshot parts that are read while the rate limiter's bucket drains.
@@ -189,9 +152,7 @@ const MAX_BURST_BYTES: u64 = 5 * 1024;
 
 #[test]
 fn ranges_move_while_flushes_are_starved() {
-    let report = run(growth_setup(1, &[FaultKind::Starve]));
-    assert!(report.is_clean(), "{report:#?}");
-    assert_eq!(report.linearizable, Some(true));
+    assert_guarantees(growth_setup(1, &[FaultKind::Starve]));
 }
 
 #[test]
@@ -201,6 +162,6 @@ fn planned_changes_fail_no_request_in_standalone_mode() {
         nodes: 3,
         ..growth_setup(6, &[])
     });
-    assert!(report.is_clean(), "{report:#?}");
+    assert_clean(&report);
     assert_eq!(phase(&report, "restart").failed, 0);
 }

@@ -38,17 +38,9 @@ fn assert_survives(setup: &Setup) -> Report {
     report
 }
 
-fn has_violation(report: &Report, text: &str) -> bool {
-    report
-        .violations
-        .iter()
-        .any(|violation| violation.contains(text))
-}
-
 fn detects(setup: &Setup, mutation: Mutation, text: &str) -> bool {
-    let mutation = Some(mutation);
     let setup = Setup {
-        mutation,
+        mutation: Some(mutation),
         ..setup.clone()
     };
     has_violation(&run(setup), text)
@@ -103,12 +95,11 @@ fn writes_continue_while_one_disk_is_stalled() {
     for seed in 0..4 {
         let mut simulation = Simulation::new(stall(seed));
         simulation.run_to(7_400);
-        let mut nodes = simulation.cluster.nodes();
-        assert!(nodes.any(|node| node.stall().is_some()), "seed {seed}");
-        drop(nodes);
+        let cluster = &simulation.cluster;
+        let is_stalled = cluster.nodes().any(|node| node.stall().is_some());
+        assert!(is_stalled, "seed {seed}");
         assert!(simulation.health.progress.checked_ms > 5_000, "seed {seed}");
-        let report = simulation.finish();
-        assert!(report.is_clean(), "{report:#?}");
+        assert_clean(&simulation.finish());
     }
     // The check fails if a leader tolerates its stalled disk for too long.
     let is_detected = |seed| {
@@ -177,17 +168,17 @@ fn a_directory_copied_when_its_node_was_the_sole_voter_is_expelled() {
         leader.map_or(0, |leader| leader.configuration.voters.members.len())
     };
     while voters(&simulation) < 3 || simulation.check_all_placed().is_err() {
-        simulation.run_to(simulation.cluster.now_ms() + 250);
+        simulation.run_for(250);
     }
     simulation.growth = None;
     simulation.kill_and_restart(0, CrashMode::ProcessKilled, 2_010);
     let machine = &mut simulation.cluster.machines[0];
     (machine.disk, machine.directory) = (disk, directory);
     let restored = (0..3_000).find_map(|_| {
-        simulation.run_to(simulation.cluster.now_ms() + 1);
+        simulation.run_for(1);
         simulation.cluster.machines[0].node.clone()
     });
-    simulation.run_to(simulation.cluster.now_ms() + 100);
+    simulation.run_for(100);
     assert_eq!(restored.unwrap().expulsion(), Some(&Verdict::RolledBack));
     assert!(!simulation.are_connected(0, 1) && !simulation.are_connected(0, 2));
 }
@@ -206,19 +197,16 @@ fn a_late_report_does_not_displace_the_process_that_was_admitted() {
     simulation.run_to(4_000);
     simulation.kill_and_restart(0, CrashMode::ProcessKilled, 100);
     simulation.run_to(4_500);
-    let [member, witness] =
-        [0, 2].map(|index| simulation.cluster.machines[index].node.clone().unwrap());
-    let backlog = simulation.cluster.machines[2].backlog.iter();
-    let mut messages =
-        (backlog.filter(|packet| packet.from == member.id())).flat_map(|packet| &packet.messages);
+    let machines = &simulation.cluster.machines;
+    let [member, witness] = [0, 2].map(|index| machines[index].node.clone().unwrap());
+    let backlog = machines[2].backlog.iter();
+    let from_member = backlog.filter(|packet| packet.from == member.id());
+    let mut messages = from_member.flat_map(|packet| &packet.messages);
     assert!(messages.any(|message| matches!(message, PeerMessage::Health(_))));
     simulation.cluster.machines[2].resume();
     simulation.dial();
     simulation.run_to(6_000);
-    let seen = witness
-        .sightings()
-        .get(&member.id())
-        .map(|sighting| sighting.run);
+    let seen = witness.sightings().get(&member.id()).map(|seen| seen.run);
     assert_eq!(seen, Some(member.claim().lineage.current()));
 }
 

@@ -11,6 +11,10 @@ mod single_node;
 mod standalone;
 mod transactions;
 
+use super::FaultKind::{
+    BitRot, ClockJump, ClockSkew, ClockStep, Clog, Crash, Delay, DiskSwap, Duplicate, Eio, Enospc,
+    Loss, Members, OneWay, Partition, Pause, Power, Reorder, SlowDisk,
+};
 use super::*;
 use trilith_cluster::ring::Quorum;
 use trilith_store::db::Sync;
@@ -28,6 +32,16 @@ fn setup(seed: u64, quorum: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
 
 fn run(setup: Setup) -> Report {
     Simulation::new(setup).run(|_| {})
+}
+
+#[track_caller]
+fn assert_clean(report: &Report) {
+    assert!(report.is_clean(), "{report:#?}");
+}
+
+fn has_violation(report: &Report, text: &str) -> bool {
+    let mut violations = report.violations.iter();
+    violations.any(|violation| violation.contains(text))
 }
 
 /// Runs a simulation, and asserts that it is linearizable and has no violations.

@@ -2,37 +2,16 @@
 
 use super::*;
 
-const NETWORK_FAULTS: [FaultKind; 7] = [
-    FaultKind::Loss,
-    FaultKind::Delay,
-    FaultKind::Duplicate,
-    FaultKind::Reorder,
-    FaultKind::Clog,
-    FaultKind::OneWay,
-    FaultKind::Partition,
-];
-const MACHINE_FAULTS: [FaultKind; 5] = [
-    FaultKind::Pause,
-    FaultKind::Crash,
-    FaultKind::Power,
-    FaultKind::ClockJump,
-    FaultKind::ClockSkew,
-];
-const DISK_FAULTS: [FaultKind; 6] = [
-    FaultKind::BitRot,
-    FaultKind::Eio,
-    FaultKind::Enospc,
-    FaultKind::SlowDisk,
-    FaultKind::DiskSwap,
-    FaultKind::Crash,
-];
+const NETWORK_FAULTS: [FaultKind; 7] = [Loss, Delay, Duplicate, Reorder, Clog, OneWay, Partition];
+const MACHINE_FAULTS: [FaultKind; 5] = [Pause, Crash, Power, ClockJump, ClockSkew];
+const DISK_FAULTS: [FaultKind; 6] = [BitRot, Eio, Enospc, SlowDisk, DiskSwap, Crash];
 
 fn check_all_fault_groups(quorum: (u8, u8, u8), sync: Sync, first_seed: u64) {
     let kinds: [&[FaultKind]; 5] = [
         &NETWORK_FAULTS,
         &MACHINE_FAULTS,
         &DISK_FAULTS,
-        &[FaultKind::Members, FaultKind::Crash],
+        &[Members, Crash],
         &FaultKind::ALL,
     ];
     for (seed, kinds) in (first_seed..).zip(kinds) {
@@ -70,21 +49,16 @@ fn quorum_3_1_3_keeps_its_guarantees() {
 
 #[test]
 fn quorum_3_1_1_reports_lost_writes_and_stale_reads() {
-    let faults = [FaultKind::Partition, FaultKind::OneWay];
+    let faults = [Partition, OneWay];
     let reports: Vec<Report> = (1..8)
         .map(|seed| run(setup(seed, (3, 1, 1), &faults)))
         .collect();
-    for report in &reports {
-        // Every run also checks that lost writes are listed in a file.
-        assert!(report.is_clean(), "{report:#?}");
-    }
+    // Every run also checks that lost writes are listed in a file.
+    reports.iter().for_each(assert_clean);
     assert!(reports.iter().any(|report| report.lost > 0));
     assert!(reports.iter().any(|report| report.stale > 0));
-    assert!(
-        reports
-            .iter()
-            .any(|report| report.linearizable == Some(false))
-    );
+    let is_not_linearizable = |report: &Report| report.linearizable == Some(false);
+    assert!(reports.iter().any(is_not_linearizable));
 }
 
 #[test]
@@ -114,8 +88,7 @@ fn warm_restarts_keep_the_guarantees_and_are_deterministic() {
 
 #[test]
 fn run_to_advances_to_the_given_time() {
-    let setup = setup(5, (3, 2, 2), &[FaultKind::Crash]);
-    let mut simulation = Simulation::new(setup.clone());
+    let mut simulation = Simulation::new(setup(5, (3, 2, 2), &[Crash]));
     simulation.run_to(1_000);
     assert_eq!(simulation.progress().now_ms, 1_000);
     assert!(simulation.progress().operations > 0);
@@ -127,11 +100,8 @@ fn a_replica_that_violates_its_own_invariants_fails_the_run() {
         mutation: parse_mutation_name("apply-uncommitted"),
         ..setup(1, (3, 2, 2), &[])
     });
-    let is_replica_violation = |violation: &String| violation.contains("violates the invariant");
-    assert!(
-        report.violations.iter().any(is_replica_violation),
-        "{report:#?}"
-    );
+    let is_detected = has_violation(&report, "violates the invariant");
+    assert!(is_detected, "{report:#?}");
 }
 
 #[test]

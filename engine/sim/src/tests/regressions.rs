@@ -37,10 +37,8 @@ fn a_range_has_not_converged_until_its_last_write_is_applied() {
             }
         }
     }
-    assert!(
-        converged > 1_000 && unapplied > 10,
-        "{converged} {unapplied}"
-    );
+    assert!(converged > 1_000, "{converged}");
+    assert!(unapplied > 10, "{unapplied}");
 }
 
 /// A client got both a reply and a disconnect, retried twice, and mistook the second reply for that of its next request.
@@ -50,16 +48,14 @@ fn a_client_retries_once_when_its_connection_breaks() {
     for now_ms in (500..2_000).step_by(3) {
         simulation.run_to(now_ms);
         for index in [0, 1, 0, 1] {
-            simulation
-                .clients
-                .disconnect(index, &mut simulation.cluster);
+            let cluster = &mut simulation.cluster;
+            simulation.clients.disconnect(index, cluster);
         }
     }
     let failures = &simulation.clients.failures;
     let broken = failures.iter().filter(|failure| failure.contains("Gone"));
     assert!(broken.count() > 5, "{failures:#?}");
-    let report = simulation.finish();
-    assert!(report.is_clean(), "{report:#?}");
+    assert_clean(&simulation.finish());
 }
 
 /// A disk was replaced while another machine was still repairing its WAL. That machine then crashed, so two of three
@@ -104,8 +100,7 @@ fn a_range_with_one_voter_counts_as_a_fault() {
         }
     }
     assert!(exposed_ms > 0);
-    let report = simulation.finish();
-    assert!(report.is_clean(), "{report:#?}");
+    assert_clean(&simulation.finish());
 }
 
 /// A range's only voter had restarted and was not yet its leader, so the cluster appeared fully redundant and lost that
@@ -126,8 +121,7 @@ fn a_sole_voter_that_is_not_the_leader_counts_as_a_fault() {
     let mut leaderless = 0;
     for now_ms in 3_401..4_000 {
         simulation.run_to(now_ms);
-        let ranges = simulation.ranges().into_iter();
-        let mut voters = ranges.flat_map(|range| simulation.cluster.replicas(range));
+        let mut voters = simulation.all_replicas();
         if simulation.cluster.nodes().count() == 3
             && voters.any(|replica| replica.is_sole_voter() && !replica.is_leader)
         {
@@ -158,7 +152,7 @@ fn a_corrupt_replica_counts_as_a_fault_until_it_is_replaced() {
         // A leader needs no notification if it is the corrupt replica itself.
         let replicas = simulation.cluster.replicas(0);
         not_notified += u32::from(!replicas.iter().any(ReplicaStatus::may_lack_data));
-        simulation.run_to(simulation.cluster.now_ms() + 5_000);
+        simulation.run_for(5_000);
         assert!(simulation.is_fully_redundant());
     }
     assert!(not_notified > 0);

@@ -34,7 +34,7 @@ fn a_single_node_owns_its_ranges_and_replies_to_reads_at_once() {
         assert!(simulation.ranges().into_iter().any(is_local), "{mode}");
 
         let report = simulation.finish();
-        assert!(report.is_clean(), "{report:#?}");
+        assert_clean(&report);
         assert!(report.transactions.scripts > 0, "{report:#?}");
     }
 }

@@ -18,10 +18,8 @@ fn every_node_serves_transactions_across_slots() {
             ..standalone(1, quorum, &[])
         });
         let counts = &report.transactions;
-        assert!(
-            counts.multi > 0 && counts.watched > 0 && counts.scripts > 0,
-            "{counts:?}"
-        );
+        let commits = [counts.multi, counts.watched, counts.scripts];
+        assert!(!commits.contains(&0), "{counts:?}");
         assert_eq!((counts.rejected, counts.unknown), (0, 0), "{nodes} nodes");
     }
 }
@@ -31,8 +29,7 @@ fn each_quorum_keeps_its_guarantees_under_all_faults() {
     for (seed, quorum) in (1..).zip([(3, 2, 2), (3, 3, 1), (3, 1, 3)]) {
         assert_guarantees(standalone(seed, quorum, &FaultKind::ALL));
     }
-    let report = run(standalone(4, (3, 1, 1), &FaultKind::ALL));
-    assert!(report.is_clean(), "{report:#?}");
+    assert_clean(&run(standalone(4, (3, 1, 1), &FaultKind::ALL)));
 }
 
 #[test]

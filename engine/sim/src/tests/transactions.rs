@@ -34,12 +34,7 @@ fn assert_detected(mutation: &str, setup: &Setup, findings: &[&str]) {
             ..setup.clone()
         });
         let before = missing.len();
-        missing.retain(|finding| {
-            !report
-                .violations
-                .iter()
-                .any(|violation| violation.contains(finding))
-        });
+        missing.retain(|finding| !has_violation(&report, finding));
         if missing.len() < before {
             println!("{mutation}, seed {seed}:\n{}", report.violations.join("\n"));
             assert_eq!(run(setup).violations, [""; 0]);
@@ -69,16 +64,16 @@ fn a_single_node_runs_transactions_across_ranges() {
     let report = assert_guarantees(single(&[]));
     assert_all_methods_commit(&report);
     assert_eq!(report.transactions.rejected, 0);
-    assert_guarantees(single(&[FaultKind::Crash, FaultKind::Power]));
+    assert_guarantees(single(&[Crash, Power]));
 }
 
 #[test]
 fn quorum_3_1_1_is_atomic_but_not_serializable() {
     let mut anomalies = 0;
     for seed in 1..4 {
-        let faults = [FaultKind::Partition, FaultKind::OneWay, FaultKind::Crash];
+        let faults = [Partition, OneWay, Crash];
         let report = run(only_transactions(seed, (3, 1, 1), &faults));
-        assert!(report.is_clean(), "{report:#?}");
+        assert_clean(&report);
         anomalies += report.transactions.anomalies;
     }
     assert!(anomalies > 0);
@@ -88,17 +83,14 @@ fn quorum_3_1_1_is_atomic_but_not_serializable() {
 fn torn_transactions_are_detected_with_any_quorum() {
     for quorum in [(3, 2, 2), (3, 1, 1)] {
         let findings = [": torn transaction: ", ": wrong total: "];
-        assert_detected(
-            "split-transactions",
-            &only_transactions(0, quorum, &[]),
-            &findings,
-        );
+        let setup = only_transactions(0, quorum, &[]);
+        assert_detected("split-transactions", &setup, &findings);
     }
 }
 
 #[test]
 fn stale_reads_are_detected() {
-    let faults = [FaultKind::Pause, FaultKind::Partition];
+    let faults = [Pause, Partition];
     let setup = only_transactions(0, (3, 2, 2), &faults);
     assert_detected("read-unconfirmed", &setup, &[": stale read: "]);
 }
@@ -117,7 +109,7 @@ fn ignored_watches_are_detected() {
 
 #[test]
 fn writes_that_are_wrongly_reported_as_not_written_are_detected() {
-    let faults = [FaultKind::OneWay, FaultKind::Partition, FaultKind::Clog];
+    let faults = [OneWay, Partition, Clog];
     let setup = only_transactions(0, (3, 2, 2), &faults);
     assert_detected("call-it-not-written", &setup, &[": duplicate write: "]);
 }

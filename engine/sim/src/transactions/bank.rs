@@ -137,10 +137,9 @@ pub(super) async fn run(bank: &Mutex<Bank>, client: &mut Client) {
     for _ in 0..=client.random.below(MAX_PIPELINE) {
         let transfer = (client.random.coin_flip()).then(|| random_transfer(&mut client.random));
         let is_plain = transfer.is_none() && client.random.below(4) == 0;
-        let method = if is_plain {
-            Method::Plain
-        } else {
-            client.random_method()
+        let method = match is_plain {
+            true => Method::Plain,
+            false => client.random_method(),
         };
         let mut bank = bank.lock();
         transfer.inspect(|&transfer| bank.begin(transfer));
@@ -153,8 +152,8 @@ pub(super) async fn run(bank: &Mutex<Bank>, client: &mut Client) {
             (Some(transfer), outcome) => bank.lock().finish(transfer, &outcome),
             (None, Outcome::Committed(replies)) => {
                 let balances = balances_in(&Reply::Array(replies));
-                bank.lock()
-                    .audit(&balances, &origin(client, request.method));
+                let origin = origin(client, request.method);
+                bank.lock().audit(&balances, &origin);
             }
             (None, _) => {}
         }

@@ -9,7 +9,7 @@ use super::request::{Method, Outcome, Request};
 use super::session::Connection;
 use crate::TestRuntime;
 use crate::report::TransactionCounts;
-use crate::scripts::ScriptBehaviour;
+use crate::scripts::Behaviour;
 use trilith_store::Runtime;
 use trilith_store::random::Random;
 
@@ -48,9 +48,9 @@ impl Client {
     /// Chooses how to send the next transaction.
     pub(super) fn random_method(&mut self) -> Method {
         let behaviour = match self.random.below(10) {
-            0 | 1 => ScriptBehaviour::Slow,
-            2 => ScriptBehaviour::Killed,
-            _ => ScriptBehaviour::Quick,
+            0 | 1 => Behaviour::Slow,
+            2 => Behaviour::Killed,
+            _ => Behaviour::Quick,
         };
         match self.random.below(6) {
             0 if self.sends_scripts => Method::ScriptInMulti(behaviour),

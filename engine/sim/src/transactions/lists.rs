@@ -156,13 +156,11 @@ impl Lists {
             for (end_us, id) in replies.extract_if(.., |reply| reply.0 < transaction.start_us) {
                 history.finish(id, checkers::Outcome::Unknown, end_us);
             }
-            let appends = transaction
-                .accesses
-                .iter()
-                .filter_map(|access| match *access {
-                    Access::Append(key, element) => Some(Op::Append(key, element)),
-                    Access::Read(..) => None,
-                });
+            let accesses = transaction.accesses.iter();
+            let appends = accesses.filter_map(|access| match *access {
+                Access::Append(key, element) => Some(Op::Append(key, element)),
+                Access::Read(..) => None,
+            });
             history.invoke(0, 0, Op::Multi(appends.collect()), transaction.start_us);
             // A transaction whose process has ended got no reply.
             if transaction.status == Status::Unknown && transaction.end_us > transaction.start_us {
@@ -188,11 +186,9 @@ pub(super) async fn run(lists: &Mutex<Lists>, client: &mut Client) {
     }
     let len = 1 + client.random.below(MAX_PIPELINE);
     let generate = |_| {
-        let is_plain = client.random.below(4) == 0;
-        let method = if is_plain {
-            Method::Plain
-        } else {
-            client.random_method()
+        let method = match client.random.below(4) {
+            0 => Method::Plain,
+            _ => client.random_method(),
         };
         lists.lock().random_draft(method, &mut client.random)
     };
@@ -214,9 +210,8 @@ async fn run_watched(lists: &Mutex<Lists>, client: &mut Client) {
         results.extend(send(lists, client, vec![Draft::new(Method::Plain, vec![read])]).await);
     }
     client.pause().await;
-    let mut draft = lists
-        .lock()
-        .random_draft(client.random_method(), &mut client.random);
+    let method = client.random_method();
+    let mut draft = lists.lock().random_draft(method, &mut client.random);
     if client.trusts_reads {
         draft.watched_reads = results;
     }

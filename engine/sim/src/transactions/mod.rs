@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-use super::checkers::serializable::AnomalyKind;
+use super::checkers::serializable::{Anomaly, AnomalyKind};
 use super::cluster::Cluster;
 use super::keys::Keys;
 use super::report::TransactionCounts;
@@ -48,7 +48,6 @@ const MAX_CONNECTIONS: usize = 48;
 /// Runs a command on the final state, if its range has a leader.
 type ReadFinal<'a> = &'a mut dyn FnMut(&str) -> Option<Reply>;
 
-/// Generates the key names of a group.
 struct KeyNames {
     group: usize,
     /// The hash tags, which are assigned to keys round-robin.
@@ -73,7 +72,6 @@ struct Group {
     bank: Mutex<Bank>,
 }
 
-/// The transaction workload: its key groups, session hubs and results.
 pub(super) struct Transactions {
     groups: Vec<Arc<Group>>,
     /// The hub of each machine's latest process.
@@ -84,7 +82,7 @@ pub(super) struct Transactions {
     random: Random,
     has_guarantees: bool,
     has_all_ranges: bool,
-    has_ended: bool,
+    is_stopped: bool,
 }
 
 impl Transactions {
@@ -114,7 +112,7 @@ impl Transactions {
             random: Random::new(setup.seed ^ 0x7a5c),
             has_guarantees: setup.has_guarantees(),
             has_all_ranges,
-            has_ended: false,
+            is_stopped: false,
         };
         (0..cluster.machines.len()).for_each(|index| transactions.attach(index, cluster));
         transactions
@@ -135,14 +133,13 @@ impl Transactions {
         self.tally.lock().failed
     }
 
-    /// Stops opening connections.
     pub(super) fn stop(&mut self) {
-        self.has_ended = true;
+        self.is_stopped = true;
     }
 
     /// Opens a burst of connections for a group, and schedules the next.
     pub(super) fn open_burst(&mut self, number: usize, cluster: &mut Cluster<Simulation>) {
-        if self.has_ended {
+        if self.is_stopped {
             return;
         }
         self.now_us.store(cluster.now_us, Relaxed);
@@ -217,11 +214,8 @@ impl Transactions {
         cluster: &mut Cluster<Simulation>,
         deadlines_since_us: u64,
     ) -> TransactionCounts {
-        let Tally {
-            mut counts,
-            mut violations,
-            ..
-        } = std::mem::take(&mut *self.tally.lock());
+        let tally = std::mem::take(&mut *self.tally.lock());
+        let (mut counts, mut violations) = (tally.counts, tally.violations);
         let now_us = cluster.now_us;
         let mut read = |line: &str| {
             let command = parse_line(line);
@@ -233,17 +227,14 @@ impl Transactions {
             let mut anomalies = lists.final_checks(&mut read, now_us);
             counts.anomalies += anomalies.len() as u64;
             anomalies.retain(|anomaly| self.is_violation(anomaly.kind));
-            let found = anomalies
-                .iter()
-                .map(|anomaly| anomaly.describe(&lists.history));
+            let describe = |anomaly: &Anomaly| anomaly.describe(&lists.history);
+            let found = anomalies.iter().map(describe);
             let found = found.chain(lists.late_writes(deadlines_since_us));
             let found = found.chain(bank.final_checks(&mut read, self.has_guarantees));
             violations.extend(found.map(|text| format!("transaction group {number}: {text}")));
             counts.audits += bank.audits;
         }
-        for violation in violations {
-            cluster.invariants.add_violation(violation);
-        }
+        cluster.invariants.add_violations(violations);
         counts
     }
 }

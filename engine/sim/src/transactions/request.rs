@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::requests::is_unknown;
-use crate::scripts::{KILLED, Program, ScriptBehaviour, to_args};
+use crate::scripts::{Behaviour, KILLED, Program, to_args};
 use crate::workload::split_line;
 use trilith_redis::command::Reply;
 
@@ -15,9 +15,9 @@ pub(super) enum Method {
     /// A single command.
     Plain,
     Multi,
-    Script(ScriptBehaviour),
+    Script(Behaviour),
     /// MULTI, with all commands but the first in a script.
-    ScriptInMulti(ScriptBehaviour),
+    ScriptInMulti(Behaviour),
 }
 
 impl fmt::Display for Method {
@@ -31,7 +31,6 @@ impl fmt::Display for Method {
     }
 }
 
-/// The result of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Outcome {
     /// The request committed, with one reply per command.

@@ -118,16 +118,14 @@ impl Connection {
             return match self.client.enqueue(id, args, 0, |_| None) {
                 EnqueueResult::Queued(reply) => ReplySlot::Ready(reply),
                 EnqueueResult::Rejected(reply) => ReplySlot::Ready(self.client.reject(id, reply)),
-                EnqueueResult::Immediate(session) => {
-                    self.handle_session_command(session, args).await
-                }
+                EnqueueResult::Immediate(session) => self.handle_session(session, args).await,
             };
         }
         let command = match parse(args) {
             Ok(Parsed::Store(command)) => Ok(command),
             Ok(Parsed::Session(Session::Eval)) => self.script(args),
             Ok(Parsed::Session(session)) => {
-                return self.handle_session_command(session, args).await;
+                return self.handle_session(session, args).await;
             }
             Err(reply) => Err(reply),
         };
@@ -142,7 +140,7 @@ impl Connection {
         script.map(Command::script).ok_or(UNSUPPORTED)
     }
 
-    async fn handle_session_command(&mut self, session: Session, args: &mut [Bytes]) -> ReplySlot {
+    async fn handle_session(&mut self, session: Session, args: &mut [Bytes]) -> ReplySlot {
         let HostAction::Transaction = self.client.handle(session, args) else {
             return ReplySlot::Ready(UNSUPPORTED);
         };

@@ -8,7 +8,7 @@ mod stale;
 #[cfg(test)]
 mod tests;
 
-use super::history::{History, Key, NEVER, Op, OpId, Reply, Value};
+use super::history::{History, Key, Op, OpId, Reply, Value};
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold_by_key};
 
 /// An acknowledged write that is missing from the final state.
@@ -51,7 +51,7 @@ struct Put {
     op: OpId,
     value: Option<u64>,
     invoked: u64,
-    /// The event by which the write took effect; [`NEVER`] if the outcome is unknown.
+    /// The event by which the write took effect; `NEVER` if the outcome is unknown.
     effective_by: u64,
     acknowledged: bool,
 }
@@ -131,16 +131,16 @@ fn group_by_key(history: &History) -> SortedMap<Key, KeyHistory<'_>> {
                 keys.entry(*key).or_default().removals.push(window);
             }
             (Op::Append(key, element), Some(_)) => {
-                let key_history = keys.entry(*key).or_default();
-                key_history.appends.push((leaf.id, *element));
+                let appends = &mut keys.entry(*key).or_default().appends;
+                appends.push((leaf.id, *element));
             }
             (Op::Incr(key), Some(Reply::Count(count))) => {
-                let key_history = keys.entry(*key).or_default();
-                key_history.increments.push((leaf.id, *count));
+                let increments = &mut keys.entry(*key).or_default().increments;
+                increments.push((leaf.id, *count));
             }
             (Op::Get(key), Some(Reply::Value(value))) => {
-                let key_history = keys.entry(*key).or_default();
-                key_history.reads.push((leaf.id, value.as_ref()));
+                let reads = &mut keys.entry(*key).or_default().reads;
+                reads.push((leaf.id, value.as_ref()));
             }
             (Op::Scan, Some(Reply::Scan(values))) => scans.push((leaf.id, values)),
             _ => {}
@@ -178,22 +178,17 @@ fn as_register(value: Option<&Value>) -> Option<u64> {
 }
 
 impl KeyHistory<'_> {
-    /// Returns the latest `effective_by` among the writes of `value` invoked before `event`: zero for the initial state,
-    /// and `None` if no operation wrote the value.
-    fn written_by(&self, value: Option<u64>, event: u64) -> Option<u64> {
-        let writers = self
-            .puts
-            .iter()
-            .filter(|put| put.value == value && put.invoked < event);
+    /// Returns the latest `effective_by` among the writes of `value`: zero for the initial state, and `None` if no
+    /// operation wrote the value.
+    fn written_by(&self, value: Option<u64>) -> Option<u64> {
+        let writers = self.puts.iter().filter(|put| put.value == value);
         let initial = value.is_none().then_some(0);
         writers.map(|put| put.effective_by).max().max(initial)
     }
 
     fn lost_puts(&self, final_value: Option<&Value>) -> Vec<&Put> {
         // If no operation wrote the final value, every acknowledged write counts as lost.
-        let effective_by = self
-            .written_by(as_register(final_value), NEVER)
-            .unwrap_or(0);
+        let effective_by = self.written_by(as_register(final_value)).unwrap_or(0);
         let is_later = |put: &&Put| put.acknowledged && put.invoked > effective_by;
         self.puts.iter().filter(is_later).collect()
     }
@@ -212,9 +207,7 @@ impl KeyHistory<'_> {
     /// Whether the key may have been deleted after `op` was invoked.
     fn removed_since(&self, history: &History, op: OpId) -> bool {
         let since = history.operations()[op].invoked;
-        self.removals
-            .iter()
-            .any(|&(_, effective_by)| effective_by > since)
+        self.removals.iter().any(|&(_, until)| until > since)
     }
 
     /// Returns the increments whose reply exceeds the final count, or was returned again by a later increment.

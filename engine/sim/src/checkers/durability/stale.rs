@@ -1,18 +1,14 @@
 //! Stale read detection for registers, counters and lists.
 
-use super::super::history::{History, NEVER, OpId, Value};
+use super::super::history::{History, NEVER, OpId, Value, prefix_max};
 use super::{KeyHistory, Put, as_register};
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold};
 
 /// A stale read, the value that it returned, and the operation that it missed.
 pub(super) type RawStaleRead<'a> = (OpId, Option<&'a Value>, OpId);
 
-impl KeyHistory<'_> {
-    pub(super) fn stale_registers<'a>(
-        &'a self,
-        history: &History,
-        stale: &mut Vec<RawStaleRead<'a>>,
-    ) {
+impl<'a> KeyHistory<'a> {
+    pub(super) fn stale_registers(&self, history: &History, stale: &mut Vec<RawStaleRead<'a>>) {
         let ops = history.operations();
         let mut writers: SortedMap<Option<u64>, Vec<&Put>> = SortedMap::new();
         for put in &self.puts {
@@ -50,42 +46,32 @@ impl KeyHistory<'_> {
             };
             let seen = as_register(value);
             let seen_writers = writers.get(&seen).map_or(&[][..], Vec::as_slice);
-            let effective_by = seen_writers
-                .iter()
-                .filter(|put| put.invoked < to)
-                .map(|put| put.effective_by);
-            let effective_by = effective_by.max().max(seen.is_none().then_some(0));
+            let sources = seen_writers.iter().filter(|put| put.invoked < to);
+            let initial = seen.is_none().then_some(0);
+            let effective_by = sources.map(|put| put.effective_by).max().max(initial);
             if effective_by.is_some_and(|effective_by| effective_by < newer_invoked) {
                 stale.push((id, value, missed));
             }
         }
     }
 
-    pub(super) fn stale_counters<'a>(
-        &'a self,
-        history: &History,
-        stale: &mut Vec<RawStaleRead<'a>>,
-    ) {
+    pub(super) fn stale_counters(&self, history: &History, stale: &mut Vec<RawStaleRead<'a>>) {
         let count = |value: Option<&Value>| match value {
             Some(Value::Counter(count)) => Some(*count),
             None => Some(0),
             _ => None,
         };
-        let reads = self
-            .reads
-            .iter()
-            .filter_map(|(id, value)| Some((*id, count(*value)?)));
+        let reads = self.reads.iter();
+        let reads = reads.filter_map(|(id, value)| Some((*id, count(*value)?)));
         let ops = history.operations();
-        let observed = self.increments.iter().copied().chain(reads);
-        let mut observed: Vec<_> = observed
-            .map(|(id, count)| (ops[id].returned, count, id))
-            .collect();
+        let counts = self.increments.iter().copied().chain(reads);
+        let mut observed = Vec::from_iter(counts.map(|(id, count)| (ops[id].returned, count, id)));
         sort_cold(&mut observed, Ord::cmp);
         prefix_max(&mut observed);
         for &(id, value) in &self.reads {
             let before = observed.partition_point(|&(at, ..)| at < ops[id].invoked);
-            if let (Some(seen), Some(&(_, max_count, missed))) =
-                (count(value), observed[..before].last())
+            if let Some(seen) = count(value)
+                && let Some(&(_, max_count, missed)) = observed[..before].last()
                 && seen < max_count
             {
                 stale.push((id, value, missed));
@@ -93,7 +79,7 @@ impl KeyHistory<'_> {
         }
     }
 
-    pub(super) fn stale_lists<'a>(&'a self, history: &History, stale: &mut Vec<RawStaleRead<'a>>) {
+    pub(super) fn stale_lists(&self, history: &History, stale: &mut Vec<RawStaleRead<'a>>) {
         let ops = history.operations();
         // For each element, the first event that proved its presence, and the operation that did so.
         let mut first_seen: SortedMap<u64, (u64, OpId)> = SortedMap::new();
@@ -101,9 +87,9 @@ impl KeyHistory<'_> {
             let first = first_seen.entry(element).or_insert((NEVER, id));
             *first = (*first).min((ops[id].returned, id));
         };
-        self.appends
-            .iter()
-            .for_each(|&(id, element)| record(element, id));
+        for &(id, element) in &self.appends {
+            record(element, id);
+        }
         for (id, value) in &self.reads {
             if let Some(Value::List(list)) = value {
                 list.iter().for_each(|&element| record(element, *id));
@@ -121,23 +107,10 @@ impl KeyHistory<'_> {
                 Some(_) => continue,
             };
             let before = first_seen.partition_point(|&(at, ..)| at < ops[id].invoked);
-            let missed = first_seen[..before]
-                .iter()
-                .find(|(_, element, _)| !seen.contains(element));
-            if let Some(&(_, _, missed)) = missed {
+            let is_missed = |(_, element, _): &&(u64, u64, OpId)| !seen.contains(element);
+            if let Some(&(_, _, missed)) = first_seen[..before].iter().find(is_missed) {
                 stale.push((id, value, missed));
             }
-        }
-    }
-}
-
-/// Replaces each entry's second field with the running maximum, and its third with the operation that has that maximum. The
-/// entries are in event order.
-fn prefix_max<T: Copy + PartialOrd>(entries: &mut [(u64, T, OpId)]) {
-    for i in 1..entries.len() {
-        let (_, max, op) = entries[i - 1];
-        if max >= entries[i].1 {
-            (entries[i].1, entries[i].2) = (max, op);
         }
     }
 }

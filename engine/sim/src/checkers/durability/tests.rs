@@ -1,10 +1,8 @@
-use super::super::history::Outcome;
 use super::super::testing::{
-    HistoryShape, append, get, history, incr, list, ok, random_history, set, unknown,
+    HistoryShape, Row, append, deleted, get, history, incr, list, ok, random_history, scan, set,
+    unknown,
 };
 use super::*;
-
-type Row = (u64, Option<u64>, Op, Outcome);
 
 fn lost(rows: Vec<Row>, final_value: Option<Value>) -> Vec<OpId> {
     let key = match &rows[0].2 {
@@ -17,19 +15,12 @@ fn lost(rows: Vec<Row>, final_value: Option<Value>) -> Vec<OpId> {
 }
 
 fn stale(rows: Vec<Row>) -> Vec<(OpId, OpId)> {
-    let stale = stale_reads(&history(rows));
-    stale
-        .into_iter()
-        .map(|stale| (stale.op, stale.missed))
-        .collect()
+    let reads = stale_reads(&history(rows));
+    reads.iter().map(|read| (read.op, read.missed)).collect()
 }
 
 fn register(value: u64) -> Option<Value> {
     Some(Value::Register(value))
-}
-
-fn removed(from: u64, to: u64, key: u32) -> Row {
-    ok(from, to, Op::Delete(key), Reply::Existed(true))
 }
 
 #[test]
@@ -44,14 +35,9 @@ fn register_rollback_loses_later_acknowledged_writes() {
 
 #[test]
 fn a_concurrent_or_unknown_write_may_be_the_last() {
-    assert_eq!(
-        lost(vec![set(0, 9, 0, 5), set(1, 2, 0, 6)], register(5)),
-        []
-    );
-    assert_eq!(
-        lost(vec![set(0, 9, 0, 5), set(1, 2, 0, 6)], register(6)),
-        []
-    );
+    let concurrent = || vec![set(0, 9, 0, 5), set(1, 2, 0, 6)];
+    assert_eq!(lost(concurrent(), register(5)), []);
+    assert_eq!(lost(concurrent(), register(6)), []);
     let with_unknown = || vec![unknown(0, Op::Set(0, 5)), set(1, 2, 0, 6)];
     assert_eq!(lost(with_unknown(), register(5)), []);
     assert_eq!(lost(with_unknown(), register(6)), []);
@@ -60,7 +46,7 @@ fn a_concurrent_or_unknown_write_may_be_the_last() {
 
 #[test]
 fn a_delete_is_lost_only_if_the_key_reappears() {
-    let rows = || vec![set(0, 1, 0, 5), removed(2, 3, 0)];
+    let rows = || vec![set(0, 1, 0, 5), deleted(2, 3, 0)];
     assert_eq!(lost(rows(), None), []);
     assert_eq!(lost(rows(), register(5)), [1]);
 }
@@ -87,7 +73,7 @@ fn elements_appended_before_a_delete_are_not_lost() {
     let rows = || {
         vec![
             append(0, 1, 200, 5, 1),
-            removed(2, 3, 200),
+            deleted(2, 3, 200),
             append(4, 5, 200, 6, 1),
         ]
     };
@@ -127,18 +113,9 @@ fn a_read_of_an_overwritten_value_is_stale_unless_the_write_is_concurrent() {
     assert_eq!(stale(rows(10)), [(2, 1)]);
     assert_eq!(stale(rows(8)), []);
     assert_eq!(stale(vec![set(0, 1, 0, 5), get(2, 3, 0, None)]), [(1, 0)]);
-    assert_eq!(
-        stale(vec![set(0, 1, 0, 5), removed(2, 3, 0), get(4, 5, 0, None)]),
-        []
-    );
-    assert_eq!(
-        stale(vec![
-            set(0, 1, 0, 5),
-            removed(2, 3, 0),
-            get(4, 5, 0, Some(5))
-        ]),
-        [(2, 1)]
-    );
+    let after_delete = |value| vec![set(0, 1, 0, 5), deleted(2, 3, 0), get(4, 5, 0, value)];
+    assert_eq!(stale(after_delete(None)), []);
+    assert_eq!(stale(after_delete(Some(5))), [(2, 1)]);
 }
 
 #[test]
@@ -157,68 +134,33 @@ fn a_read_older_than_a_previous_read_is_stale() {
 
 #[test]
 fn a_read_of_an_unknown_write_is_never_stale() {
-    let rows = vec![
-        unknown(0, Op::Set(0, 5)),
-        set(1, 2, 0, 6),
-        get(3, 4, 0, Some(5)),
-    ];
+    let write = unknown(0, Op::Set(0, 5));
+    let rows = vec![write, set(1, 2, 0, 6), get(3, 4, 0, Some(5))];
     assert_eq!(stale(rows), []);
 }
 
 #[test]
 fn outdated_counter_and_list_reads_are_stale() {
     let count = |from, to, count| {
-        ok(
-            from,
-            to,
-            Op::Get(100),
-            Reply::Value(Some(Value::Counter(count))),
-        )
+        let reply = Reply::Value(Some(Value::Counter(count)));
+        ok(from, to, Op::Get(100), reply)
     };
-    assert_eq!(
-        stale(vec![incr(0, 1, 100, 2), count(2, 3, 2), count(4, 5, 1)]),
-        [(2, 0)]
-    );
+    let rows = vec![incr(0, 1, 100, 2), count(2, 3, 2), count(4, 5, 1)];
+    assert_eq!(stale(rows), [(2, 0)]);
     assert_eq!(stale(vec![incr(0, 5, 100, 2), count(2, 3, 1)]), []);
-    assert_eq!(
-        stale(vec![append(0, 1, 200, 5, 1), list(2, 3, 200, &[])]),
-        [(1, 0)]
-    );
-    assert_eq!(
-        stale(vec![append(0, 9, 200, 5, 1), list(2, 3, 200, &[])]),
-        []
-    );
-    let seen = list(2, 3, 200, &[7]);
-    assert_eq!(
-        stale(vec![
-            unknown(0, Op::Append(200, 7)),
-            seen,
-            list(4, 5, 200, &[])
-        ]),
-        [(2, 1)]
-    );
+    let appended_by = |to| vec![append(0, to, 200, 5, 1), list(2, 3, 200, &[])];
+    assert_eq!(stale(appended_by(1)), [(1, 0)]);
+    assert_eq!(stale(appended_by(9)), []);
+    let write = unknown(0, Op::Append(200, 7));
+    let rows = vec![write, list(2, 3, 200, &[7]), list(4, 5, 200, &[])];
+    assert_eq!(stale(rows), [(2, 1)]);
 }
 
 #[test]
 fn a_scan_can_be_stale() {
-    let scan = |values: &[(Key, u64)]| {
-        let values = values
-            .iter()
-            .map(|&(key, value)| (key, Value::Register(value)));
-        ok(4, 5, Op::Scan, Reply::Scan(values.collect()))
-    };
-    assert_eq!(
-        stale(vec![
-            set(0, 1, 0, 5),
-            set(2, 3, 1, 6),
-            scan(&[(0, 5), (1, 6)])
-        ]),
-        []
-    );
-    assert_eq!(
-        stale(vec![set(0, 1, 0, 5), set(2, 3, 1, 6), scan(&[(0, 5)])]),
-        [(2, 1)]
-    );
+    let rows = |values: &[(Key, u64)]| vec![set(0, 1, 0, 5), set(2, 3, 1, 6), scan(4, 5, values)];
+    assert_eq!(stale(rows(&[(0, 5), (1, 6)])), []);
+    assert_eq!(stale(rows(&[(0, 5)])), [(2, 1)]);
 }
 
 #[test]

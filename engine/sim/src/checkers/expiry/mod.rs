@@ -10,7 +10,7 @@ mod tests;
 
 pub use clock::{Clock, ClockStep};
 
-use super::history::{History, Key, NEVER, Op, OpId, Reply, Ttl, Value};
+use super::history::{History, Key, NEVER, Op, OpId, Reply, Ttl, Value, prefix_max};
 use trilith_store::sorted::{SortedMap, sort_cold};
 
 /// A violation of TTL semantics.
@@ -121,11 +121,8 @@ fn group_by_key(history: &History) -> SortedMap<Key, KeyHistory> {
         };
         // Reads inside a transaction are not checked, because they also see its own earlier writes.
         if !matches!(op.op, Op::Multi(_) | Op::Exec { .. }) {
-            histories
-                .entry(*key)
-                .or_default()
-                .reads
-                .push((leaf.id, observation));
+            let reads = &mut histories.entry(*key).or_default().reads;
+            reads.push((leaf.id, observation));
         }
     }
     histories
@@ -149,20 +146,15 @@ impl KeyHistory {
             }
         }
         for write in &mut self.writes {
-            let seen = write.value.and_then(|value| first_read.get(&value));
-            write.effective_by =
-                seen.map_or(write.effective_by, |&seen| write.effective_by.min(seen));
+            if let Some(&read) = write.value.and_then(|value| first_read.get(&value)) {
+                write.effective_by = write.effective_by.min(read);
+            }
         }
     }
 
-    fn find_resurrections(
-        &self,
-        history: &History,
-        key: Key,
-        violations: &mut Vec<ExpiryViolation>,
-    ) {
+    fn find_resurrections(&self, history: &History, key: Key, found: &mut Vec<ExpiryViolation>) {
         let ops = history.operations();
-        // Sorted by return. Each entry names the last invoked of the reads so far that found the key absent.
+        // Sorted by return. Each entry holds the latest invocation so far of a read that found the key absent.
         let mut absent_reads: Vec<(u64, u64, OpId)> = Vec::new();
         for &(id, observation) in &self.reads {
             if matches!(observation, Observation::Absent) {
@@ -170,35 +162,24 @@ impl KeyHistory {
             }
         }
         sort_cold(&mut absent_reads, Ord::cmp);
-        for i in 1..absent_reads.len() {
-            let (_, invoked, id) = absent_reads[i - 1];
-            if invoked > absent_reads[i].1 {
-                (absent_reads[i].1, absent_reads[i].2) = (invoked, id);
-            }
-        }
-        for &(id, observation) in &self.reads {
+        prefix_max(&mut absent_reads);
+        for &(alive, observation) in &self.reads {
             let Observation::Present(value) = observation else {
                 continue;
             };
-            let before = absent_reads.partition_point(|&(returned, ..)| returned < ops[id].invoked);
+            let read = &ops[alive];
+            let before = absent_reads.partition_point(|&(returned, ..)| returned < read.invoked);
             let Some(&(_, absent_invoked, gone)) = absent_reads[..before].last() else {
                 continue;
             };
             let may_be_source = |write: &&Write| {
                 let same = value.is_none_or(|value| write.value == Some(value));
-                same && write.value.is_some() && write.invoked < ops[id].returned
+                same && write.value.is_some() && write.invoked < read.returned
             };
             let writers = self.writes.iter().filter(may_be_source);
-            if writers
-                .map(|write| write.effective_by)
-                .max()
-                .is_some_and(|effective_by| effective_by < absent_invoked)
-            {
-                violations.push(ExpiryViolation::AliveAgain {
-                    key,
-                    gone,
-                    alive: id,
-                });
+            let written_by = writers.map(|write| write.effective_by).max();
+            if written_by.is_some_and(|written_by| written_by < absent_invoked) {
+                found.push(ExpiryViolation::AliveAgain { key, gone, alive });
             }
         }
     }
@@ -208,7 +189,7 @@ impl KeyHistory {
         history: &History,
         key: Key,
         clock: Clock<'_>,
-        violations: &mut Vec<ExpiryViolation>,
+        found: &mut Vec<ExpiryViolation>,
     ) {
         let ops = history.operations();
         for &(id, observation) in &self.reads {
@@ -217,10 +198,8 @@ impl KeyHistory {
                 Observation::Present(None) => {}
                 Observation::Present(Some(value)) => {
                     // Every write of the value must have returned, and its TTL must have elapsed.
-                    let mut writers = self
-                        .writes
-                        .iter()
-                        .filter(|write| write.value == Some(value));
+                    let has_value = |write: &&Write| write.value == Some(value);
+                    let mut writers = self.writes.iter().filter(has_value);
                     let has_expired = |write: &Write| {
                         let end = ops[write.op].reply().and(ops[write.op].returned_at);
                         end.zip(write.ttl_us).is_some_and(|(end, ttl_us)| {
@@ -234,40 +213,26 @@ impl KeyHistory {
                         && has_expired(first)
                         && writers.all(has_expired)
                     {
-                        let write = first.op;
-                        violations.push(ExpiryViolation::Overdue {
-                            key,
-                            write,
-                            alive: id,
-                        });
+                        let (write, alive) = (first.op, id);
+                        found.push(ExpiryViolation::Overdue { key, write, alive });
                     }
                 }
                 Observation::Absent => {
-                    if let Some(write) = self.unexpired_write(history, id, clock) {
-                        violations.push(ExpiryViolation::Vanished {
-                            key,
-                            write,
-                            gone: id,
-                        });
+                    let gone = id;
+                    if let Some(write) = self.unexpired_write(history, gone, clock) {
+                        found.push(ExpiryViolation::Vanished { key, write, gone });
                     }
                 }
             }
         }
     }
 
-    /// Returns an unexpired write whose value the read `absent_read` should have returned.
-    fn unexpired_write(
-        &self,
-        history: &History,
-        absent_read: OpId,
-        clock: Clock<'_>,
-    ) -> Option<OpId> {
+    /// Returns an unexpired write whose value `read` should have returned, although it found the key absent.
+    fn unexpired_write(&self, history: &History, read: OpId, clock: Clock<'_>) -> Option<OpId> {
         let ops = history.operations();
-        let read = &ops[absent_read];
-        let completed = self
-            .writes
-            .iter()
-            .filter(|write| write.effective_by < read.invoked);
+        let read = &ops[read];
+        let is_complete = |write: &&Write| write.effective_by < read.invoked;
+        let completed = self.writes.iter().filter(is_complete);
         // Any other write is too late to matter, or is checked separately.
         let last = completed.max_by_key(|write| write.invoked)?;
         let replaced = self.writes.iter().any(|write| {

@@ -1,18 +1,12 @@
 use super::super::history::Outcome;
-use super::super::testing::{get, history, ok, set, unknown};
+use super::super::testing::{Row, deleted, get, history, ok, set, unknown};
 use super::*;
-
-type Row = (u64, Option<u64>, Op, Outcome);
 
 const MS: u64 = 1000;
 
 fn expiring(value: u64) -> Op {
-    let ttl_ms = 10;
-    Op::SetWithTtl {
-        key: 0,
-        value,
-        ttl_ms,
-    }
+    let (key, ttl_ms) = (0, 10);
+    Op::SetWithTtl { key, value, ttl_ms }
 }
 
 /// A write in the first millisecond, with a TTL of 10 ms.
@@ -63,14 +57,10 @@ fn timely_expiry_is_accepted() {
 #[test]
 fn an_expired_key_must_not_reappear() {
     let rows = |later_read| vec![initial_write(), get(20 * MS, 21 * MS, 0, None), later_read];
-    assert_eq!(
-        resurrections(rows(get(22 * MS, 23 * MS, 0, Some(5)))),
-        [(1, 2)]
-    );
-    assert_eq!(
-        resurrections(rows(ttl(22 * MS, 23 * MS, Ttl::LeftMs(1)))),
-        [(1, 2)]
-    );
+    let value = get(22 * MS, 23 * MS, 0, Some(5));
+    assert_eq!(resurrections(rows(value)), [(1, 2)]);
+    let time_left = ttl(22 * MS, 23 * MS, Ttl::LeftMs(1));
+    assert_eq!(resurrections(rows(time_left)), [(1, 2)]);
     let concurrent = get(20 * MS, 23 * MS, 0, Some(5));
     assert_eq!(resurrections(rows(concurrent)), []);
 }
@@ -142,18 +132,10 @@ fn premature_expiry_is_reported_as_vanished() {
         get(MS, 2 * MS, 0, None),
     ];
     assert_eq!(violations(concurrent), []);
-    let removed = |from| {
-        vec![
-            initial_write(),
-            ok(from, 4 * MS, Op::Delete(0), Reply::Existed(true)),
-        ]
-    };
     let read = get(5 * MS, 6 * MS, 0, None);
-    assert_eq!(
-        violations([removed(3 * MS), vec![read.clone()]].concat()),
-        []
-    );
-    assert_eq!(violations([removed(0), vec![read]].concat()), []);
+    let with_delete = |from| vec![initial_write(), deleted(from, 4 * MS, 0), read.clone()];
+    assert_eq!(violations(with_delete(3 * MS)), []);
+    assert_eq!(violations(with_delete(0)), []);
 }
 
 #[test]
@@ -186,19 +168,13 @@ fn deadlines_account_for_clock_steps() {
             offset_us,
         }];
         let write = ok(10 * MS, 11 * MS, expiring(5), Reply::Done);
-        check(
-            &history(vec![write, read]),
-            Clock {
-                steps,
-                ..steady_clock(MS)
-            },
-        )
-        .len()
+        let clock = Clock {
+            steps,
+            tolerance_us: MS,
+        };
+        check(&history(vec![write, read]), clock).len()
     };
-    let read = |at_ms, value: Option<u64>| {
-        let reply = Reply::Value(value.map(Value::Register));
-        ok(at_ms * MS, at_ms * MS + 1, Op::Get(0), reply)
-    };
+    let read = |at_ms, value| get(at_ms * MS, at_ms * MS + 1, 0, value);
     let hour_us = 3_600_000_000;
     // A clock step before the write changes nothing.
     for offset_us in [hour_us, -hour_us] {

@@ -68,7 +68,6 @@ impl Action {
         }
     }
 
-    /// Returns the key's value after the action.
     pub(super) fn apply(self, cell: Cell) -> Cell {
         match self {
             Self::Put(written) => written,
@@ -141,7 +140,7 @@ impl<'a> Slot<'a> {
         slot
     }
 
-    fn intern(&mut self, key: Key) -> usize {
+    fn intern(&mut self, key: Key) -> &mut KeyProperties<'a> {
         let next = self.keys.len() as u32;
         let index = *self.indexes.entry(key).or_insert(next);
         if index == next {
@@ -156,7 +155,7 @@ impl<'a> Slot<'a> {
                 prefixes: Vec::new(),
             });
         }
-        index as usize
+        &mut self.keys[index as usize]
     }
 
     fn record_leaf(
@@ -167,39 +166,31 @@ impl<'a> Slot<'a> {
     ) {
         match op {
             Op::Set(key, value) | Op::Append(key, value) => {
-                let index = self.intern(*key);
-                self.keys[index].has_unique_values &= written.insert((*key, *value));
-                self.keys[index].grows |= matches!(op, Op::Append(..));
+                let properties = self.intern(*key);
+                properties.has_unique_values &= written.insert((*key, *value));
+                properties.grows |= matches!(op, Op::Append(..));
             }
             Op::Cas { key, value, .. } => {
-                let index = self.intern(*key);
+                let properties = self.intern(*key);
                 if reply != Some(&Reply::Swapped(false)) {
-                    self.keys[index].has_unique_values &= written.insert((*key, *value));
+                    properties.has_unique_values &= written.insert((*key, *value));
                 }
             }
-            Op::SetWithTtl { key, .. } => {
-                let index = self.intern(*key);
-                self.keys[index].has_ttl = true;
-            }
+            Op::SetWithTtl { key, .. } => self.intern(*key).has_ttl = true,
             Op::Delete(key) => {
-                let index = self.intern(*key);
-                self.keys[index].may_be_deleted |= reply != Some(&Reply::Existed(false));
+                self.intern(*key).may_be_deleted |= reply != Some(&Reply::Existed(false));
             }
-            Op::Incr(key) => {
-                let index = self.intern(*key);
-                self.keys[index].grows = true;
-            }
+            Op::Incr(key) => self.intern(*key).grows = true,
             Op::Get(key) => {
-                let index = self.intern(*key);
+                let properties = self.intern(*key);
                 if let Some(Reply::Value(Some(value))) = reply {
-                    self.keys[index].record_value(value);
+                    properties.record_value(value);
                 }
             }
             Op::Scan => {
                 if let Some(Reply::Scan(values)) = reply {
                     for (key, value) in values {
-                        let index = self.intern(*key);
-                        self.keys[index].record_value(value);
+                        self.intern(*key).record_value(value);
                     }
                 }
             }
@@ -210,14 +201,12 @@ impl<'a> Slot<'a> {
     /// Compiles `op` into accesses. `reply` is `None` if the outcome is unknown.
     pub(super) fn compile(&self, op: &Op, reply: Option<&Reply>) -> Vec<KeyAccess> {
         let mut accesses = Vec::new();
-        if let (
-            Op::Cas {
-                key,
-                expected,
-                value,
-            },
-            None,
-        ) = (op, reply)
+        if let Op::Cas {
+            key,
+            expected,
+            value,
+        } = op
+            && reply.is_none()
         {
             // Outside a transaction, a failed compare-and-swap is equivalent to one that never ran.
             let expected = Cell::from_value(expected.map(Value::Register).as_ref());
@@ -287,28 +276,17 @@ impl<'a> Slot<'a> {
                     push(key, Expect(self.cell(*key, values.get(key))));
                 }
             }
-            (Op::Multi(ops), None) => ops
-                .iter()
-                .for_each(|op| self.compile_into(op, None, accesses)),
-            (Op::Multi(ops), Some(Reply::Many(replies))) if ops.len() == replies.len() => {
-                for (op, reply) in ops.iter().zip(replies) {
-                    self.compile_into(op, Some(reply), accesses);
+            (Op::Exec { .. }, Some(Reply::Aborted)) => {}
+            (Op::Multi(ops) | Op::Exec { ops, .. }, None) => {
+                self.compile_watches(op, accesses);
+                for op in ops {
+                    self.compile_into(op, None, accesses);
                 }
             }
-            (Op::Exec { .. }, Some(Reply::Aborted)) => {}
-            (Op::Exec { watched, ops, .. }, None) => {
-                watched
-                    .iter()
-                    .for_each(|(key, seen)| push(key, Expect(Cell::from_value(seen.as_ref()))));
-                ops.iter()
-                    .for_each(|op| self.compile_into(op, None, accesses));
-            }
-            (Op::Exec { watched, ops, .. }, Some(Reply::Many(replies)))
+            (Op::Multi(ops) | Op::Exec { ops, .. }, Some(Reply::Many(replies)))
                 if ops.len() == replies.len() =>
             {
-                watched
-                    .iter()
-                    .for_each(|(key, seen)| push(key, Expect(Cell::from_value(seen.as_ref()))));
+                self.compile_watches(op, accesses);
                 for (op, reply) in ops.iter().zip(replies) {
                     self.compile_into(op, Some(reply), accesses);
                 }
@@ -321,6 +299,16 @@ impl<'a> Slot<'a> {
                 if let Some(key) = key.or_else(|| self.indexes.keys().next().copied()) {
                     push(&key, Impossible);
                 }
+            }
+        }
+    }
+
+    /// Requires the keys that `op` watches, if any, to have the values that the client read.
+    fn compile_watches(&self, op: &Op, accesses: &mut Vec<KeyAccess>) {
+        if let Op::Exec { watched, .. } = op {
+            for (key, seen) in watched {
+                let cell = Cell::from_value(seen.as_ref());
+                self.push(*key, Action::Expect(cell), accesses);
             }
         }
     }
@@ -338,48 +326,31 @@ impl<'a> Slot<'a> {
         Cell::from_value(value)
     }
 
-    fn compile_append(
-        &self,
-        key: Key,
-        element: u64,
-        len: Option<u64>,
-        accesses: &mut Vec<KeyAccess>,
-    ) {
+    fn compile_append(&self, key: Key, element: u64, len: Option<u64>, out: &mut Vec<KeyAccess>) {
         let Some(&index) = self.indexes.get(&key) else {
             return;
         };
+        let mut push = |action| self.push(key, action, out);
         let properties = &self.keys[index as usize];
         let previous_len = len.map(|len| u32::try_from(len.wrapping_sub(1)).unwrap_or(u32::MAX));
         if let Some(&at) = properties.positions.get(&element) {
-            let at = at as usize;
-            if previous_len.is_some_and(|previous_len| previous_len as usize != at) {
-                self.push(key, Action::Impossible, accesses);
+            if previous_len.is_some_and(|previous_len| previous_len != at) {
+                push(Action::Impossible);
             }
-            self.push(key, Action::Expect(properties.prefixes[at]), accesses);
-            self.push(key, Action::Put(properties.prefixes[at + 1]), accesses);
+            push(Action::Expect(properties.prefixes[at as usize]));
+            push(Action::Put(properties.prefixes[at as usize + 1]));
             return;
         }
         if let Some(previous_len) = previous_len {
-            self.push(key, Action::Length(previous_len), accesses);
+            push(Action::Length(previous_len));
         }
         if !properties.positions.is_empty() {
-            self.push(
-                key,
-                Action::AtLeast(properties.longest_list.len() as u32),
-                accesses,
-            );
+            push(Action::AtLeast(properties.longest_list.len() as u32));
         }
         // Appends with an unknown outcome whose elements no operation read are interchangeable.
-        let is_interchangeable = previous_len.is_none() && properties.has_unique_values;
-        self.push(
-            key,
-            Action::Append(if is_interchangeable {
-                u64::MAX
-            } else {
-                element
-            }),
-            accesses,
-        );
+        let is_unread = previous_len.is_none() && properties.has_unique_values;
+        let element = if is_unread { u64::MAX } else { element };
+        push(Action::Append(element));
     }
 }
 
@@ -404,7 +375,7 @@ impl<'a> KeyProperties<'a> {
 }
 
 /// Returns the keys that an operation names explicitly.
-pub(super) fn keys_of(op: &Op) -> SortedSet<Key> {
+fn keys_of(op: &Op) -> SortedSet<Key> {
     let mut keys = SortedSet::new();
     if let Op::Exec { watched, .. } = op {
         keys.extend(watched.iter().map(|(key, _)| *key));

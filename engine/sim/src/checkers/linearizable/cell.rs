@@ -107,7 +107,6 @@ impl Observation {
         self.tag == 0
     }
 
-    /// The observation of a list of length `len`.
     pub(super) fn of_length(key: u32, len: u32) -> Self {
         let tag = if len == 0 { 0 } else { 3 };
         let bits = u64::from(len);

@@ -17,7 +17,7 @@ mod union_find;
 use std::fmt::{self, Write as _};
 
 use super::history::{History, Key, OpId, Operation};
-use accesses::{Action, Slot, by_slot};
+use accesses::{Action, KeyAccess, Slot, by_slot};
 use problem::{Problem, TimedOp};
 use search::{Blocker, DeadEnd, Search, SearchResult};
 use trilith_store::sorted::SortedMap;
@@ -70,12 +70,7 @@ pub fn check(history: &History, budget: u64) -> Verdict {
     verdict
 }
 
-fn check_slot(
-    history: &History,
-    slot_number: u16,
-    ops: &[(OpId, &Operation)],
-    budget: u64,
-) -> Verdict {
+fn check_slot(history: &History, number: u16, ops: &[(OpId, &Operation)], budget: u64) -> Verdict {
     let slot = Slot::from_ops(ops);
     let mut timed = Vec::with_capacity(ops.len());
     let mut linked = UnionFind::new(slot.keys.len());
@@ -115,8 +110,8 @@ fn check_slot(
             match Search::new(&problem).run(budget) {
                 SearchResult::Linearizable => {}
                 SearchResult::BudgetExhausted => verdict = Verdict::Undecided,
-                SearchResult::NotLinearizable(stuck) => {
-                    let violation = explain(history, slot_number, &problem, &stuck);
+                SearchResult::NotLinearizable(dead_end) => {
+                    let violation = explain(history, number, &problem, &dead_end);
                     return Verdict::Violation(Box::new(violation));
                 }
             }
@@ -130,16 +125,10 @@ fn split_by_key(key_count: usize, keys: &[u32], ops: &[TimedOp]) -> Vec<(Vec<u32
     let mut per_key: Vec<Vec<TimedOp>> = (0..key_count).map(|_| Vec::new()).collect();
     for op in ops {
         for (index, access) in op.accesses.iter().enumerate() {
-            let has_same_key = |other: &&accesses::KeyAccess| other.key == access.key;
-            if !op.accesses[..index]
-                .iter()
-                .any(|other| has_same_key(&other))
-            {
-                let accesses = op.accesses[index..]
-                    .iter()
-                    .filter(has_same_key)
-                    .copied()
-                    .collect();
+            let has_same_key = |other: &KeyAccess| other.key == access.key;
+            let (earlier, rest) = op.accesses.split_at(index);
+            if !earlier.iter().any(has_same_key) {
+                let accesses = rest.iter().copied().filter(has_same_key).collect();
                 per_key[access.key as usize].push(TimedOp { accesses, ..*op });
             }
         }
@@ -148,18 +137,18 @@ fn split_by_key(key_count: usize, keys: &[u32], ops: &[TimedOp]) -> Vec<(Vec<u32
     keys.iter().map(take_part).collect()
 }
 
-fn explain(history: &History, slot: u16, problem: &Problem, stuck: &DeadEnd) -> Violation {
+fn explain(history: &History, slot: u16, problem: &Problem, dead_end: &DeadEnd) -> Violation {
     let id = |op: u32| problem.ops[op as usize].id;
     let mut violation = Violation {
         slot,
         keys: problem.keys.iter().map(|info| info.key).collect(),
-        linearized: stuck.linearized,
-        last: stuck.last.iter().map(|&op| id(op)).collect(),
-        stuck: stuck.blocked.iter().map(|&(op, _)| id(op)).collect(),
+        linearized: dead_end.linearized,
+        last: dead_end.last.iter().map(|&op| id(op)).collect(),
+        stuck: dead_end.blocked.iter().map(|&(op, _)| id(op)).collect(),
         text: String::new(),
     };
     // Writing to a string cannot fail.
-    let _ = write_text(&mut violation, history, problem, stuck);
+    let _ = write_text(&mut violation, history, problem, dead_end);
     violation
 }
 
@@ -167,7 +156,7 @@ fn write_text(
     violation: &mut Violation,
     history: &History,
     problem: &Problem,
-    stuck: &DeadEnd,
+    dead_end: &DeadEnd,
 ) -> fmt::Result {
     let id = |op: u32| problem.ops[op as usize].id;
     let key = |key: u32| problem.keys[key as usize].key;
@@ -181,7 +170,7 @@ fn write_text(
         write_op(text, history, op)?;
     }
     writeln!(text, "none of these operations can come next:")?;
-    for (op, blocker) in &stuck.blocked {
+    for (op, blocker) in &dead_end.blocked {
         write_op(text, history, id(*op))?;
         match blocker {
             Blocker::Precondition(access, found) => {
@@ -199,11 +188,11 @@ fn write_text(
                     _ => writeln!(text, "no value can explain the reply")?,
                 }
             }
-            Blocker::OverwritesUnread(hidden, cell, reader) => {
+            Blocker::OverwritesUnread(overwritten, cell, reader) => {
+                let key = key(*overwritten);
                 writeln!(
                     text,
-                    "    key {} holds {cell}, which must still be observed by:",
-                    key(*hidden)
+                    "    key {key} holds {cell}, which must still be observed by:"
                 )?;
                 if let Some(reader) = reader {
                     write_op(text, history, id(*reader))?;

@@ -22,28 +22,18 @@ impl TimedOp {
     }
 
     /// The exact states that the operation requires of its keys before it runs. States that can recur are omitted.
-    pub(super) fn observations<'a>(
-        &'a self,
-        keys: &'a [KeyInfo],
-    ) -> impl Iterator<Item = Observation> + 'a {
-        let is_first_access = |index: usize, access: &KeyAccess| {
-            !self.accesses[..index]
-                .iter()
-                .any(|earlier| earlier.key == access.key)
-        };
-        self.accesses
-            .iter()
-            .enumerate()
-            .filter_map(move |(index, access)| {
-                let observation = match access.action {
-                    Action::Expect(cell) => cell.observation(access.key),
-                    Action::Length(len) => Observation::of_length(access.key, len),
-                    _ => return None,
-                };
-                (!keys[access.key as usize].may_recur(observation)
-                    && is_first_access(index, access))
-                .then_some(observation)
-            })
+    pub(super) fn observations(&self, keys: &[KeyInfo]) -> impl Iterator<Item = Observation> {
+        let accesses = self.accesses.iter().enumerate();
+        accesses.filter_map(move |(index, access)| {
+            let observation = match access.action {
+                Action::Expect(cell) => cell.observation(access.key),
+                Action::Length(len) => Observation::of_length(access.key, len),
+                _ => return None,
+            };
+            let mut earlier = self.accesses[..index].iter();
+            let may_recur = keys[access.key as usize].may_recur(observation);
+            (!may_recur && earlier.all(|other| other.key != access.key)).then_some(observation)
+        })
     }
 }
 
@@ -97,33 +87,29 @@ impl Problem {
     /// Tightens deadlines: a value was written before any operation that read it returned.
     fn narrow_windows(&mut self) {
         let mut read_deadlines: FastMap<Observation, u64> = FastMap::default();
-        let record_reads =
-            |op: &TimedOp, keys: &[KeyInfo], read_deadlines: &mut FastMap<Observation, u64>| {
-                for observation in op.observations(keys) {
-                    let earliest = read_deadlines.entry(observation).or_insert(NEVER);
-                    *earliest = op.deadline.min(*earliest);
-                }
-            };
+        let record_reads = |op: &TimedOp, deadlines: &mut FastMap<Observation, u64>| {
+            for observation in op.observations(&self.keys) {
+                let earliest = deadlines.entry(observation).or_insert(NEVER);
+                *earliest = op.deadline.min(*earliest);
+            }
+        };
         for op in self.ops.iter().filter(|op| op.is_required()) {
-            record_reads(op, &self.keys, &mut read_deadlines);
+            record_reads(op, &mut read_deadlines);
         }
         // Each round propagates deadlines along chains of dependent writes. Further rounds would only tighten them more.
         for _ in 0..8 {
             let mut narrowed = false;
             for op in self.ops.iter_mut().rev() {
-                let deadline = op.accesses.iter().filter_map(|access| match access.action {
+                let reads = op.accesses.iter().filter_map(|access| match access.action {
                     Action::Put(cell) => read_deadlines.get(&cell.observation(access.key)).copied(),
                     _ => None,
                 });
-                let Some(deadline) = deadline
-                    .min()
-                    .filter(|&deadline| deadline < op.deadline && deadline > op.invoked)
-                else {
-                    continue;
-                };
-                op.deadline = deadline;
-                narrowed = true;
-                record_reads(op, &self.keys, &mut read_deadlines);
+                let deadline = reads.min().unwrap_or(NEVER);
+                if op.invoked < deadline && deadline < op.deadline {
+                    op.deadline = deadline;
+                    narrowed = true;
+                    record_reads(op, &mut read_deadlines);
+                }
             }
             if !narrowed {
                 break;

@@ -47,13 +47,13 @@ pub struct Overtaking {
     pub read: OpId,
 }
 
-/// Returns one finding for each late write. Only the writes in `unknown_writes` are checked.
+/// Returns one finding for each late write. Only the writes in `causes` are checked.
 pub fn check(
     history: &History,
-    unknown_writes: &SortedMap<OpId, UnknownCause>,
+    causes: &SortedMap<OpId, UnknownCause>,
     assumptions: Assumptions,
 ) -> Vec<Overtaking> {
-    let writes = WriteIndex::new(history, unknown_writes, assumptions.bound_us);
+    let writes = WriteIndex::new(history, causes, assumptions.bound_us);
     let mut found = SortedMap::new();
     let mut check_read = |read: OpId, key: Key, value: &Value| {
         let pairs = match value {
@@ -83,7 +83,6 @@ pub fn check(
     found.into_values().collect()
 }
 
-/// An index of a history's writes.
 struct WriteIndex<'a> {
     history: &'a History,
     /// For each key, the writer of each value or element.
@@ -92,11 +91,7 @@ struct WriteIndex<'a> {
 }
 
 impl<'a> WriteIndex<'a> {
-    fn new(
-        history: &'a History,
-        unknown_writes: &SortedMap<OpId, UnknownCause>,
-        bound_us: u64,
-    ) -> Self {
+    fn new(history: &'a History, causes: &SortedMap<OpId, UnknownCause>, bound_us: u64) -> Self {
         let mut writers: SortedMap<Key, SortedMap<u64, OpId>> = SortedMap::new();
         for leaf in history.leaves() {
             if let Op::Set(key, value) | Op::Append(key, value) | Op::Cas { key, value, .. } =
@@ -106,7 +101,7 @@ impl<'a> WriteIndex<'a> {
                 writers.entry(key).or_default().insert(value, leaf.id);
             }
         }
-        let cutoffs = unknown_writes.iter().filter_map(|(&id, cause)| {
+        let cutoffs = causes.iter().filter_map(|(&id, cause)| {
             let returned_at = history.operations().get(id)?.returned_at?;
             let bound_at = match *cause {
                 UnknownCause::RepliedUnknown => 0,
@@ -134,12 +129,10 @@ impl<'a> WriteIndex<'a> {
     /// Returns the late writes in a list, each paired with a write that it has overtaken.
     fn late_elements(&self, key: Key, elements: &[u64]) -> Vec<(OpId, OpId)> {
         let writers = self.writers.get(&key);
-        let in_order = elements
-            .iter()
-            .filter_map(|element| writers?.get(element).copied());
+        let writer_of = |element| writers?.get(element).copied();
         // Operation IDs are in invocation order.
         let (mut newest, mut late) = (0, Vec::new());
-        for write in in_order {
+        for write in elements.iter().filter_map(writer_of) {
             if self.cutoff_precedes(write, newest) {
                 late.push((write, newest));
             }

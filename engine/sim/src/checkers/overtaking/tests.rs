@@ -1,7 +1,6 @@
-use super::super::testing::{append, get, history, list, ok, set};
+use super::super::testing::{Row, append, cas, get, history, list, ok, set};
+use super::UnknownCause::RepliedUnknown;
 use super::*;
-
-type Row = (u64, Option<u64>, Op, Outcome);
 
 const BOUND_US: u64 = 100;
 const ASSUMPTIONS: Assumptions = Assumptions {
@@ -40,16 +39,15 @@ fn is_violation(cause: UnknownCause, ended_at: u64, later_at: u64) -> bool {
         set(later_at, later_at + 1, 1, 6),
         get(900, 901, 1, Some(5)),
     ];
-    let [list_result, register_result] =
-        [on_list, on_register].map(|rows| overtaken(rows, cause, ASSUMPTIONS));
-    assert_eq!(list_result, register_result);
-    list_result == [1]
+    let found = overtaken(on_list, cause, ASSUMPTIONS);
+    assert_eq!(found, overtaken(on_register, cause, ASSUMPTIONS));
+    found == [1]
 }
 
 #[test]
 fn a_write_must_not_overtake_writes_sent_after_its_unknown_reply() {
-    assert!(is_violation(UnknownCause::RepliedUnknown, 10, 11));
-    assert!(!is_violation(UnknownCause::RepliedUnknown, 10, 9));
+    assert!(is_violation(RepliedUnknown, 10, 11));
+    assert!(!is_violation(RepliedUnknown, 10, 9));
 }
 
 #[test]
@@ -80,34 +78,20 @@ fn a_write_may_become_visible_late_if_it_precedes_the_later_ones() {
         append(300, 301, 1, 6, 2),
         list(400, 401, 1, &[5, 6]),
     ];
-    assert_eq!(
-        overtaken(rows, UnknownCause::RepliedUnknown, ASSUMPTIONS),
-        []
-    );
+    assert_eq!(overtaken(rows, RepliedUnknown, ASSUMPTIONS), []);
 }
 
 #[test]
 fn register_violation_requires_an_acknowledged_later_write() {
-    let failed_swap = Op::Cas {
-        key: 1,
-        expected: None,
-        value: 6,
-    };
     for later in [
         set(20, 45, 1, 6),
         (20, Some(21), Op::Set(1, 6), Outcome::Unknown),
-        ok(20, 21, failed_swap, Reply::Swapped(false)),
+        ok(20, 21, cas(1, None, 6), Reply::Swapped(false)),
         set(20, 21, 2, 6),
     ] {
-        let rows = vec![
-            unknown_write(10, Op::Set(1, 5)),
-            later,
-            get(40, 41, 1, Some(5)),
-        ];
-        assert_eq!(
-            overtaken(rows, UnknownCause::RepliedUnknown, ASSUMPTIONS),
-            []
-        );
+        let late = unknown_write(10, Op::Set(1, 5));
+        let rows = vec![late, later, get(40, 41, 1, Some(5))];
+        assert_eq!(overtaken(rows, RepliedUnknown, ASSUMPTIONS), []);
     }
 }
 
@@ -126,7 +110,7 @@ fn only_lists_are_checked_if_reads_may_be_stale() {
             trusts_reads,
             ..ASSUMPTIONS
         };
-        overtaken(rows, UnknownCause::RepliedUnknown, assumptions)
+        overtaken(rows, RepliedUnknown, assumptions)
     };
     assert_eq!(found(1, Value::Register(5), true), [1]);
     assert_eq!(found(1, Value::Register(5), false), []);

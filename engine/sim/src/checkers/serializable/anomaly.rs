@@ -85,10 +85,10 @@ impl Anomaly {
 
     pub(super) fn from_cycle(cycle: &[(TransactionId, Dependency)]) -> Self {
         use Dependency::{Pipeline, PipelinedReads, ReadWrite, RealTime, WriteRead, WriteWrite};
-        let (mut edges, mut keys) = (Vec::new(), Vec::new());
+        let (mut steps, mut keys) = (Vec::new(), Vec::new());
         for (position, &(from, dependency)) in cycle.iter().enumerate() {
             let (to, _) = cycle[(position + 1) % cycle.len()];
-            edges.push(match dependency {
+            steps.push(match dependency {
                 WriteWrite(key) => format!("T{from} appended to k{key} before T{to}"),
                 WriteRead(key) => format!("T{from}'s append to k{key} was read by T{to}"),
                 ReadWrite(key) => format!("T{from} read k{key} without T{to}'s append"),
@@ -101,9 +101,8 @@ impl Anomaly {
         }
         let mut pairs = cycle.iter().zip(cycle.iter().cycle().skip(1));
         let is_stale = pairs.any(|pair| matches!(pair, ((_, RealTime), (_, ReadWrite(_)))));
-        let anti_dependencies = cycle
-            .iter()
-            .filter(|(_, edge)| matches!(edge, ReadWrite(_)));
+        let edges = cycle.iter().map(|(_, edge)| edge);
+        let anti_dependencies = edges.filter(|edge| matches!(edge, ReadWrite(_)));
         let has = |dependency| cycle.iter().any(|&(_, edge)| edge == dependency);
         let kind = match is_stale && anti_dependencies.count() == 1 {
             _ if has(PipelinedReads) => AnomalyKind::ReorderedReads,
@@ -112,7 +111,7 @@ impl Anomaly {
             false => AnomalyKind::Cycle,
         };
         let transactions = cycle.iter().map(|&(id, _)| id);
-        Self::new(kind, edges.join("; "), transactions, keys)
+        Self::new(kind, steps.join("; "), transactions, keys)
     }
 
     /// Formats the anomaly in one line, followed by a line for each transaction with its operations on the keys involved.
@@ -127,10 +126,8 @@ impl Anomaly {
                 operations.push("...".into());
             }
             let (origin, timing) = (&transaction.origin, describe_timing(transaction));
-            lines.push(format!(
-                "T{id} ({origin}, {timing}): {}",
-                operations.join(", ")
-            ));
+            let operations = operations.join(", ");
+            lines.push(format!("T{id} ({origin}, {timing}): {operations}"));
         }
         lines.join("\n")
     }

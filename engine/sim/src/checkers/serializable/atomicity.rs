@@ -11,10 +11,8 @@ use super::{Element, Key, Status, TransactionId};
 
 /// Returns at most one anomaly for each reader.
 pub(super) fn check(index: &Index<'_>) -> Vec<Anomaly> {
-    let results = index
-        .committed()
-        .map(|(reader, summary)| check_reader(index, reader, summary));
-    results.filter_map(Result::err).collect()
+    let error = |(reader, summary)| check_reader(index, reader, summary).err();
+    index.committed().filter_map(error).collect()
 }
 
 fn check_reader(
@@ -32,14 +30,13 @@ fn check_reader(
         visible.extend(writers.into_iter().map(|writer| (writer, key)));
     }
     for &(writer, key) in &visible {
-        let is_missed = |other_key: &&Key| {
-            summary.reads.contains_key(other_key) && !visible.contains(&(writer, **other_key))
+        let is_missed = |other: &&Key| {
+            summary.reads.contains_key(other) && !visible.contains(&(writer, **other))
         };
-        if let Some(&other_key) = index.summaries[writer].appends.keys().find(is_missed) {
-            let text =
-                format!("T{reader} saw T{writer}'s write to k{key}, but not to k{other_key}");
+        if let Some(&other) = index.summaries[writer].appends.keys().find(is_missed) {
+            let text = format!("T{reader} saw T{writer}'s write to k{key}, but not to k{other}");
             let kind = AnomalyKind::TornTransaction;
-            return Err(Anomaly::new(kind, text, [writer, reader], [key, other_key]));
+            return Err(Anomaly::new(kind, text, [writer, reader], [key, other]));
         }
     }
     Ok(())

@@ -30,7 +30,6 @@ pub(super) enum Dependency {
 /// Transactions, each with the reason why it precedes the next. The last one precedes the first.
 pub(super) type Cycle = Vec<(TransactionId, Dependency)>;
 
-/// A directed graph of the dependencies between transactions.
 pub(super) struct Graph {
     /// The outgoing edges of each vertex. Edges from a junction have no label.
     edges: Vec<Vec<(usize, Option<Dependency>)>>,
@@ -87,9 +86,7 @@ impl Graph {
                 next_edge[vertex] += 1;
                 if is_on_path[to] {
                     // Junctions alone cannot form a cycle, so the last transaction on the path belongs to this cycle.
-                    return path
-                        .into_iter()
-                        .rfind(|&vertex| vertex < self.transaction_count);
+                    return path.into_iter().rfind(|&id| id < self.transaction_count);
                 }
                 path.push(to);
             }

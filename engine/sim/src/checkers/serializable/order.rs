@@ -57,10 +57,8 @@ fn by_key<'a>(index: &'a Index<'a>) -> BTreeMap<Key, KeyHistory<'a>> {
             history.readers.push((id, list));
         }
         for &key in summary.appends.keys() {
-            keys.entry(key)
-                .or_insert_with_key(new_history)
-                .writers
-                .push(id);
+            let history = keys.entry(key).or_insert_with_key(new_history);
+            history.writers.push(id);
         }
     }
     keys
@@ -80,7 +78,7 @@ impl KeyHistory<'_> {
         let (history, key) = (self.index.history, self.key);
         let readers = self.readers.iter();
         let &(reader, list) = readers.max_by_key(|&&(id, _)| history[id].start_us)?;
-        let present: BTreeSet<_> = list.iter().filter_map(|e| self.writer(e)).collect();
+        let present = BTreeSet::from_iter(list.iter().filter_map(|element| self.writer(element)));
         let &writer = self.writers.iter().find(|&&id| {
             history[id].status == Status::Committed
                 && history[id].end_us < history[reader].start_us
@@ -115,7 +113,7 @@ impl KeyHistory<'_> {
 
     fn add_dependencies(&self, order: &[Element], graph: &mut Graph) {
         let key = self.key;
-        let writers: Vec<TransactionId> = order.iter().filter_map(|e| self.writer(e)).collect();
+        let writers = Vec::from_iter(order.iter().filter_map(|element| self.writer(element)));
         // Appends that were never read follow all others, in an unknown order. One junction represents them all.
         let unread = graph.add_junction();
         let known: BTreeSet<&TransactionId> = writers.iter().collect();

@@ -10,7 +10,7 @@ use super::findings::SharedFindings;
 use super::templates::{Keys, TYPES};
 use crate::TestRuntime;
 use crate::dispatch::{decode, execute_observed};
-use crate::scripts::{KILLED, Program, ScriptBehaviour, from_args, to_args};
+use crate::scripts::{Behaviour, KILLED, Program, from_args, to_args};
 use crate::wire::Node;
 use crate::workload::{parse_line, split_line};
 use trilith_cluster::ring::driver::Consistency;
@@ -63,10 +63,8 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) async fn run(mut self) {
-        let (key_type, mut model) = (
-            TYPES[self.random.index(TYPES.len())],
-            MemoryKeyspace::default(),
-        );
+        let key_type = TYPES[self.random.index(TYPES.len())];
+        let mut model = MemoryKeyspace::default();
         let rounds = PIPELINES * (1 + usize::from(self.keys.is_private));
         'connection: for _ in 0..rounds {
             let mut requests = Vec::new();
@@ -131,15 +129,13 @@ impl Client {
 
     fn script(&mut self, lines: &[String]) -> (&'static str, Command) {
         let (method, behaviour) = match self.random.below(8) {
-            0 => ("killed script", ScriptBehaviour::Killed),
-            1 | 2 => ("slow script", ScriptBehaviour::Slow),
-            _ => ("script", ScriptBehaviour::Quick),
+            0 => ("killed script", Behaviour::Killed),
+            1 | 2 => ("slow script", Behaviour::Slow),
+            _ => ("script", Behaviour::Quick),
         };
         let args = to_args(Program::Commands, &self.keys.all()[..1], behaviour, lines);
-        (
-            method,
-            Command::script(from_args(&args, &self.process).unwrap()),
-        )
+        let script = from_args(&args, &self.process).unwrap();
+        (method, Command::script(script))
     }
 
     /// Parses a line, in which `dump:KEY` stands for the key's payload. `None` if that is unavailable.

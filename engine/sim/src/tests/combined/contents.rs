@@ -25,9 +25,8 @@ impl Contents {
 
     pub(super) fn of_node(node: &Node, records: &Records, now_ms: u64) -> Self {
         let mut run = |command: &Command| {
-            poll_now(node.store().read(command, now_ms))
-                .unwrap()
-                .unwrap()
+            let reply = poll_now(node.store().read(command, now_ms));
+            reply.unwrap().unwrap()
         };
         Self::read(records.keys(), &mut run)
     }
@@ -39,6 +38,10 @@ impl Contents {
             Some(((database, key), describe(&mut |line| run(&command(line)))?))
         });
         Self(described.collect())
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.0.extend(other.0);
     }
 
     /// Describes the first difference, if there is one.
@@ -76,10 +79,8 @@ fn describe(read: RunCommand<'_>) -> Option<String> {
         "+hash" => describe_hash(read)?,
         _ => describe_stream(read),
     };
-    Some(format!(
-        "{key_type} until {} {value}",
-        format_reply(&read("PEXPIRETIME @"))
-    ))
+    let deadline = format_reply(&read("PEXPIRETIME @"));
+    Some(format!("{key_type} until {deadline} {value}"))
 }
 
 fn describe_hash(read: RunCommand<'_>) -> Option<String> {
@@ -89,12 +90,8 @@ fn describe_hash(read: RunCommand<'_>) -> Option<String> {
         let values = items(read(&format!("HMGET @ {names}")));
         let deadlines = items(read(&format!("HPEXPIRETIME @ FIELDS {count} {names}")));
         let field = |at: usize| {
-            format!(
-                "{}={}{} ",
-                fields[at],
-                text(&values[at]),
-                format_reply(&deadlines[at])
-            )
+            let (value, deadline) = (text(&values[at]), format_reply(&deadlines[at]));
+            format!("{}={value}{deadline} ", fields[at])
         };
         (0..count).map(field).collect()
     })

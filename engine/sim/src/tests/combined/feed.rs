@@ -107,10 +107,8 @@ impl Consumer {
             if let Err(error) = self.follow().await
                 && error.kind() == ErrorKind::Corrupt
             {
-                self.findings
-                    .lock()
-                    .corruptions
-                    .push(format!("feed: {error}"));
+                let corruption = format!("feed: {error}");
+                self.findings.lock().corruptions.push(corruption);
             }
             self.process.sleep(Duration::from_millis(50)).await;
         }
@@ -134,11 +132,8 @@ impl Consumer {
             }
             let applied = replica.apply(stream.drain(..len).as_slice());
             let result = applied.and_then(|()| expected.contents().compare(&replica.contents()));
-            let subject = format!(
-                "feed of {} at {:?}",
-                self.node.id(),
-                self.process.monotonic()
-            );
+            let now = self.process.monotonic();
+            let subject = format!("feed of {} at {now:?}", self.node.id());
             self.findings.lock().check(&subject, result);
             self.findings.lock().count("streamed byte", len as u64);
             self.data.lock().clone_from(&replica.0);

@@ -8,8 +8,9 @@ use super::contents::Contents;
 use super::feed;
 use super::findings::Findings;
 use super::records::Records;
-use super::restores::{Source, back_up};
+use super::restores::Source;
 use super::run::Run;
+use crate::clients::back_up;
 use crate::eviction::data_limit;
 use crate::machine::{Machine, poll_now};
 use crate::wire::Node;
@@ -28,25 +29,23 @@ impl Run {
     pub(super) fn quiesce(&mut self) {
         for machine in &self.simulation.cluster.machines {
             machine.disk.set_cold_reads(false);
-            let limit = data_limit(&self.simulation.setup);
-            machine
-                .node
-                .iter()
-                .for_each(|node| node.set_data_limit(limit));
+            if let Some(node) = &machine.node {
+                node.set_data_limit(data_limit(&self.simulation.setup));
+            }
         }
         self.simulation.quiesce();
         self.attach_to_new_processes();
         // Twice, because a gap shows in the AOF's status only once it is written.
         for _ in 0..2 {
             self.wait_until(Self::check_idle);
-            self.simulation.run_to(self.now_ms() + CATCH_UP_MS);
+            self.simulation.run_for(CATCH_UP_MS);
         }
     }
 
     fn wait_until(&mut self, check: impl Fn(&Self) -> Result<(), String>) {
         let deadline_ms = self.now_ms() + MAX_WAIT_MS;
         while check(self).is_err() && self.now_ms() < deadline_ms {
-            self.simulation.run_to(self.now_ms() + 200);
+            self.simulation.run_for(200);
         }
         self.findings.lock().check("timed out", check(self));
     }
@@ -129,10 +128,8 @@ impl Run {
         }
         let expected = self.leaders_contents(self.ranges(), read_ms);
         findings.count("key in backup", expected.0.len() as u64);
-        findings.check(
-            "backup",
-            restore(backup).and_then(|actual| expected.compare(&actual)),
-        );
+        let result = restore(backup).and_then(|actual| expected.compare(&actual));
+        findings.check("backup", result);
     }
 
     fn leaders_contents(&self, ranges: impl Iterator<Item = RangeId>, read_ms: u64) -> Contents {
@@ -151,9 +148,7 @@ impl Run {
             let records = records(node, range);
             records.check()?;
             keys += records.keys().len() as u64;
-            contents
-                .0
-                .extend(Contents::of_node(node, &records, read_ms).0);
+            contents.add(Contents::of_node(node, &records, read_ms));
         }
         match node.store().dbsize() {
             counted if counted == keys => Ok(contents),
@@ -169,8 +164,8 @@ impl Run {
             let replicas = cluster.replicas(range).into_iter();
             let source = replicas.min_by_key(|replica| replica.is_leader).unwrap();
             cluster.machines[source.machine].spawn(|node| async move {
-                let file = back_up(&node, range).await.expect("all faults have ended");
-                files.lock().push(file);
+                let file = back_up(&node, range, 512).await;
+                files.lock().push(file.expect("all faults have ended"));
             });
         }
         self.wait_until(|_| match Arc::strong_count(&files) {
@@ -182,7 +177,6 @@ impl Run {
 }
 
 fn records(node: &Node, range: RangeId) -> Records {
-    poll_now(Records::read(node, range))
-        .unwrap()
-        .expect("all faults have ended")
+    let records = poll_now(Records::read(node, range)).unwrap();
+    records.expect("all faults have ended")
 }

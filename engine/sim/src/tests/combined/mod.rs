@@ -83,13 +83,12 @@ fn check_seeds(seeds: impl IntoIterator<Item = u64>) -> Findings {
     for seed in seeds {
         // Printed first, because a node may panic.
         println!("TRILITH_SIM_SEED={seed}");
-        let Findings {
-            counts, violations, ..
-        } = run(setup_of(seed));
+        let findings = run(setup_of(seed));
+        let violations = &findings.violations;
         assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
-        counts
-            .iter()
-            .for_each(|(feature, &times)| total.count(feature, times));
+        for (feature, &times) in &findings.counts {
+            total.count(feature, times);
+        }
     }
     total
 }
@@ -97,21 +96,15 @@ fn check_seeds(seeds: impl IntoIterator<Item = u64>) -> Findings {
 #[test]
 fn replicas_backups_archives_and_feeds_agree() {
     let first = std::env::var("TRILITH_SIM_SEED").map_or(0, |seed| seed.parse().unwrap());
-    let count = if std::env::var_os("TRILITH_LONG").is_some() {
-        300
-    } else {
-        CLUSTERS.len()
-    };
+    let is_long = std::env::var_os("TRILITH_LONG").is_some();
+    let count = if is_long { 300 } else { CLUSTERS.len() };
     let counts = check_seeds((first..).take(count)).counts;
     // A short series of other seeds may lack a rare fault.
     if first != 0 && count == CLUSTERS.len() {
         return;
     }
-    let missing = Vec::from_iter(
-        REQUIRED_COVERAGE
-            .split(", ")
-            .filter(|&feature| !counts.contains_key(feature)),
-    );
+    let features = REQUIRED_COVERAGE.split(", ");
+    let missing = Vec::from_iter(features.filter(|&feature| !counts.contains_key(feature)));
     assert!(
         missing.is_empty(),
         "{missing:?} never occurred: {counts:#?}"

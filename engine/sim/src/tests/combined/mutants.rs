@@ -25,23 +25,17 @@ fn violations_after_tampering(key: &[u8], includes_leader: bool) -> String {
     let mut run = Run::new(options, setup);
     run.run_workload();
     run.simulation.cluster.machines[0].spawn(|node| async move {
-        node.execute(vec![parse_line("SET key right")], Consistency::default())
-            .await;
+        let write = vec![parse_line("SET key right")];
+        node.execute(write, Consistency::default()).await;
     });
     run.quiesce();
     assert!(!run.has_failed());
     let cluster = &run.simulation.cluster;
     for replica in cluster.replicas(0) {
         if includes_leader || !replica.is_leader {
-            let store = cluster.machines[replica.machine]
-                .node
-                .as_ref()
-                .unwrap()
-                .store();
-            poll_now(store.ranges().begin_apply())
-                .unwrap()
-                .unwrap()
-                .tamper(key, b"wrong");
+            let node = cluster.machines[replica.machine].node.as_ref().unwrap();
+            let guard = poll_now(node.store().ranges().begin_apply());
+            guard.unwrap().unwrap().tamper(key, b"wrong");
         }
     }
     run.final_checks().violations.join("\n")
@@ -50,21 +44,16 @@ fn violations_after_tampering(key: &[u8], includes_leader: bool) -> String {
 #[test]
 fn a_corrupt_replica_and_its_backup_are_detected() {
     let found = violations_after_tampering(&internal_key(Namespace::default(), b"key"), false);
-    assert!(
-        found.contains("replica of") && found.contains("backup:"),
-        "{found}"
-    );
+    assert!(found.contains("replica of"), "{found}");
+    assert!(found.contains("backup:"), "{found}");
 }
 
 #[test]
 fn a_write_missing_from_the_archive_and_feed_is_detected() {
     let found = violations_after_tampering(&internal_key(Namespace::default(), b"key"), true);
-    assert!(
-        ["archive of", "AOF of", "feed of"]
-            .iter()
-            .all(|subject| found.contains(subject)),
-        "{found}"
-    );
+    for subject in ["archive of", "AOF of", "feed of"] {
+        assert!(found.contains(subject), "{found}");
+    }
 }
 
 #[test]

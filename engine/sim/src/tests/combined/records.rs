@@ -52,11 +52,8 @@ impl Records {
             range,
             ..Self::default()
         };
-        let mut scan = node
-            .store()
-            .ranges()
-            .pin()
-            .scan(Range::prefix(&range.to_be_bytes()))?;
+        let store = node.store().ranges();
+        let mut scan = store.pin().scan(Range::prefix(&range.to_be_bytes()))?;
         while let Some((key, value)) = scan.next().await? {
             let (key, value) = (key.to_vec(), value.to_vec());
             if internal_key_kind(&key) == Some(InternalKeyKind::Key) {
@@ -89,12 +86,9 @@ impl Records {
     }
 
     fn garbage_markers(&self) -> u64 {
-        let kinds = [
-            garbage_marker_bounds(self.range),
-            pruning_marker_bounds(self.range),
-        ]
-        .into_iter();
-        kinds.flat_map(|bounds| self.within(bounds)).count() as u64
+        let garbage = self.within(garbage_marker_bounds(self.range));
+        let pruning = self.within(pruning_marker_bounds(self.range));
+        garbage.chain(pruning).count() as u64
     }
 
     /// Counts the features that have left a trace in the records.
@@ -102,35 +96,26 @@ impl Records {
         for key in self.keys.iter().filter(|key| key.record.is_large) {
             findings.count(&format!("large {}", key.key_type.name()), 1);
         }
-        let stamps = self
-            .chunks
-            .iter()
-            .filter(|(key, _)| key.chunk == STAMP_CHUNK);
+        let chunks = self.chunks.iter();
+        let stamps = chunks.filter(|(key, _)| key.chunk == STAMP_CHUNK);
         findings.count("incremental build", stamps.count() as u64);
-        findings.count(
-            "incremental removal",
-            self.within(pruning_marker_bounds(self.range)).count() as u64,
-        );
+        let pruning = self.within(pruning_marker_bounds(self.range));
+        findings.count("incremental removal", pruning.count() as u64);
     }
 
     /// Checks the invariants that hold between any two entries.
     pub(super) fn check(&self) -> Result<(), String> {
         let census = self.others.get(&census_key(self.range)[..]);
         let census = Census::decode(census.map(Vec::as_slice)).unwrap();
-        if census.garbage != self.garbage_markers() {
-            return Err(format!(
-                "{} garbage markers, but {census:?}",
-                self.garbage_markers()
-            ));
+        let markers = self.garbage_markers();
+        if census.garbage != markers {
+            return Err(format!("{markers} garbage markers, but {census:?}"));
         }
         self.check_chunks()?;
         self.keys.iter().try_for_each(|key| {
             self.check_index(key, deadline_index_bounds(key.namespace), key.deadline_ms)?;
-            self.check_index(
-                key,
-                field_deadline_index_bounds(key.namespace),
-                key.field_deadline_ms(),
-            )
+            let field_index = field_deadline_index_bounds(key.namespace);
+            self.check_index(key, field_index, key.field_deadline_ms())
         })
     }
 
@@ -147,17 +132,10 @@ impl Records {
                 *sizes.entry(value).or_insert(0) += bytes;
             }
         }
-        for Key {
-            namespace,
-            name,
-            record,
-            ..
-        } in &self.keys
-        {
-            let found = record
-                .id()
-                .and_then(|id| sizes.remove(&(*namespace, id)))
-                .unwrap_or(0);
+        for key in &self.keys {
+            let (namespace, name, record) = (key.namespace, &key.name, &key.record);
+            let found = record.id().and_then(|id| sizes.remove(&(namespace, id)));
+            let found = found.unwrap_or(0);
             let counted = record.total_bytes() - record.bytes.len() as u64;
             if found != counted {
                 return Err(format!(
@@ -173,17 +151,15 @@ impl Records {
 
     /// The sweep finds a deadline only if the index lists the key at that time or earlier.
     fn check_index(&self, key: &Key, index: Bounds, deadline_ms: u64) -> Result<(), String> {
+        let name = &key.name;
         let mut entries = self
             .within(index)
             .filter_map(|(entry, _)| split_deadline(entry));
         match deadline_ms == 0
-            || entries.any(|(at_ms, name)| name == key.name && at_ms <= deadline_ms)
+            || entries.any(|(at_ms, listed)| listed == key.name && at_ms <= deadline_ms)
         {
             true => Ok(()),
-            false => Err(format!(
-                "index {index:?} lacks {:?} at {deadline_ms}",
-                key.name
-            )),
+            false => Err(format!("index {index:?} lacks {name:?} at {deadline_ms}")),
         }
     }
 

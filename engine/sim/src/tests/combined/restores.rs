@@ -7,11 +7,10 @@ use super::records::Records;
 use crate::TestRuntime;
 use crate::wire::Node;
 use trilith_cluster::restore::{self, AofDir, NewNode, Options, Recovery, ScanDepth, Sink};
+use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::driver::{DriverOptions, NoPeers, StartMode};
-use trilith_cluster::ring::{Quorum, RangeId};
 use trilith_redis::Mode;
 use trilith_redis::archive::aof::names;
-use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 use trilith_store::storage::{MemoryStorage, Object, Storage, Writer};
 use trilith_store::{FaultyStorage, Result, Runtime};
 
@@ -23,21 +22,6 @@ pub(super) enum Source {
     Archive(FaultyStorage),
     /// The AOF on a disk, as `trilith restore` reads it.
     Aof(FaultyStorage),
-}
-
-/// Returns the backup of a range as an RDB file.
-pub(super) async fn back_up(node: &Node, range: RangeId) -> Result<Vec<u8>> {
-    let mut backup = node.backup(range).await?;
-    let (mut encoder, mut file) = (Encoder::new(EncodeOptions::default())?, Vec::new());
-    encoder.header(&mut file, &[], KeyCounts::default());
-    loop {
-        let part = backup.next_rdb(512).await?;
-        if part.bytes.is_empty() {
-            encoder.end(&mut file);
-            return Ok(file);
-        }
-        encoder.items(&mut file, &part.bytes);
-    }
 }
 
 fn options_at(now_ms: u64) -> Options {
@@ -66,9 +50,7 @@ impl Source {
         for range in mode.ranges() {
             let records = runtime.block_on(Records::read(&node, range)).unwrap();
             records.check()?;
-            contents
-                .0
-                .extend(Contents::of_node(&node, &records, read_ms).0);
+            contents.add(Contents::of_node(&node, &records, read_ms));
         }
         runtime.block_on(node.close()).unwrap();
         runtime.kill_all();
@@ -76,20 +58,11 @@ impl Source {
     }
 
     async fn load(self, mode: Mode, runtime: &TestRuntime) -> Result<Node> {
-        let mut options = DriverOptions::new(
-            "restored:6379",
-            StartMode::Bootstrap {
-                quorum: Quorum::SINGLE,
-            },
-        );
+        let quorum = Quorum::SINGLE;
+        let mut options = DriverOptions::new("restored:6379", StartMode::Bootstrap { quorum });
         (options.mode, options.store.memory_bytes) = (mode, 16 << 20);
-        let node = Node::open(
-            FaultyStorage::new(),
-            runtime.clone(),
-            Arc::new(NoPeers),
-            options,
-        )
-        .await?;
+        let disk = FaultyStorage::new();
+        let node = Node::open(disk, runtime.clone(), Arc::new(NoPeers), options).await?;
         let (mut sink, now_ms) = (NewNode::new(node.clone()), runtime.wall_ms());
         match self {
             Self::Backup(files) => {

@@ -126,10 +126,8 @@ impl Run {
     pub(super) fn attach_to_new_processes(&mut self) {
         for (index, machine) in self.simulation.cluster.machines.iter().enumerate() {
             let incarnation = machine.incarnation;
-            let is_new = self
-                .processes
-                .get(&index)
-                .is_none_or(|known| known.incarnation != incarnation);
+            let known = self.processes.get(&index);
+            let is_new = known.is_none_or(|known| known.incarnation != incarnation);
             let Some(node) = machine.node.as_ref().filter(|_| is_new) else {
                 continue;
             };
@@ -164,9 +162,9 @@ impl Run {
             0 => vec![],
             _ => vec!["FLUSHDB", "SWAPDB 1 2"],
         };
-        flushes.retain(|line| {
-            self.simulation.setup.mode == Mode::Standalone || !line.starts_with("SWAPDB")
-        });
+        if self.simulation.setup.mode != Mode::Standalone {
+            flushes.retain(|line| !line.starts_with("SWAPDB"));
+        }
         let machines = &self.simulation.cluster.machines;
         let machine = &machines[self.random.index(machines.len())];
         if !machine.accepts_clients()
@@ -202,7 +200,7 @@ impl Run {
     }
 
     fn choose_keys(&mut self) -> Keys {
-        let slots = &self.simulation.clients.workload.keys().slots;
+        let slots = &self.simulation.keys().slots;
         let tags = match self.has_total_order() {
             true => ["a", "a", "b"],
             false => [&slots[self.random.index(2)].tag[..]; 3],
@@ -244,17 +242,12 @@ impl Run {
         for (&index, process) in &mut self.processes {
             if let Some(node) = &self.simulation.cluster.machines[index].node {
                 let stats = node.store().db().stats();
-                let sizes = [
-                    stats.records_estimate,
-                    stats.memtable_bytes as u64,
-                    stats.flushes,
-                ];
+                let bytes = stats.memtable_bytes as u64;
+                let sizes = [stats.records_estimate, bytes, stats.flushes];
                 let before = std::mem::replace(&mut process.memtable, (stats.seq, sizes));
-                let is_in_place =
-                    stats.seq > before.0 && sizes == before.1 && stats.memtable_bytes > 0;
-                self.findings
-                    .lock()
-                    .count("write in place", is_in_place.into());
+                let is_in_place = stats.seq > before.0 && sizes == before.1 && bytes > 0;
+                let mut findings = self.findings.lock();
+                findings.count("write in place", is_in_place.into());
             }
         }
     }

@@ -199,10 +199,8 @@ impl Search<'_> {
         let start = match self.apply(op) {
             Ok(start) => start,
             Err(access) => {
-                return Some(Blocker::Precondition(
-                    access,
-                    self.state[access.key as usize],
-                ));
+                let cell = self.state[access.key as usize];
+                return Some(Blocker::Precondition(access, cell));
             }
         };
         let overwritten = self.overwritten_unread(op, start);
@@ -212,11 +210,7 @@ impl Search<'_> {
 
     fn record_dead_end(&mut self, urgent: u32) {
         let deadline = self.problem.ops[urgent as usize].deadline;
-        if self
-            .deepest
-            .as_ref()
-            .is_some_and(|dead_end| dead_end.deadline >= deadline)
-        {
+        if matches!(&self.deepest, Some(deepest) if deepest.deadline >= deadline) {
             return;
         }
         let mut blocked = Vec::new();
@@ -239,19 +233,17 @@ impl Search<'_> {
             return blocker;
         };
         let observation = self.observation_ids.get(&cell.observation(key)).copied();
-        let is_pending_reader = |op: &u32| {
-            let key_uses = &self.key_uses[*op as usize];
-            *op != writer
-                && !self.is_linearized[*op as usize]
-                && self.problem.ops[*op as usize].is_required()
-                && key_uses
-                    .iter()
-                    .any(|key_use| key_use.observation == observation)
+        let is_pending_reader = |&op: &u32| {
+            op != writer && !self.is_linearized[op as usize] && self.must_observe(op, observation)
         };
-        Blocker::OverwritesUnread(
-            key,
-            cell,
-            (0..self.is_linearized.len() as u32).find(is_pending_reader),
-        )
+        let reader = (0..self.is_linearized.len() as u32).find(is_pending_reader);
+        Blocker::OverwritesUnread(key, cell, reader)
+    }
+
+    /// Whether `op` is a required operation that needs the observation with this ID.
+    fn must_observe(&self, op: u32, observation: Option<u32>) -> bool {
+        let mut uses = self.key_uses[op as usize].iter();
+        self.problem.ops[op as usize].is_required()
+            && uses.any(|key_use| key_use.observation == observation)
     }
 }

@@ -51,21 +51,19 @@ impl<'a> Search<'a> {
 
     fn build_key_uses(&mut self) {
         for (index, op) in self.problem.ops.iter().enumerate() {
-            let mut key_uses: Vec<KeyUse> = Vec::new();
+            let mut uses: Vec<KeyUse> = Vec::new();
             for access in &op.accesses {
-                let existing = key_uses
-                    .iter()
-                    .position(|key_use| key_use.key == access.key);
-                let position = existing.unwrap_or(key_uses.len());
+                let existing = uses.iter().position(|key_use| key_use.key == access.key);
+                let position = existing.unwrap_or(uses.len());
                 if existing.is_none() {
-                    key_uses.push(KeyUse {
+                    uses.push(KeyUse {
                         key: access.key,
                         observation: None,
                         writer: None,
                     });
                 }
-                if access.action.writes() && key_uses[position].writer.is_none() {
-                    key_uses[position].writer = Some(self.writer_ops.len() as u32);
+                if access.action.writes() && uses[position].writer.is_none() {
+                    uses[position].writer = Some(self.writer_ops.len() as u32);
                     self.writer_ops.push(index as u32);
                 }
             }
@@ -76,14 +74,13 @@ impl<'a> Search<'a> {
                     self.pending_readers.push(0);
                 }
                 self.pending_readers[id as usize] += u32::from(op.is_required());
-                for key_use in key_uses
-                    .iter_mut()
-                    .filter(|key_use| key_use.key == observation.key)
-                {
-                    key_use.observation = Some(id);
+                for key_use in &mut uses {
+                    if key_use.key == observation.key {
+                        key_use.observation = Some(id);
+                    }
                 }
             }
-            self.key_uses.push(key_uses);
+            self.key_uses.push(uses);
         }
         self.writers = Links::new(self.writer_ops.len());
         for key_use in self.key_uses.iter().flatten() {
@@ -122,9 +119,7 @@ impl<'a> Search<'a> {
         for index in start..self.undo.len() {
             let (key, before) = self.undo[index];
             // The value after this write is the one that the key's next write replaced, or else the current value.
-            let later = self.undo[index + 1..]
-                .iter()
-                .find(|(other, _)| *other == key);
+            let later = self.undo[index + 1..].iter().find(|write| write.0 == key);
             let after = later.map_or(self.state[key as usize], |&(_, cell)| cell);
             self.state_hash ^= before.fingerprint(key) ^ after.fingerprint(key);
         }
@@ -168,16 +163,12 @@ impl<'a> Search<'a> {
         if !self.problem.ops[op as usize].is_required() {
             return;
         }
-        for observation in self.key_uses[op as usize]
-            .iter()
-            .filter_map(|key_use| key_use.observation)
-        {
-            let pending = &mut self.pending_readers[observation as usize];
-            *pending = if is_linearized {
-                *pending - 1
-            } else {
-                *pending + 1
-            };
+        let uses = self.key_uses[op as usize].iter();
+        for observation in uses.filter_map(|key_use| key_use.observation) {
+            match is_linearized {
+                true => self.pending_readers[observation as usize] -= 1,
+                false => self.pending_readers[observation as usize] += 1,
+            }
         }
     }
 }

@@ -8,8 +8,7 @@ use super::super::cell::Cell;
 use super::{KeyUse, Search};
 
 impl Search<'_> {
-    /// Whether `op` writes nothing. Such an operation is linearized as soon as the state allows, because it affects no
-    /// other.
+    /// Whether `op` writes nothing. Then it affects no other operation, and is linearized as soon as the state allows.
     pub(super) fn is_read_only(&self, op: u32) -> bool {
         let key_uses = &self.key_uses[op as usize];
         key_uses.iter().all(|key_use| key_use.writer.is_none())
@@ -72,11 +71,7 @@ impl Search<'_> {
             let Some(&observation) = self.observation_ids.get(&cell.observation(key)) else {
                 return false;
             };
-            let key_uses = &self.key_uses[op as usize];
-            let is_own_read = self.problem.ops[op as usize].is_required()
-                && key_uses
-                    .iter()
-                    .any(|key_use| key_use.observation == Some(observation));
+            let is_own_read = self.must_observe(op, Some(observation));
             self.pending_readers[observation as usize] > u32::from(is_own_read)
         };
         self.undo[start..].iter().copied().find(is_unread)
@@ -95,11 +90,9 @@ impl Search<'_> {
             for key_use in &self.key_uses[op as usize] {
                 keys[key_use.key as usize] = true;
             }
-            let key_uses = |op: u32| &self.key_uses[op as usize];
             let shares_key = |op: &mut u32| {
-                key_uses(*op)
-                    .iter()
-                    .any(|key_use| keys[key_use.key as usize])
+                let mut uses = self.key_uses[*op as usize].iter();
+                uses.any(|key_use| keys[key_use.key as usize])
             };
             related.extend(rest.extract_if(.., shares_key));
         }
@@ -131,10 +124,8 @@ impl Search<'_> {
     fn is_needed(&self, op: u32, related: &[u32]) -> bool {
         let ops = &self.problem.ops;
         let accesses = &ops[op as usize].accesses;
-        if accesses
-            .iter()
-            .any(|access| access.action.is_read_modify_write())
-        {
+        let reads_old_value = |access: &KeyAccess| access.action.is_read_modify_write();
+        if accesses.iter().any(reads_old_value) {
             return true;
         }
         let has_one_key = self.key_uses[op as usize].len() == 1;
@@ -146,8 +137,7 @@ impl Search<'_> {
             !is_independent && accesses.iter().any(|access| access.key == other.key)
         };
         let others = related.iter().filter(|&&other| other != op);
-        others
-            .flat_map(|&other| &ops[other as usize].accesses)
-            .any(depends)
+        let mut accesses = others.flat_map(|&other| &ops[other as usize].accesses);
+        accesses.any(depends)
     }
 }

@@ -1,6 +1,16 @@
 use super::super::super::history::{Op, Outcome, Reply, Value};
-use super::super::super::testing::{append, get, history, incr, list, ok, set, unknown};
+use super::super::super::testing::{append, cas, get, incr, list, ok, scan, set, unknown};
 use super::*;
+
+#[track_caller]
+fn assert_linearizable(rows: impl Into<Vec<Row>>) {
+    assert_eq!(cross_check(&history(rows.into())), None);
+}
+
+#[track_caller]
+fn assert_violation(rows: impl Into<Vec<Row>>) {
+    assert!(cross_check(&history(rows.into())).is_some());
+}
 
 fn multi(from: u64, to: u64, parts: Vec<(Op, Reply)>) -> Row {
     let (ops, replies) = parts.into_iter().unzip();
@@ -12,37 +22,21 @@ fn set_both(from: u64, to: u64, value: u64) -> Row {
     multi(from, to, parts.to_vec())
 }
 
-fn scan(from: u64, to: u64, values: &[(Key, u64)]) -> Row {
-    let values = values
-        .iter()
-        .map(|&(key, value)| (key, Value::Register(value)));
-    ok(from, to, Op::Scan, Reply::Scan(values.collect()))
-}
-
 #[test]
 fn a_sequential_read_must_return_the_last_write() {
-    assert!(is_linearizable(vec![
-        set(0, 1, 0, 5),
-        get(2, 3, 0, Some(5))
-    ]));
-    assert!(!is_linearizable(vec![
-        set(0, 1, 0, 5),
-        get(2, 3, 0, Some(6))
-    ]));
-    assert!(!is_linearizable(vec![set(0, 1, 0, 5), get(2, 3, 0, None)]));
+    assert_linearizable([set(0, 1, 0, 5), get(2, 3, 0, Some(5))]);
+    assert_violation([set(0, 1, 0, 5), get(2, 3, 0, Some(6))]);
+    assert_violation([set(0, 1, 0, 5), get(2, 3, 0, None)]);
 }
 
 #[test]
 fn a_stale_read_is_a_violation_and_a_concurrent_one_is_not() {
     let rows = |read_from| {
-        vec![
-            set(0, 1, 0, 5),
-            set(2, 6, 0, 6),
-            get(read_from, 9, 0, Some(5)),
-        ]
+        let read = get(read_from, 9, 0, Some(5));
+        [set(0, 1, 0, 5), set(2, 6, 0, 6), read]
     };
-    assert!(is_linearizable(rows(4)));
-    assert!(!is_linearizable(rows(7)));
+    assert_linearizable(rows(4));
+    assert_violation(rows(7));
 }
 
 #[test]
@@ -55,103 +49,56 @@ fn reads_must_be_monotonic_during_a_concurrent_write() {
             get(5, 6, 0, Some(second)),
         ]
     };
-    assert!(is_linearizable(rows(5, 6)));
-    assert!(!is_linearizable(rows(6, 5)));
+    assert_linearizable(rows(5, 6));
+    assert_violation(rows(6, 5));
 }
 
 #[test]
 fn reading_a_future_write_is_a_violation() {
-    assert!(!is_linearizable(vec![
-        get(0, 1, 0, Some(5)),
-        set(2, 3, 0, 5)
-    ]));
-    assert!(!is_linearizable(vec![
-        get(0, 1, 0, Some(5)),
-        unknown(2, Op::Set(0, 5))
-    ]));
+    assert_violation([get(0, 1, 0, Some(5)), set(2, 3, 0, 5)]);
+    assert_violation([get(0, 1, 0, Some(5)), unknown(2, Op::Set(0, 5))]);
 }
 
 #[test]
 fn a_lost_update_is_a_violation() {
-    assert!(is_linearizable(vec![
-        incr(0, 9, 100, 2),
-        incr(0, 9, 100, 1)
-    ]));
-    assert!(!is_linearizable(vec![
-        incr(0, 9, 100, 1),
-        incr(0, 9, 100, 1)
-    ]));
-    assert!(!is_linearizable(vec![
+    assert_linearizable([incr(0, 9, 100, 2), incr(0, 9, 100, 1)]);
+    assert_violation([incr(0, 9, 100, 1), incr(0, 9, 100, 1)]);
+    assert_violation([
         append(0, 1, 200, 4, 1),
         append(2, 3, 200, 5, 2),
         list(4, 5, 200, &[5]),
-    ]));
-    let swap = |from, to, expected, value| {
-        let op = Op::Cas {
-            key: 0,
-            expected,
-            value,
-        };
-        ok(from, to, op, Reply::Swapped(true))
-    };
-    assert!(is_linearizable(vec![
-        swap(0, 9, None, 1),
-        swap(0, 9, Some(1), 2)
-    ]));
-    assert!(!is_linearizable(vec![
-        swap(0, 9, None, 1),
-        swap(0, 9, None, 2)
-    ]));
+    ]);
+    let swap = |expected, value| ok(0, 9, cas(0, expected, value), Reply::Swapped(true));
+    assert_linearizable([swap(None, 1), swap(Some(1), 2)]);
+    assert_violation([swap(None, 1), swap(None, 2)]);
 }
 
 #[test]
 fn cas_fails_only_if_the_value_differs() {
-    let failed = |from, to, expected| {
-        let op = Op::Cas {
-            key: 0,
-            expected,
-            value: 9,
-        };
-        ok(from, to, op, Reply::Swapped(false))
-    };
-    assert!(is_linearizable(vec![
-        set(0, 1, 0, 5),
-        failed(2, 3, Some(4))
-    ]));
-    assert!(!is_linearizable(vec![
-        set(0, 1, 0, 5),
-        failed(2, 3, Some(5))
-    ]));
+    let failed = |from, to, expected| ok(from, to, cas(0, expected, 9), Reply::Swapped(false));
+    assert_linearizable([set(0, 1, 0, 5), failed(2, 3, Some(4))]);
+    assert_violation([set(0, 1, 0, 5), failed(2, 3, Some(5))]);
     // A write that no operation read explains the failure.
     let unread_write = unknown(0, Op::Set(0, 7));
-    assert!(is_linearizable(vec![
-        set(0, 1, 0, 5),
-        unread_write,
-        failed(2, 3, Some(5))
-    ]));
+    assert_linearizable([set(0, 1, 0, 5), unread_write, failed(2, 3, Some(5))]);
 }
 
 #[test]
 fn an_unknown_write_may_apply_late_or_never_but_not_revert() {
-    let lost = || {
-        vec![
-            set(0, 1, 0, 5),
-            unknown(2, Op::Set(0, 6)),
-            get(3, 4, 0, Some(5)),
-        ]
-    };
-    assert!(is_linearizable(lost()));
-    let late = [lost(), vec![get(50, 51, 0, Some(6))]].concat();
-    assert!(is_linearizable(late.clone()));
+    let write = unknown(2, Op::Set(0, 6));
+    let lost = vec![set(0, 1, 0, 5), write, get(3, 4, 0, Some(5))];
+    assert_linearizable(lost.clone());
+    let late = [lost, vec![get(50, 51, 0, Some(6))]].concat();
+    assert_linearizable(late.clone());
     let reverted = [late, vec![get(52, 53, 0, Some(5))]].concat();
-    assert!(!is_linearizable(reverted));
+    assert_violation(reverted);
 }
 
 #[test]
 fn a_rejected_write_must_not_be_observed() {
     let rejected = (0, Some(1), Op::Set(0, 5), Outcome::Failed);
-    assert!(is_linearizable(vec![rejected.clone(), get(2, 3, 0, None)]));
-    assert!(!is_linearizable(vec![rejected, get(2, 3, 0, Some(5))]));
+    assert_linearizable([rejected.clone(), get(2, 3, 0, None)]);
+    assert_violation([rejected, get(2, 3, 0, Some(5))]);
 }
 
 #[test]
@@ -164,9 +111,9 @@ fn each_unknown_increment_explains_a_gap_of_at_most_one() {
             incr(4, 5, 100, count),
         ]
     };
-    assert!(is_linearizable(rows(1)));
-    assert!(is_linearizable(rows(3)));
-    assert!(!is_linearizable(rows(4)));
+    assert_linearizable(rows(1));
+    assert_linearizable(rows(3));
+    assert_violation(rows(4));
 }
 
 #[test]
@@ -180,34 +127,24 @@ fn unknown_appends_must_agree_with_returned_lengths() {
             list(6, 7, 200, seen),
         ]
     };
-    assert!(is_linearizable(rows(2, &[1, 4])));
-    assert!(is_linearizable(rows(2, &[1, 4, 3])));
-    assert!(is_linearizable(rows(4, &[1, 3, 2, 4])));
-    assert!(!is_linearizable(rows(3, &[1, 4, 2])));
-    assert!(!is_linearizable(rows(5, &[1, 3, 2, 4])));
+    assert_linearizable(rows(2, &[1, 4]));
+    assert_linearizable(rows(2, &[1, 4, 3]));
+    assert_linearizable(rows(4, &[1, 3, 2, 4]));
+    assert_violation(rows(3, &[1, 4, 2]));
+    assert_violation(rows(5, &[1, 3, 2, 4]));
 }
 
 #[test]
 fn a_torn_transaction_is_a_violation() {
-    let read = |from, to, first, second| {
-        let reply = |value: u64| Reply::Value(Some(Value::Register(value)));
-        multi(
-            from,
-            to,
-            vec![(Op::Get(0), reply(first)), (Op::Get(1), reply(second))],
-        )
-    };
+    let reply = |value: u64| Reply::Value(Some(Value::Register(value)));
     let rows = |first, second| {
-        vec![
-            set_both(0, 1, 10),
-            set_both(2, 9, 20),
-            read(3, 4, first, second),
-        ]
+        let reads = vec![(Op::Get(0), reply(first)), (Op::Get(1), reply(second))];
+        [set_both(0, 1, 10), set_both(2, 9, 20), multi(3, 4, reads)]
     };
-    assert!(is_linearizable(rows(10, 11)));
-    assert!(is_linearizable(rows(20, 21)));
-    assert!(!is_linearizable(rows(20, 11)));
-    assert!(!is_linearizable(rows(10, 21)));
+    assert_linearizable(rows(10, 11));
+    assert_linearizable(rows(20, 21));
+    assert_violation(rows(20, 11));
+    assert_violation(rows(10, 21));
 }
 
 #[test]
@@ -221,25 +158,22 @@ fn a_transaction_with_unknown_outcome_is_atomic() {
             get(5, 6, 1, Some(second)),
         ]
     };
-    assert!(is_linearizable(rows(20, 21)));
-    assert!(is_linearizable(rows(10, 21)));
-    assert!(!is_linearizable(rows(20, 11)));
+    assert_linearizable(rows(20, 21));
+    assert_linearizable(rows(10, 21));
+    assert_violation(rows(20, 11));
 }
 
 #[test]
 fn a_scan_sees_whole_transactions() {
     let rows = |first, second| {
-        vec![
-            set_both(0, 1, 10),
-            set_both(2, 9, 20),
-            scan(3, 8, &[(0, first), (1, second)]),
-        ]
+        let read = scan(3, 8, &[(0, first), (1, second)]);
+        [set_both(0, 1, 10), set_both(2, 9, 20), read]
     };
-    assert!(is_linearizable(rows(10, 11)));
-    assert!(is_linearizable(rows(20, 21)));
-    assert!(!is_linearizable(rows(20, 11)));
+    assert_linearizable(rows(10, 11));
+    assert_linearizable(rows(20, 21));
+    assert_violation(rows(20, 11));
     let missing = vec![set_both(0, 1, 10), scan(2, 3, &[(0, 10)])];
-    assert!(!is_linearizable(missing));
+    assert_violation(missing);
 }
 
 #[test]
@@ -252,60 +186,36 @@ fn keys_are_checked_together_only_if_linked() {
         get(1, 2, 1, None),
     ];
     let linked = |values: &[(Key, u64)]| [unlinked.clone(), vec![scan(10, 11, values)]].concat();
-    assert!(is_linearizable(linked(&[(0, 1), (1, 2)])));
-    assert!(!is_linearizable(linked(&[(0, 1)])));
+    assert_linearizable(linked(&[(0, 1), (1, 2)]));
+    assert_violation(linked(&[(0, 1)]));
 }
 
 #[test]
 fn exec_commits_only_if_watched_values_are_unchanged() {
     let exec = |from, to, seen: Option<u64>, reply| {
-        let watched = vec![(0, seen.map(Value::Register))];
-        let ops = vec![Op::Set(1, 9)];
-        ok(
-            from,
-            to,
-            Op::Exec {
-                watched,
-                watched_by: 0,
-                ops,
-            },
-            reply,
-        )
+        let op = Op::Exec {
+            watched: vec![(0, seen.map(Value::Register))],
+            watched_by: 0,
+            ops: vec![Op::Set(1, 9)],
+        };
+        ok(from, to, op, reply)
     };
     let done = || Reply::Many(vec![Reply::Done]);
-    assert!(is_linearizable(vec![
-        set(0, 1, 0, 5),
-        exec(2, 3, Some(5), done())
-    ]));
-    assert!(!is_linearizable(vec![
-        set(0, 1, 0, 5),
-        exec(2, 3, None, done())
-    ]));
+    assert_linearizable([set(0, 1, 0, 5), exec(2, 3, Some(5), done())]);
+    assert_violation([set(0, 1, 0, 5), exec(2, 3, None, done())]);
     let aborted = |seen| {
-        vec![
-            set(0, 1, 0, 5),
-            exec(2, 3, None, Reply::Aborted),
-            get(4, 5, 1, seen),
-        ]
+        let exec = exec(2, 3, None, Reply::Aborted);
+        [set(0, 1, 0, 5), exec, get(4, 5, 1, seen)]
     };
-    assert!(is_linearizable(aborted(None)));
-    assert!(!is_linearizable(aborted(Some(9))));
+    assert_linearizable(aborted(None));
+    assert_violation(aborted(Some(9)));
 }
 
 #[test]
 fn a_reply_of_the_wrong_type_is_a_violation() {
-    assert!(!is_linearizable(vec![ok(
-        0,
-        1,
-        Op::Set(0, 5),
-        Reply::Count(1)
-    )]));
-    assert!(!is_linearizable(vec![ok(
-        0,
-        1,
-        Op::Multi(vec![Op::Incr(100)]),
-        Reply::Many(vec![])
-    )]));
+    assert_violation([ok(0, 1, Op::Set(0, 5), Reply::Count(1))]);
+    let transaction = Op::Multi(vec![Op::Incr(100)]);
+    assert_violation([ok(0, 1, transaction, Reply::Many(vec![]))]);
 }
 
 #[test]
@@ -350,10 +260,8 @@ fn a_violation_names_the_operations_and_their_times() {
     ];
     let violation = cross_check(&history(rows)).unwrap();
     assert_eq!(violation.keys, [3]);
-    assert_eq!(
-        (violation.linearized, violation.last.as_slice()),
-        (1, [0].as_slice())
-    );
+    assert_eq!(violation.linearized, 1);
+    assert_eq!(violation.last, [0]);
     let text = violation.to_string();
     for part in [
         "slot 7",
@@ -394,8 +302,6 @@ fn keys_with_a_ttl_are_skipped() {
         ]
     };
     assert_eq!(check(&history(rows(0)), BUDGET), Verdict::Linearizable);
-    assert!(matches!(
-        check(&history(rows(1)), BUDGET),
-        Verdict::Violation(_)
-    ));
+    let verdict = check(&history(rows(1)), BUDGET);
+    assert!(matches!(verdict, Verdict::Violation(_)));
 }

@@ -1,26 +1,22 @@
 use proptest::prelude::*;
 
-use super::super::super::history::Reply;
+use super::super::super::history::{Op, Reply};
 use super::super::super::testing::{HistoryShape, random_history, tamper};
 use super::*;
 use trilith_store::random::Random;
 
 fn shapes(max_ops: usize) -> impl Strategy<Value = HistoryShape> {
     let sizes = (1..=max_ops, 1..6usize, 1..3u32, 2..12u64);
-    (sizes, any::<[bool; 3]>()).prop_map(
-        |(
-            (ops, clients, keys, unknown_one_in),
-            [with_transactions, with_deletes, with_recurring_values],
-        )| HistoryShape {
-            ops,
-            clients,
-            keys,
-            unknown_one_in,
-            with_transactions,
-            with_deletes,
-            with_recurring_values,
-        },
-    )
+    let shape = |((ops, clients, keys, unknown_one_in), features): (_, [bool; 3])| HistoryShape {
+        ops,
+        clients,
+        keys,
+        unknown_one_in,
+        with_transactions: features[0],
+        with_deletes: features[1],
+        with_recurring_values: features[2],
+    };
+    (sizes, any::<[bool; 3]>()).prop_map(shape)
 }
 
 proptest! {
@@ -88,10 +84,8 @@ fn twenty_thousand_operations_are_decided() {
         let accept_time = start.elapsed();
         assert_eq!(verdict, Verdict::Linearizable, "{name}");
         // Make a late read stale: it returns its key's initial, absent state.
-        let stale = history
-            .operations()
-            .iter()
-            .rposition(|op| matches!(op.op, Op::Get(key) if key < 100) && op.reply().is_some());
+        let is_read = |op: &Operation| matches!(op.op, Op::Get(..100)) && op.reply().is_some();
+        let stale = history.operations().iter().rposition(is_read);
         history.set_reply(stale.unwrap(), Reply::Value(None));
         let start = std::time::Instant::now();
         let found = check(&history, BUDGET);

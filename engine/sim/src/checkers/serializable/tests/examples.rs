@@ -45,15 +45,13 @@ fn assert_finds(lines: &[&str], expected: &[AnomalyKind]) {
 #[test]
 fn concurrent_transactions_may_take_effect_in_any_order() {
     assert_finds(&[], &[]);
-    assert_finds(
-        &[
-            "0-9 ok a=2 a+1 b+1 a=2,1",
-            "1-8 ok a+2 b=",
-            "2-3 ok a= b=",
-            "10-11 ok a=2,1 b=1",
-        ],
-        &[],
-    );
+    let lines = [
+        "0-9 ok a=2 a+1 b+1 a=2,1",
+        "1-8 ok a+2 b=",
+        "2-3 ok a= b=",
+        "10-11 ok a=2,1 b=1",
+    ];
+    assert_finds(&lines, &[]);
     // A reply and a request in the same microsecond are concurrent.
     assert_finds(&["0-1 ok a+1", "1-2 ok a="], &[]);
 }
@@ -69,10 +67,8 @@ fn torn_transactions_are_found() {
     );
     assert_finds(&["0-9 ? a+1 b+2", "20-21 ok a=1 b="], &[TornTransaction]);
     assert_finds(&["0-9 ok a+1 a+2", "1-2 ok a=1"], &[TornTransaction]);
-    assert_finds(
-        &["0-9 ok a+1 a+2", "0-9 ok a+3", "10-11 ok a=1,3,2"],
-        &[TornTransaction],
-    );
+    let interleaved = ["0-9 ok a+1 a+2", "0-9 ok a+3", "10-11 ok a=1,3,2"];
+    assert_finds(&interleaved, &[TornTransaction]);
 }
 
 #[test]
@@ -110,10 +106,8 @@ fn lost_writes_and_lost_updates_are_found() {
 #[test]
 fn write_skew_and_opposite_write_orders_are_cycles() {
     assert_finds(&["0-9 ok a= b+1", "0-9 ok b= a+2"], &[Cycle]);
-    assert_finds(
-        &["0-9 ok a+1 b+1", "0-9 ok a+2 b+2", "10-11 ok a=1,2 b=2,1"],
-        &[Cycle],
-    );
+    let opposite = ["0-9 ok a+1 b+1", "0-9 ok a+2 b+2", "10-11 ok a=1,2 b=2,1"];
+    assert_finds(&opposite, &[Cycle]);
 }
 
 #[test]

@@ -31,8 +31,7 @@ fn has_serial_order(history: &[Transaction], remaining: &[TransactionId], state:
             is_acknowledged(id)
                 && (history[*id].end_us < transaction.start_us || transaction.after == Some(*id))
         };
-        let others: Vec<TransactionId> =
-            remaining.iter().copied().filter(|&id| id != next).collect();
+        let others = Vec::from_iter(remaining.iter().copied().filter(|&id| id != next));
         transaction.status != Status::Aborted
             && !others.iter().any(must_precede)
             && execute(transaction, state)
@@ -55,15 +54,19 @@ impl BuggyStore {
         self.random.below(self.fault_odds) == 0
     }
 
+    /// Returns `correct`, or a random number below `bound` if the store misbehaves.
+    fn maybe_wrong(&mut self, correct: usize, bound: usize) -> usize {
+        match self.misbehaves() {
+            true => self.random.index(bound),
+            false => correct,
+        }
+    }
+
     fn random_access(&mut self, state: &mut State) -> Access {
         let key = self.random.index(KEYS);
         if self.random.coin_flip() {
             self.last_element += 1;
-            let copies = if self.misbehaves() {
-                self.random.index(3)
-            } else {
-                1
-            };
+            let copies = self.maybe_wrong(1, 3);
             state[key].extend(std::iter::repeat_n(self.last_element, copies));
             return Access::Append(key as Key, self.last_element);
         }
@@ -80,11 +83,7 @@ impl BuggyStore {
 
     fn random_transaction(&mut self, earlier: &[Transaction]) -> Transaction {
         let id = earlier.len();
-        let base = if self.misbehaves() {
-            self.random.index(id + 1)
-        } else {
-            id
-        };
+        let base = self.maybe_wrong(id, id + 1);
         let mut state = self.states[base].clone();
         let len = 1 + self.random.below(3);
         let accesses = (0..len).map(|_| self.random_access(&mut state)).collect();
@@ -97,12 +96,7 @@ impl BuggyStore {
             state = self.states[id].clone();
         }
         self.states.push(state);
-        let at_us = 10
-            + 2 * if self.misbehaves() {
-                self.random.below(7)
-            } else {
-                id as u64
-            };
+        let at_us = 10 + 2 * self.maybe_wrong(id, 7) as u64;
         let previous = self.random.index(2 * id + 1);
         let is_acknowledged = |previous: &Transaction| previous.status == Status::Committed;
         Transaction {
