@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::encode::log_id;
 use super::{RangeStore, span_of};
 use crate::ring::ids::{LogId, RangeId};
 use trilith_redis::archiver::{KeyWalk, RdbItems, RdbPart};
@@ -57,7 +58,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let prefix = u16::try_from(range).map_err(|_| backup_error("not a data range"))?;
         let ranges = self.ranges();
         ranges.await_counts().await?;
-        // Holding the right to apply ensures that the pinned state matches the index.
+        // Holding the apply lock ensures that the pinned state matches the index.
         let applying = ranges.begin_apply().await?;
         let status = ranges.status(range)?;
         if status.is_replacing {
@@ -97,14 +98,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             ..Range::prefix(&prefix)
         };
         let walk = KeyWalk::new(pin, bounds);
+        let (store, ranges) = (self.clone(), self.ranges().clone());
         RangeBackup {
-            store: self.clone(),
+            store,
             range: range.into(),
-            items: Box::new(RdbItems::new(
-                self.ranges().clone(),
-                walk,
-                status.applied.time_ms,
-            )),
+            items: Box::new(RdbItems::new(ranges, walk, status.applied.time_ms)),
             status,
         }
     }
@@ -160,8 +158,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         (self.store).read_pinned(self.range as u16, self.status, pin, boundary)
     }
 
-    /// Reads about `bytes` of RDB items, or returns an empty part at the end. Skips keys that had expired by the log's
-    /// time.
+    /// Reads about `bytes` of RDB items, or returns an empty part at the end. Skips keys that had expired by the log's time.
     ///
     /// # Errors
     /// `Invalid` once the replica has been destroyed or replaced; storage errors, including corruption. The backup cannot
@@ -223,10 +220,7 @@ fn backup_error(detail: &'static str) -> Error {
 
 fn position(applied: EntryMeta) -> Position {
     Position {
-        at: LogId {
-            term: applied.term,
-            index: applied.index,
-        },
+        at: log_id(applied),
         time_ms: applied.time_ms,
     }
 }

@@ -48,11 +48,8 @@ impl<S: Storage, R: Runtime> DeferredPages<S, R> {
         };
         let read = |state: &mut State<'_>| {
             let reply = apply(command, state)?;
-            Ok((
-                reply,
-                state.retained_bytes(),
-                std::mem::take(&mut state.pagers),
-            ))
+            let bytes = state.retained_bytes();
+            Ok((reply, bytes, std::mem::take(&mut state.pagers)))
         };
         let (mut reply, bytes, pagers) = overlay.run_with_searches(&scope, read).await?;
         overlay.attach(&mut reply, pagers);
@@ -68,11 +65,10 @@ impl<S: Storage, R: Runtime> Pages for DeferredPages<S, R> {
     fn next(&self) -> std::pin::Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>> {
         Box::pin(async {
             let runtime = self.store.db().runtime();
-            let mut overlay = self
-                .store
-                .overlay_on(self.store.ranges().share_pin(&self.pin));
-            let (mut page, mut bytes, deadline) =
-                (Vec::new(), 0, runtime.monotonic() + MAX_PAGE_TIME);
+            let pin = self.store.ranges().share_pin(&self.pin);
+            let mut overlay = self.store.overlay_on(pin);
+            let deadline = runtime.monotonic() + MAX_PAGE_TIME;
+            let (mut page, mut bytes) = (Vec::new(), 0);
             let next_command = || self.commands.lock().next();
             while let Some(command) = next_command() {
                 let (reply, held_bytes) = self.read(&mut overlay, &command).await?;

@@ -8,8 +8,9 @@ use crate::ring::ids::{LogId, NodeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::replica::RecoveredReplica;
 use trilith_store::Result;
-use trilith_store::ranges::{AMNESIAC, LogOperation, StoredHardState, StoredRange};
+use trilith_store::ranges::{AMNESIAC, EntryMeta, LogOperation, StoredHardState, StoredRange};
 
+/// The bit of [`HardState::void`] in the stored flags.
 const VOID: u32 = 2;
 
 pub(super) fn stored_hard_state(state: &HardState) -> StoredHardState {
@@ -43,6 +44,18 @@ pub(super) fn operation(record: &Record) -> Result<LogOperation> {
     })
 }
 
+pub(super) fn log_id(EntryMeta { term, index, .. }: EntryMeta) -> LogId {
+    LogId { term, index }
+}
+
+pub(super) fn entry_meta(LogId { term, index }: LogId, time_ms: u64) -> EntryMeta {
+    EntryMeta {
+        term,
+        index,
+        time_ms,
+    }
+}
+
 pub(super) fn member(stored: &StoredRange) -> Member {
     Member {
         node: NodeId(stored.node),
@@ -67,10 +80,7 @@ pub(super) fn recovered(stored: StoredRange) -> Result<RecoveredReplica> {
             configurations.push((entry.index, Configuration::decode(members)?));
         }
     }
-    let applied = LogId {
-        term: stored.applied.term,
-        index: stored.applied.index,
-    };
+    let applied = log_id(stored.applied);
     Ok(RecoveredReplica {
         range: stored.range,
         me: member(&stored),

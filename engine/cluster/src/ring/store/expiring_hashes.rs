@@ -24,7 +24,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 continue;
             }
             let cached = || self.commands().expiring_hashes().range_counts(range);
-            // Counting needs the right to apply, which may be unavailable for a long time while the disk is full.
+            // Counting needs the apply lock, which may be unavailable for a long time while the disk is full.
             if cached().is_none() && self.transient_error().is_none() {
                 self.count_in_background(range).await;
             }
@@ -50,13 +50,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     async fn count_expiring_hashes(&self, range: u16) -> Result<()> {
         let hashes = self.commands().expiring_hashes();
-        let _turn = self.inner.count_lock.acquire().await;
+        let _guard = self.inner.count_lock.acquire().await;
         let pin = {
             let _applying = self.ranges().begin_apply().await?;
             let status = self.ranges().status(range.into());
-            if hashes.range_counts(range).is_some()
-                || status.is_ok_and(|status| status.is_replacing)
-            {
+            let is_counted = hashes.range_counts(range).is_some();
+            if is_counted || status.is_ok_and(|status| status.is_replacing) {
                 return Ok(());
             }
             hashes.begin(range);

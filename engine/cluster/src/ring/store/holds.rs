@@ -3,8 +3,7 @@
 //! A hold only ensures progress. If a write gets past it, the result no longer matches its plan and is built again.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use trilith_store::record::hash_key;
@@ -41,11 +40,9 @@ impl Holds {
     #[inline]
     pub fn owner_of(&self, key: &[u8]) -> Option<u64> {
         let hash = self.has_any().then(|| hash_key(key))?;
-        self.by_owner
-            .lock()
-            .iter()
-            .find(|(_, hold)| hold.keys.contains(&hash))
-            .map(|(&owner, _)| owner)
+        let holds = self.by_owner.lock();
+        let found = holds.iter().find(|(_, hold)| hold.keys.contains(&hash));
+        found.map(|(&owner, _)| owner)
     }
 
     /// Creates a local hold, unless another hold covers any of the keys. The error is the owner of that hold.
@@ -56,13 +53,8 @@ impl Holds {
         if let Some((&other, _)) = holds.iter().find(|(_, hold)| !hold.keys.is_disjoint(&keys)) {
             return Err(other);
         }
-        holds.insert(
-            owner,
-            Hold {
-                keys,
-                lease_ms: None,
-            },
-        );
+        let lease_ms = None;
+        holds.insert(owner, Hold { keys, lease_ms });
         self.has_any.store(true, Relaxed);
         Ok(())
     }
@@ -82,10 +74,9 @@ impl Holds {
     /// The owners and key hashes of this node's non-empty holds.
     pub fn local(&self) -> Vec<(u64, Vec<u64>)> {
         let holds = self.by_owner.lock();
-        let local = holds
+        holds
             .iter()
-            .filter(|(_, hold)| hold.lease_ms.is_none() && !hold.keys.is_empty());
-        local
+            .filter(|(_, hold)| hold.lease_ms.is_none() && !hold.keys.is_empty())
             .map(|(&owner, hold)| (owner, hold.keys.iter().copied().collect()))
             .collect()
     }

@@ -9,7 +9,7 @@ use crate::ring::ids::RangeId;
 use crate::ring::message::SnapshotHead;
 use trilith_redis::command::{InternalKeyKind, internal_key_kind};
 use trilith_store::codec::Decoder;
-use trilith_store::ranges::{Counts, EntryMeta, Ingest, IngestPart, IngestRecord, Replacement};
+use trilith_store::ranges::{Counts, Ingest, IngestPart, IngestRecord, Replacement};
 use trilith_store::record::ValueType;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -58,10 +58,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         };
         let next = ingest.next_part();
         self.inner.incoming.lock().insert(range, ingest);
-        if stored
-            .as_ref()
-            .is_err_and(|error| error.kind() == ErrorKind::Full)
-        {
+        if matches!(&stored, Err(error) if error.kind() == ErrorKind::Full) {
             // The leader abandons a snapshot for a read-only replica, and these SSTables may be what keeps the disk full.
             self.try_discard_parts(range).await?;
         }
@@ -124,11 +121,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             destroyed: false,
             hard_state: encode::stored_hard_state(&state),
             config: (head.configured_at, head.configuration.encode()),
-            applied: EntryMeta {
-                term: head.at.term,
-                index: head.at.index,
-                time_ms: head.time_ms,
-            },
+            applied: encode::entry_meta(head.at, head.time_ms),
             counts: Counts::default(),
         };
         let replaced = self.ranges().replace_range(replacement, &ingest).await;

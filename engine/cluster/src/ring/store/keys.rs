@@ -60,16 +60,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let ranges = self.ranges();
         let total = ranges.counts(range.into());
         let census = self.census(range).await?;
-        // The right to apply may be unavailable for a long time while the disk is full.
+        // The apply lock may be unavailable for a long time while the disk is full.
         if census == Census::default() || self.transient_error().is_some() {
             return Ok(census.database_counts(total));
         }
         // The census and the counts are consistent only between entries.
         let _applying = ranges.begin_apply().await?;
-        Ok(self
-            .census(range)
-            .await?
-            .database_counts(ranges.counts(range.into())))
+        let census = self.census(range).await?;
+        Ok(census.database_counts(ranges.counts(range.into())))
     }
 
     pub(crate) async fn census(&self, range: u16) -> Result<Census> {
@@ -183,8 +181,8 @@ fn homes(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Namespace, u64)> {
 
 /// Converts the id of a data range to its 16-bit number.
 pub(super) fn data_range_number(range: RangeId) -> Result<u16> {
-    let number = u16::try_from(range)
-        .ok()
-        .filter(|&range| range < RANGE_COUNT);
-    number.ok_or_else(|| invalid("not a data range"))
+    match u16::try_from(range) {
+        Ok(number) if number < RANGE_COUNT => Ok(number),
+        _ => Err(invalid("not a data range")),
+    }
 }

@@ -37,7 +37,7 @@ type AppendFuture = Pin<Box<dyn Task<Result<()>>>>;
 #[derive(Default)]
 pub(super) struct LostWrites {
     /// Held while a caller waits for the file.
-    turns: FifoLock,
+    lock: FifoLock,
     /// Present from a stall until the background task has written all lines.
     backlog: Mutex<Option<Backlog>>,
 }
@@ -120,8 +120,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     async fn try_write_lost(&self, lines: &str) -> Result<()> {
-        let LostWrites { turns, backlog } = &*self.inner.lost;
-        let _turn = turns.acquire().await;
+        let LostWrites { lock, backlog } = &*self.inner.lost;
+        let _guard = lock.acquire().await;
         if let Some(backlog) = &mut *backlog.lock() {
             backlog.add(lines);
             return Ok(());

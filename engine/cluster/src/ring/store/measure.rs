@@ -27,9 +27,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             self.ranges().pin()
         };
         for database in 0..DATABASES {
-            let measured = self
-                .measure_database(&pin, Namespace { range, database })
-                .await;
+            let home = Namespace { range, database };
+            let measured = self.measure_database(&pin, home).await;
             measured.inspect_err(|_| sizes.invalidate(range))?;
         }
         Ok(())
@@ -42,11 +41,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         while let Some((_, is_alive)) = scan.next_key().await? {
             let (key, _) = scan.current();
             if is_alive && Type::decode(scan.value_type())?.1 {
-                bytes += self
-                    .ranges()
-                    .lookups(pin.seq())
-                    .run(|state| stored_size(state, key))
-                    .await?;
+                let mut lookups = self.ranges().lookups(pin.seq());
+                bytes += lookups.run(|state| stored_size(state, key)).await?;
             } else if is_alive {
                 bytes += key_size(key, scan.value_len()?, scan.deadline_ms());
             }

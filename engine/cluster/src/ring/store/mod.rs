@@ -150,10 +150,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let opening = OpeningRanges::begin(storage.clone(), runtime, commands, options).await?;
         let (ranges, archiver) = (opening.ranges(), Archiver::open(&opening).await);
         let db = opening.finish().await?;
-        let stored = ranges.stored();
-        let live = stored.into_iter().filter(|stored| !stored.destroyed);
-        let recovered: Result<Vec<RecoveredReplica>> = live.map(encode::recovered).collect();
-        let recovered = recovered?;
+        let stored = ranges.stored().into_iter();
+        let live = stored.filter(|stored| !stored.destroyed);
+        let recovered = live.map(encode::recovered).collect::<Result<Vec<_>>>()?;
         let incoming = ranges.staged_ingests(span_of).await?;
         let inner = Arc::new(Inner {
             replay: replay::ReplayState::new(&recovered),
@@ -349,7 +348,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 (applying.apply(META, std::slice::from_ref(entry), |_, _, _| false)).await?;
                 continue;
             }
-            // This may be slow, so it runs before taking the right to apply, which all ranges share.
+            // This may be slow, so it runs before taking the apply lock, which all ranges share.
             let (next, reply) = transition(state, entry)?;
             let mut applying = ranges.begin_apply().await?.await_memory().await?;
             applying.apply_put(META, entry, META_KEY, &next)?;

@@ -22,12 +22,10 @@ pub(crate) struct Overlay<'a, S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Creates an overlay on the current state.
     pub(crate) fn overlay(&self) -> Overlay<'_, S, R> {
         self.overlay_on(self.ranges().scoped_pin())
     }
 
-    /// Creates an overlay on a pinned state.
     pub(super) fn overlay_on<'a>(&'a self, scoped_pin: ScopedPin<'a, S, R>) -> Overlay<'a, S, R> {
         Overlay {
             store: self,
@@ -48,11 +46,8 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         mut work: impl FnMut(&mut State<'_>) -> Result<T, Abort>,
     ) -> Result<T> {
         self.run_on_records(|records| {
-            work(&mut State::new(
-                records,
-                &mut Changes::default(),
-                scope.clone(),
-            ))
+            let mut changes = Changes::default();
+            work(&mut State::new(records, &mut changes, scope.clone()))
         })
         .await
     }

@@ -90,12 +90,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             _ => None,
         };
         for key in command.keys() {
-            let inline = values
-                .as_mut()
-                .and_then(Iterator::next)
-                .map_or(large_value_bytes, |value| {
-                    value.len().min(large_value_bytes)
-                });
+            let value = values.as_mut().and_then(Iterator::next);
+            let inline = value.map_or(usize::MAX, Bytes::len).min(large_value_bytes);
             let key_bytes = DEADLINE_PREFIX_BYTES + key.len();
             // The record itself and, if it has a deadline, the new deadline and the old one's tombstone.
             match command {
@@ -134,10 +130,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Whether the next `commands` commands should be [read ahead](Self::read_ahead).
     pub(crate) fn should_read_ahead(&self, commands: usize) -> bool {
         // The counters are only hints, so lost updates between threads are harmless.
-        let ReadAhead {
-            disk_reads,
-            remaining,
-        } = &self.inner.read_ahead;
+        let read_ahead = &self.inner.read_ahead;
+        let (disk_reads, remaining) = (&read_ahead.disk_reads, &read_ahead.remaining);
         let current = self.ranges().apply_reads();
         if disk_reads.load(Relaxed) != current {
             disk_reads.store(current, Relaxed);
@@ -175,8 +169,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         outcome
     }
 
-    /// Reads ahead for committed entries. Errors are ignored: each recurs when its entry is applied, after the earlier
-    /// ones.
+    /// Reads ahead for committed entries. Errors are ignored: each recurs when its entry is applied, after the earlier ones.
     pub(super) async fn read_ahead_for_entries(&self, entries: &[Arc<Entry>]) {
         let decode =
             |entry: &Arc<Entry>| Some((command_in(entry.payload())?, entry.time_ms, entry.seed));
@@ -207,11 +200,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         if command.is_keyspace_wide() {
             return Ok(());
         }
+        // The concurrent runs share the memory limit of one command.
+        let max_bytes = self.max_command_bytes() / MAX_CONCURRENT_LOADS as u64;
         let scope = Scope {
-            // The concurrent runs share the memory limit of one command.
-            bounds: self.bounds(Quota::Memory(
-                self.max_command_bytes() / MAX_CONCURRENT_LOADS as u64,
-            )),
+            bounds: self.bounds(Quota::Memory(max_bytes)),
             ..Scope::at(self.mode(), now_ms, seed)
         };
         self.load_for(&scope, |state| apply(command, state).map(drop))
@@ -231,10 +223,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         });
         dry_run.await?;
         if runs > 1 {
-            self.inner
-                .read_ahead
-                .remaining
-                .store(READ_AHEAD_COMMANDS, Relaxed);
+            let remaining = &self.inner.read_ahead.remaining;
+            remaining.store(READ_AHEAD_COMMANDS, Relaxed);
         }
         Ok(())
     }

@@ -5,8 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use super::{Overlay, RangeStore, invalid};
 use crate::ring::ids::{Index, RangeId};
 use bytes::Bytes;
-use trilith_redis::collection::StoredValue;
-use trilith_redis::collection::{Namespace, Type, first_field_deadline};
+use trilith_redis::collection::{Namespace, StoredValue, Type, first_field_deadline};
 use trilith_redis::command::{
     Bounds, Command, Paging, Quota, ReadSummary, Reply, Scope, State, apply, internal_key,
     is_alive, read_now,
@@ -102,12 +101,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         out: &mut Vec<u8>,
     ) -> Option<bool> {
         // Leave keys that may have expired by either clock to the slow path.
-        let alive = |Meta {
-                         value_type,
-                         deadline_ms,
-                     }| {
-            let is_alive = deadline_ms == 0 || is_alive(deadline_ms, now_ms());
-            (value_type == Type::String.encode(false) && is_alive).then_some(true)
+        let alive = |meta: Meta| {
+            let is_alive = meta.deadline_ms == 0 || is_alive(meta.deadline_ms, now_ms());
+            (meta.value_type == Type::String.encode(false) && is_alive).then_some(true)
         };
         self.ranges()
             .get_now(&internal_key(home, key), out, alive)
@@ -136,12 +132,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let is_valid = !status.is_replacing
             && status.applied.index >= min_index
             && self.inner.clock_steps_back.load(SeqCst) == clock_steps_back;
-        is_valid.then(|| {
-            if is_found {
-                Reply::Bulk(value.into())
-            } else {
-                Reply::Null
-            }
+        is_valid.then(|| match is_found {
+            true => Reply::Bulk(value.into()),
+            false => Reply::Null,
         })
     }
 
@@ -160,9 +153,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let (overlay, database) = (self.overlay(), command.split_database().0);
         let max_bytes = self.limits().increment_bytes();
         let is_small = |key: &Bytes| {
-            let record = overlay
-                .records()
-                .get(&internal_key(self.mode().namespace_of(database, key), key));
+            let home = self.mode().namespace_of(database, key);
+            let record = overlay.records().get(&internal_key(home, key));
             record.is_ok_and(|record| {
                 record.is_none_or(|(bytes, meta)| {
                     Type::decode(meta.value_type).is_ok_and(|(_, is_large)| {
@@ -243,11 +235,8 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
             return Err(invalid("a write command cannot run as a read"));
         }
         let read = |state: &mut State<'_>| {
-            Ok((
-                apply(command, state)?,
-                state.reads,
-                std::mem::take(&mut state.pagers),
-            ))
+            let reply = apply(command, state)?;
+            Ok((reply, state.reads, std::mem::take(&mut state.pagers)))
         };
         let (mut reply, reads, pagers) = self.run_with_searches(scope, read).await?;
         self.attach(&mut reply, pagers);

@@ -7,7 +7,7 @@ use crate::ring::effect::HardState;
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::replica::RecoveredReplica;
-use trilith_store::ranges::{Counts, EntryMeta, Ingest, IngestPart, IngestRecord, Replacement};
+use trilith_store::ranges::{Counts, Ingest, IngestPart, IngestRecord, Replacement};
 use trilith_store::record::ValueType;
 use trilith_store::{Result, Runtime, Storage};
 
@@ -52,11 +52,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             destroyed: false,
             hard_state: encode::stored_hard_state(&state),
             config: (at.index, configuration.encode()),
-            applied: EntryMeta {
-                term: at.term,
-                index: at.index,
-                time_ms,
-            },
+            applied: encode::entry_meta(at, time_ms),
             counts: Counts::default(),
         };
         let record = |value| IngestRecord {
@@ -66,11 +62,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             deadline_ms: 0,
         };
         let part = IngestPart {
-            records: map
-                .filter(|_| range == META)
-                .map(record)
-                .into_iter()
-                .collect(),
+            records: Vec::from_iter(map.filter(|_| range == META).map(record)),
             counts: Counts::default(),
             is_last: true,
         };
@@ -96,8 +88,7 @@ fn has_no_members(replica: &RecoveredReplica) -> bool {
     last.is_none_or(|(_, configuration)| configuration.members().is_empty())
 }
 
-/// The first entry of a range that is recreated at `wall_ms`. It is later than any entry that the lost replicas can have
-/// had.
+/// The first entry of a range that is recreated at `wall_ms`. It is later than any entry of the lost replicas.
 pub fn recreation_log_id(wall_ms: u64) -> LogId {
     LogId {
         // Ordinary terms are small counters, so this one is higher. A range that is lost again gets a higher one still.

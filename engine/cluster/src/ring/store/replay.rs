@@ -20,7 +20,7 @@ pub(super) struct ReplayState {
     last_at_open: LogId,
     /// The commit index in the first message from a leader.
     committed: OnceLock<Index>,
-    /// Whether the entries being applied are replayed. Written only under the right to apply.
+    /// Whether the entries being applied are replayed. Written only under the apply lock.
     is_replaying: AtomicBool,
 }
 
@@ -37,13 +37,9 @@ impl ReplayState {
 
     /// Whether `entry` predates this process. An entry that overwrote one in the log has a later term, and is new.
     fn is_replayed(&self, entry: &Entry) -> bool {
-        let is_logged =
-            entry.term <= self.last_at_open.term && entry.index <= self.last_at_open.index;
-        is_logged
-            || self
-                .committed
-                .get()
-                .is_some_and(|&committed| entry.index <= committed)
+        let last = self.last_at_open;
+        let is_logged = entry.term <= last.term && entry.index <= last.index;
+        is_logged || (self.committed.get()).is_some_and(|&committed| entry.index <= committed)
     }
 }
 

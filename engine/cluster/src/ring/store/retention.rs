@@ -28,8 +28,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         });
     }
 
-    /// How many bytes back the WAL is worth scanning for one range. The ranges share it, so each scans the others' entries
-    /// too.
+    /// The length of WAL that is worth scanning for one range. The ranges share it, so each scans the others' entries too.
     fn max_scan_bytes(&self) -> u64 {
         let ranges = self.ranges();
         let segment_bytes = ranges.context().options().segment_bytes;

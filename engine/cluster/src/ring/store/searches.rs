@@ -17,7 +17,7 @@ const MAX_RECENT: usize = 4;
 /// The latest search results. Searches run one at a time, so that many readers of one hash share a single scan.
 #[derive(Default)]
 pub(super) struct RecentSearches {
-    turns: FifoLock,
+    lock: FifoLock,
     results: Mutex<VecDeque<SearchResult>>,
 }
 
@@ -45,7 +45,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         mut search: Box<Search>,
     ) -> Result<SearchResult> {
         let recent = &self.inner.searches;
-        let _turn = recent.turns.acquire().await;
+        let _guard = recent.lock.acquire().await;
         recent.prepare(&mut search);
         loop {
             // Each step uses fresh lookups, so that the records that it loaded are released.

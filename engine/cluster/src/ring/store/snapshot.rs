@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64_with_seed};
 
-use super::{RangeStore, invalid, span_of};
+use super::{RangeStore, encode, invalid, span_of};
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::message::ScrubSpan;
 use trilith_redis::command::{InternalKeyKind, internal_key_kind};
@@ -55,7 +55,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub async fn open_snapshot(&self, range: RangeId) -> Result<RangeSnapshot<S, R>> {
         let span = span_of(range)?;
         let ranges = self.ranges();
-        // Holding the right to apply ensures that the pinned state matches the index.
+        // Holding the apply lock ensures that the pinned state matches the index.
         let applying = ranges.begin_apply().await?;
         let (applied, _) = ranges.applied(range)?;
         let pin = ranges.pin();
@@ -63,10 +63,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(RangeSnapshot {
             range,
             pin,
-            at: LogId {
-                term: applied.term,
-                index: applied.index,
-            },
+            at: encode::log_id(applied),
             time_ms: applied.time_ms,
             starts: Mutex::new(vec![span.start]),
         })
@@ -134,12 +131,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         span: &ScrubSpan,
     ) -> Result<(u64, Bytes)> {
         let range = span_of(snapshot.range)?;
+        let start = [&range.start[..RANGE_PREFIX_BYTES], &span.from].concat();
         let bounds = Range {
-            start: Some(
-                [&range.start[..RANGE_PREFIX_BYTES], &span.from]
-                    .concat()
-                    .into(),
-            ),
+            start: Some(start.into()),
             end: range.end,
             reverse: false,
         };

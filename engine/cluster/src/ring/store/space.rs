@@ -56,11 +56,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         work: impl Future<Output = T>,
     ) -> Result<T> {
         let mut work = pin!(work);
-        let mut failed = pin!(
-            self.ranges()
-                .context()
-                .wait_until(|| self.ranges().write_error())
-        );
+        let ranges = self.ranges();
+        let mut failed = pin!(ranges.context().wait_until(|| ranges.write_error()));
         poll_fn(|context| match work.as_mut().poll(context) {
             Poll::Ready(result) => Poll::Ready(Ok(result)),
             Poll::Pending => failed.as_mut().poll(context).map(Err),

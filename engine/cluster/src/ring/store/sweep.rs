@@ -93,17 +93,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             next_ms.extend(later_ms);
         }
         for database in (0..DATABASES).filter(|&database| census.has_field_deadlines(database)) {
+            let home = Namespace { range, database };
             let (due, later_ms) = self
-                .hashes_with_expired_fields(
-                    Namespace { range, database },
-                    cursor,
-                    now_ms,
-                    skip_held,
-                )
+                .hashes_with_expired_fields(home, cursor, now_ms, skip_held)
                 .await?;
-            payloads.extend(
-                (!due.is_empty()).then(|| expire_fields_payload(self.limits(), database, &due)),
-            );
+            if !due.is_empty() {
+                payloads.push(expire_fields_payload(self.limits(), database, &due));
+            }
             next_ms.extend(later_ms.into_iter().chain(cursor.held_ms));
         }
         Ok((payloads, next_ms.into_iter().min()))
@@ -200,16 +196,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     async fn stamp_of(&self, first: ChunkKey) -> Result<Option<BuildStamp>> {
-        let chunk = self
-            .db()
-            .get(
-                &ChunkKey {
-                    chunk: STAMP_CHUNK,
-                    ..first
-                }
-                .internal_key(),
-            )
-            .await?;
+        let key = ChunkKey {
+            chunk: STAMP_CHUNK,
+            ..first
+        };
+        let chunk = self.db().get(&key.internal_key()).await?;
         Ok(chunk.as_deref().and_then(BuildStamp::decode))
     }
 
@@ -235,17 +226,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         while chunks.len() <= limit
             && let Some((key, is_alive)) = records.next_key().await?
         {
-            chunks.extend(
-                ChunkKey::parse(key)
-                    .filter(|_| is_alive)
-                    .map(|key| key.chunk),
-            );
+            let key = ChunkKey::parse(key).filter(|_| is_alive);
+            chunks.extend(key.map(|key| key.chunk));
         }
-        let next_chunk = if chunks.len() > limit {
-            chunks.pop()
-        } else {
-            None
-        };
+        let next_chunk = (chunks.len() > limit).then(|| chunks.pop()).flatten();
         Ok(Sweep {
             database: first.namespace.database,
             collection: first.collection,

@@ -169,10 +169,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let per_home = (2 * count / homes.len().max(1) + 8).min(count);
         for &home in homes {
             let (prefix, end) = deadline_index_bounds(home);
-            let mut index = self.scan(Range::between(
-                &[&prefix[..], &from_ms.to_be_bytes()].concat(),
-                &end,
-            ))?;
+            let start = [&prefix[..], &from_ms.to_be_bytes()].concat();
+            let mut index = self.scan(Range::between(&start, &end))?;
             let full_len = victims.len() + per_home;
             while let Some((record_key, _)) = index.next().await?
                 && let Some((listed_ms, key)) = split_deadline(record_key)

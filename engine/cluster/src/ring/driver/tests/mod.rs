@@ -16,18 +16,26 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{Consistency, Driver, DriverOptions, OpenedStore, RangeStatus, StartMode, Transport};
+use super::{
+    CommandBatch, Consistency, Driver, DriverOptions, OpenedStore, RangeStatus, StartMode,
+    Transport,
+};
 use crate::ring::meta::{ClusterMap, MoveSettings, Proposal};
 use crate::ring::mux::Packet;
 use crate::ring::replica::{self, Mutation};
 use crate::ring::{NodeId, Quorum};
 use trilith_redis::Mode;
+use trilith_redis::command::testing::format_reply;
 use trilith_redis::command::{Command, Parsed, Reply, Transaction, parse};
+use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::sim::TestRuntime;
 use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{FaultyStorage, MaybeSend, Runtime, Work, db};
 
 type Node = Driver<FaultyStorage, TestRuntime>;
+
+/// The replies that a background client has received so far.
+type Replies = Arc<Mutex<Vec<Reply>>>;
 
 /// An in-memory network, with a packet queue for each receiver. Packets to a node without a queue are dropped.
 #[derive(Clone, Default)]
@@ -48,9 +56,9 @@ impl Transport for TestNetwork {
             tap(&mut packet);
         }
         if let Some(queue) = self.queues.lock().get_mut(&packet.to) {
-            let packet_bytes = postcard::to_allocvec(&packet).unwrap();
-            *self.sent_bytes.lock().entry(packet.to).or_default() += packet_bytes.len();
-            queue.push(packet_bytes);
+            let bytes = postcard::to_allocvec(&packet).unwrap();
+            *self.sent_bytes.lock().entry(packet.to).or_default() += bytes.len();
+            queue.push(bytes);
         }
     }
 
@@ -80,7 +88,6 @@ impl TestNetwork {
     }
 }
 
-/// A machine, and the node that runs on it.
 struct Machine {
     storage: FaultyStorage,
     process: TestRuntime,
@@ -123,18 +130,44 @@ fn request(text: &str) -> Command {
     let mut commands: Vec<_> = text.split("; ").map(command).collect();
     match commands.len() {
         1 => commands.remove(0),
-        _ => Command::Exec(Transaction::new(Vec::new(), commands).into()),
+        _ => transaction(commands),
     }
+}
+
+fn transaction(commands: Vec<Command>) -> Command {
+    Command::Exec(Transaction::new(Vec::new(), commands).into())
 }
 
 fn bulk(text: &str) -> Reply {
     Reply::text(text)
 }
 
+/// Repeats `template` for each number, with `#` replaced by the number, and joins the results with spaces.
+fn expand(numbers: std::ops::Range<u64>, template: &str) -> String {
+    Vec::from_iter(numbers.map(|number| template.replace('#', &number.to_string()))).join(" ")
+}
+
+fn weak_reads() -> Consistency {
+    Consistency {
+        weak: true,
+        ..Consistency::default()
+    }
+}
+
+fn streaming() -> Consistency {
+    Consistency {
+        accepts_streaming: true,
+        ..Consistency::default()
+    }
+}
+
 impl Cluster {
-    /// Bootstraps a single-node cluster.
     fn single_node(quorum: (u8, u8, u8), shards: usize) -> Self {
         Self::single_node_in(Mode::Cluster, quorum, shards)
+    }
+
+    fn single_standalone_node() -> Self {
+        Self::single_node_in(Mode::Standalone, BALANCED, 1)
     }
 
     fn single_node_in(mode: Mode, (n, w, r): (u8, u8, u8), shards: usize) -> Self {
@@ -165,6 +198,10 @@ impl Cluster {
         Self::in_mode(Mode::Cluster, nodes, quorum)
     }
 
+    fn standalone(nodes: usize) -> Self {
+        Self::in_mode(Mode::Standalone, nodes, BALANCED)
+    }
+
     fn in_mode(mode: Mode, nodes: usize, quorum: (u8, u8, u8)) -> Self {
         let mut cluster = Self::single_node_in(mode, quorum, 2);
         // Rebalance as fast as possible.
@@ -173,14 +210,8 @@ impl Cluster {
             ..MoveSettings::default()
         };
         cluster.propose(Proposal::MoveSettings(rebalancing));
-        let contacts = vec![cluster.node(0).id()];
-        for _ in 1..nodes {
-            let contacts = contacts.clone();
-            cluster.add(StartMode::Join { contacts });
-        }
-        cluster.wait_until("all ranges are in place", |cluster| {
-            cluster.has_converged(nodes)
-        });
+        (1..nodes).for_each(|_| cluster.join());
+        cluster.await_convergence(nodes);
         cluster
     }
 
@@ -217,6 +248,12 @@ impl Cluster {
             node: None,
         });
         self.boot(self.machines.len() - 1, start);
+    }
+
+    /// Adds a node that joins through node 0.
+    fn join(&mut self) {
+        let contacts = vec![self.node(0).id()];
+        self.add(StartMode::Join { contacts });
     }
 
     /// Starts a node on a machine's existing storage.
@@ -256,31 +293,50 @@ impl Cluster {
         machine.process.kill();
     }
 
-    /// Restarts every node with the given protocol mutation.
     fn restart_with_mutation(&mut self, mutation: Option<Mutation>) {
         self.mutation = mutation;
         for index in 0..self.machines.len() {
             self.restart(index);
         }
-        self.wait_until("all ranges are in place", |cluster| {
-            cluster.has_converged(cluster.machines.len())
-        });
+        self.await_convergence(self.machines.len());
     }
 
     fn restart(&mut self, index: usize) {
         self.kill(index);
-        let machine = &mut self.machines[index];
-        machine.storage = machine.storage.survivor(CrashMode::ProcessKilled);
         let contacts = Vec::new();
-        self.boot(index, StartMode::Join { contacts });
+        self.reboot(
+            index,
+            CrashMode::ProcessKilled,
+            StartMode::Join { contacts },
+        );
     }
 
-    /// Starts a client that sends its batches sequentially. Replies are appended to the returned list as they arrive.
-    fn client(&self, index: usize, batches: Vec<Vec<Command>>) -> Arc<Mutex<Vec<Reply>>> {
-        let (node, replies) = (
-            self.node(index).clone(),
-            Arc::<Mutex<Vec<Reply>>>::default(),
+    /// Restarts a killed node, which finds the cluster through the node `contact`.
+    fn rejoin(&mut self, index: usize, contact: usize) {
+        let contacts = vec![self.node(contact).id()];
+        self.reboot(
+            index,
+            CrashMode::ProcessKilled,
+            StartMode::Join { contacts },
         );
+    }
+
+    fn restart_single_node(&mut self, mode: CrashMode) {
+        self.kill(0);
+        let quorum = Quorum::new(3, 2, 2).unwrap();
+        self.reboot(0, mode, StartMode::Bootstrap { quorum });
+    }
+
+    /// Starts a killed node on the data that survives `mode`.
+    fn reboot(&mut self, index: usize, mode: CrashMode, start: StartMode) {
+        let machine = &mut self.machines[index];
+        machine.storage = machine.storage.restart(mode);
+        self.boot(index, start);
+    }
+
+    /// Starts a background client that sends its batches sequentially.
+    fn client(&self, index: usize, batches: Vec<Vec<Command>>) -> Replies {
+        let (node, replies) = (self.node(index).clone(), Replies::default());
         let shared = Arc::clone(&replies);
         self.machines[index].process.spawn(Work::Ring, async move {
             for batch in batches {
@@ -291,11 +347,21 @@ impl Cluster {
         replies
     }
 
+    fn block_on<F: Future>(&self, future: F) -> F::Output {
+        self.runtime.block_on(future)
+    }
+
     fn execute(&self, index: usize, command: Command) -> Reply {
-        let executing = self
-            .node(index)
-            .execute(vec![command], Consistency::default());
-        self.runtime.block_on(executing).pop().unwrap()
+        self.execute_batch(index, vec![command]).pop().unwrap()
+    }
+
+    fn execute_batch(&self, index: usize, batch: Vec<Command>) -> Vec<Reply> {
+        self.block_on(self.node(index).execute(batch, Consistency::default()))
+    }
+
+    fn execute_some(&self, index: usize, batch: &mut CommandBatch) -> Vec<Reply> {
+        let node = self.node(index);
+        self.block_on(node.execute_some(batch, Consistency::default(), &()))
     }
 
     fn node(&self, index: usize) -> &Node {
@@ -308,23 +374,65 @@ impl Cluster {
             .filter_map(|machine| machine.node.as_ref())
     }
 
-    fn propose(&self, proposal: Proposal) {
-        let proposed = self.node(0).propose(proposal);
-        self.runtime.block_on(proposed).unwrap();
+    fn map(&self, index: usize) -> ClusterMap {
+        self.node(index).view().map.clone().unwrap()
     }
 
-    fn run(&self, index: usize, lines: &[&str]) -> Vec<Reply> {
+    fn propose(&self, proposal: Proposal) {
+        self.block_on(self.node(0).propose(proposal)).unwrap();
+    }
+
+    fn set_active_expiry(&self, enabled: bool) {
+        for node in self.nodes() {
+            node.set_active_expiry(enabled);
+        }
+    }
+
+    fn flush(&self, index: usize) {
+        let db = self.node(index).store().db();
+        self.block_on(db.flush()).unwrap();
+    }
+
+    fn run(&self, index: usize, lines: &[impl AsRef<str>]) -> Vec<Reply> {
         self.run_with(index, lines, Consistency::default())
     }
 
-    fn run_with(&self, index: usize, lines: &[&str], consistency: Consistency) -> Vec<Reply> {
-        let batch = lines.iter().map(|line| command(line)).collect();
-        self.runtime
-            .block_on(self.node(index).execute(batch, consistency))
+    fn run_with(
+        &self,
+        index: usize,
+        lines: &[impl AsRef<str>],
+        consistency: Consistency,
+    ) -> Vec<Reply> {
+        let batch = lines.iter().map(|line| command(line.as_ref())).collect();
+        self.block_on(self.node(index).execute(batch, consistency))
     }
 
     fn query(&self, index: usize, line: &str) -> Reply {
-        self.run(index, &[line]).pop().unwrap()
+        self.execute(index, command(line))
+    }
+
+    /// Runs a [`request`], and formats its reply.
+    fn query_text(&self, index: usize, text: &str) -> String {
+        format_reply(&self.execute(index, request(text)))
+    }
+
+    /// Runs a command that must fail, and returns its error message.
+    fn error_of(&self, index: usize, line: &str) -> String {
+        match self.query(index, line) {
+            Reply::Error(text) => text.to_string(),
+            reply => panic!("{line}: {reply:?}"),
+        }
+    }
+
+    /// Runs a `SCAN` command, and returns the next cursor and the keys.
+    fn scan_page(&self, index: usize, line: &str) -> (String, Vec<Reply>) {
+        let reply = self.query(index, line);
+        if let Reply::Array(parts) = &reply
+            && let [Reply::Bulk(cursor), Reply::Array(keys)] = &parts[..]
+        {
+            return (String::from_utf8(cursor.to_vec()).unwrap(), keys.clone());
+        }
+        panic!("{line}: {reply:?}");
     }
 
     /// Sends a command, and retries it while the reply is `UNKNOWN`.
@@ -339,8 +447,7 @@ impl Cluster {
     }
 
     fn sleep_ms(&self, time_ms: u64) {
-        let sleep = self.runtime.sleep(Duration::from_millis(time_ms));
-        self.runtime.block_on(sleep);
+        self.block_on(self.runtime.sleep(Duration::from_millis(time_ms)));
     }
 
     fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
@@ -357,6 +464,16 @@ impl Cluster {
             }
         }
         panic!("timed out waiting until {description}");
+    }
+
+    fn await_convergence(&self, members: usize) {
+        self.wait_until("all ranges are in place", |_| self.has_converged(members));
+    }
+
+    /// Waits until each client has `count` replies.
+    fn await_replies(&self, clients: &[Replies], count: usize) {
+        let is_done = |replies: &Replies| replies.lock().len() == count;
+        self.wait_until("all clients are done", |_| clients.iter().all(is_done));
     }
 
     /// Whether every node's cluster map lists all members, and every range has a leader and is on its assigned nodes.
@@ -376,6 +493,16 @@ impl Cluster {
     fn range(&self, index: usize, range: u32) -> Option<RangeStatus> {
         let ranges = self.node(index).ranges();
         ranges.into_iter().find(|status| status.range == range)
+    }
+
+    fn range_at_leader(&self, range: u32) -> RangeStatus {
+        self.range(self.leader_of(range), range).unwrap()
+    }
+
+    /// The index of the last entry that a node has applied in range 0.
+    fn applied_index(&self, index: usize) -> u64 {
+        let status = self.node(index).store().ranges().status(0);
+        status.unwrap().applied.index
     }
 
     /// The index of the machine that leads a range.
@@ -403,9 +530,6 @@ impl Drop for Cluster {
     }
 }
 
-/// The range of a key.
 fn range_of_key(key: &str) -> u32 {
-    u32::from(trilith_redis::slot::range_of_slot(
-        trilith_redis::slot::slot_of(key.as_bytes()),
-    ))
+    range_of_slot(slot_of(key.as_bytes())).into()
 }

@@ -8,7 +8,7 @@ fn run_without_and_with_mutation<T>(
     scenario: impl Fn(&Cluster) -> T,
 ) -> [T; 2] {
     [None, Some(mutation)].map(|mutation| {
-        let mut cluster = Cluster::in_mode(Mode::Standalone, 1, BALANCED);
+        let mut cluster = Cluster::standalone(1);
         cluster.restart_with_mutation(mutation);
         scenario(&cluster)
     })

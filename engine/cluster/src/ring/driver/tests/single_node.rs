@@ -2,7 +2,6 @@
 
 use super::*;
 use trilith_redis::command::{Encoder, Protocol};
-use trilith_store::storage::faulty::CrashMode;
 
 fn single_node_cluster() -> Cluster {
     Cluster::single_node(BALANCED, 3)
@@ -19,7 +18,7 @@ fn driver_futures_are_send() {
     let node = cluster.node(0);
     let batch = vec![command("SET a 1")];
     let executing = assert_send(node.execute(batch, Consistency::default()));
-    assert_eq!(cluster.runtime.block_on(executing), [Reply::OK]);
+    assert_eq!(cluster.block_on(executing), [Reply::OK]);
     drop(assert_send(node.propose(Proposal::Drain(node.id()))));
     drop(assert_send(node.recover(1)));
     drop(assert_send(node.close()));
@@ -33,21 +32,16 @@ fn a_single_node_serves_writes_and_reads() {
     assert_eq!(cluster.query(0, "GET a"), bulk("2"));
     assert_eq!(cluster.query(0, "GET b"), Reply::Null);
     let status = cluster.range(0, range_of_key("a")).unwrap();
-    assert_eq!(
-        (status.role.as_str(), status.writes, status.reads),
-        ("master", 2, 1)
-    );
+    assert_eq!(status.role, "master");
+    assert_eq!((status.writes, status.reads), (2, 1));
 }
 
 #[test]
 fn commands_of_one_batch_take_effect_in_their_order() {
     let cluster = single_node_cluster();
-    let replies = cluster.run(
-        0,
-        &[
-            "GET k", "SET k 1", "GET k", "SET x 9", "INCR k", "GET k", "DEL k", "GET k", "GET x",
-        ],
-    );
+    let lines = [
+        "GET k", "SET k 1", "GET k", "SET x 9", "INCR k", "GET k", "DEL k", "GET k", "GET x",
+    ];
     let expected = [
         Reply::Null,
         Reply::OK,
@@ -59,7 +53,7 @@ fn commands_of_one_batch_take_effect_in_their_order() {
         Reply::Null,
         bulk("9"),
     ];
-    assert_eq!(replies, expected);
+    assert_eq!(cluster.run(0, &lines), expected);
 }
 
 #[test]
@@ -72,17 +66,11 @@ fn writes_survive_a_restart() {
         }
         // Wait for the periodic sync, because a power loss drops unsynced writes.
         cluster.sleep_ms(2_500);
-        cluster.kill(0);
-        let machine = &mut cluster.machines[0];
-        machine.storage = machine.storage.restart(mode);
-        let quorum = Quorum::new(3, 2, 2).unwrap();
-        cluster.boot(0, StartMode::Bootstrap { quorum });
+        cluster.restart_single_node(mode);
         assert_eq!(cluster.node(0).id(), id);
         for n in 0..40 {
-            assert_eq!(
-                cluster.query(0, &format!("GET key{n}")),
-                bulk(&n.to_string())
-            );
+            let reply = cluster.query(0, &format!("GET key{n}"));
+            assert_eq!(reply, bulk(&n.to_string()));
         }
         assert_eq!(cluster.query(0, "DBSIZE"), Reply::Int(40));
         let view = cluster.node(0).view();
@@ -95,17 +83,13 @@ fn writes_survive_a_restart() {
 fn multi_key_commands_work_across_slots() {
     let cluster = single_node_cluster();
     assert_eq!(cluster.query(0, "MSET a 1 b 2 c 3"), Reply::OK);
-    assert_eq!(
-        cluster.query(0, "MGET c none a b"),
-        Reply::Array(vec![bulk("3"), Reply::Null, bulk("1"), bulk("2")])
-    );
+    let values = vec![bulk("3"), Reply::Null, bulk("1"), bulk("2")];
+    assert_eq!(cluster.query(0, "MGET c none a b"), Reply::Array(values));
     assert_eq!(cluster.query(0, "EXISTS a b none"), Reply::Int(2));
     assert_eq!(cluster.query(0, "DEL a c none"), Reply::Int(2));
     assert_eq!(cluster.query(0, "MSET {x}a 1 {x}b 2"), Reply::OK);
-    assert_eq!(
-        cluster.query(0, "MGET {x}a {x}b"),
-        Reply::Array(vec![bulk("1"), bulk("2")])
-    );
+    let values = vec![bulk("1"), bulk("2")];
+    assert_eq!(cluster.query(0, "MGET {x}a {x}b"), Reply::Array(values));
 }
 
 #[test]
@@ -118,14 +102,9 @@ fn keyspace_commands_cover_all_ranges() {
     let mut found = std::collections::BTreeSet::new();
     let mut cursor = "0".to_owned();
     loop {
-        let Reply::Array(reply) = cluster.query(0, &format!("SCAN {cursor} COUNT 7")) else {
-            panic!("not a scan");
-        };
-        let [Reply::Bulk(next), Reply::Array(keys)] = &reply[..] else {
-            panic!("{reply:?}");
-        };
+        let (next, keys) = cluster.scan_page(0, &format!("SCAN {cursor} COUNT 7"));
         found.extend(keys.iter().map(|key| format!("{key:?}")));
-        cursor = String::from_utf8(next.to_vec()).unwrap();
+        cursor = next;
         if cursor == "0" {
             break;
         }
@@ -135,20 +114,15 @@ fn keyspace_commands_cover_all_ranges() {
         panic!("no keys");
     };
     assert_eq!(keys.len(), 11);
-    let replies = cluster.run(
-        0,
-        &["SET last 1", "FLUSHALL", "DBSIZE", "SET next 1", "DBSIZE"],
-    );
-    assert_eq!(
-        replies,
-        [
-            Reply::OK,
-            Reply::OK,
-            Reply::Int(0),
-            Reply::OK,
-            Reply::Int(1)
-        ]
-    );
+    let lines = ["SET last 1", "FLUSHALL", "DBSIZE", "SET next 1", "DBSIZE"];
+    let expected = [
+        Reply::OK,
+        Reply::OK,
+        Reply::Int(0),
+        Reply::OK,
+        Reply::Int(1),
+    ];
+    assert_eq!(cluster.run(0, &lines), expected);
     let Reply::Array(lines) = cluster.query(0, "EXPLAIN GET next") else {
         panic!("no explanation");
     };
@@ -160,9 +134,7 @@ fn field<'a>(reply: &'a Reply, name: &'static str) -> &'a Reply {
     let Reply::Map(fields) = reply else {
         panic!("no fields: {reply:?}");
     };
-    let found = fields
-        .iter()
-        .find(|(field, _)| *field == Reply::fixed(name));
+    let found = fields.iter().find(|(key, _)| *key == Reply::fixed(name));
     &found.unwrap_or_else(|| panic!("no {name}: {reply:?}")).1
 }
 

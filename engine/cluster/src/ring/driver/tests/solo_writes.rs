@@ -1,7 +1,7 @@
 //! The single-node write path (`Solo`) under concurrent joins, expiry and crashes.
 
 use super::*;
-use trilith_store::storage::faulty::{CrashMode, Plan};
+use trilith_store::storage::faulty::Plan;
 
 const KEYS: usize = 8;
 const WRITERS: usize = 6;
@@ -72,20 +72,11 @@ fn every_write_takes_effect_once_while_other_nodes_join() {
         let counts_by_key = new_counts();
         start_writers(&cluster, &counts_by_key);
         cluster.sleep_ms(150);
-        let contacts = vec![cluster.node(0).id()];
-        for _ in 0..2 {
-            let contacts = contacts.clone();
-            cluster.add(StartMode::Join { contacts });
-        }
-        cluster.wait_until("all ranges are in place", |cluster| {
-            cluster.has_converged(3)
-        });
+        (0..2).for_each(|_| cluster.join());
+        cluster.await_convergence(3);
         cluster.sleep_ms(5_000);
-        let acknowledged: i64 = counts_by_key
-            .lock()
-            .iter()
-            .map(|counts| counts.acknowledged)
-            .sum();
+        let counts = counts_by_key.lock().clone();
+        let acknowledged: i64 = counts.iter().map(|counts| counts.acknowledged).sum();
         assert!(acknowledged > (WRITERS * ROUNDS) as i64, "{acknowledged}");
         check(&cluster, 1, &counts_by_key);
         for writer in 0..WRITERS {
@@ -108,10 +99,8 @@ fn acknowledged_writes_survive_a_kill() {
         for counts in counts_at_crash.lock().iter_mut() {
             counts.unknown += WRITERS as i64;
         }
-        let machine = &mut cluster.machines[0];
-        machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
         let quorum = Quorum::new(3, 2, 2).unwrap();
-        cluster.boot(0, StartMode::Bootstrap { quorum });
+        cluster.reboot(0, CrashMode::ProcessKilled, StartMode::Bootstrap { quorum });
         check(&cluster, 0, &counts_at_crash);
         assert_eq!(cluster.query(0, "INCR again"), Reply::Int(1));
     }

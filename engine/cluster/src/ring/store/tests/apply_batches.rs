@@ -51,10 +51,8 @@ fn random_command(rng: &mut Random, tag: &str) -> Command {
 }
 
 fn random_log(seed: u64) -> Vec<Arc<Entry>> {
-    let (mut rng, tag) = (
-        Random::new(seed),
-        String::from_utf8(key(RANGE, 0).into()).unwrap(),
-    );
+    let mut rng = Random::new(seed);
+    let tag = String::from_utf8(key(RANGE, 0).into()).unwrap();
     let bounds = Bounds {
         limits: Limits {
             packed_bytes: 300,
@@ -71,11 +69,8 @@ fn random_log(seed: u64) -> Vec<Arc<Entry>> {
             }
             _ => random_command(&mut rng, &tag),
         };
-        entry(
-            1,
-            index,
-            Content::Command(bounded_payload(&command, Some(bounds))),
-        )
+        let payload = bounded_payload(&command, Some(bounds));
+        entry(1, index, Content::Command(payload))
     };
     (1..=2_000).map(next).collect()
 }
@@ -96,15 +91,12 @@ fn replicas_that_batch_differently_end_with_the_same_bytes() {
     for seed in 1..=4 {
         let (log, mut rng) = (random_log(seed), Random::new(seed));
         // The reference replica applies one entry at a time, and a pin prevents in-place overwrites.
-        let (reference, batching) = (
-            Process::with_ranges(&[RANGE]),
-            Process::with_ranges(&[RANGE]),
-        );
+        let reference = Process::with_ranges(&[RANGE]);
+        let batching = Process::with_ranges(&[RANGE]);
         let (mut remaining, mut pins) = (&log[..], Vec::new());
         while !remaining.is_empty() {
-            let batch = remaining
-                .split_off(..remaining.len().min(1 + rng.index(150)))
-                .unwrap();
+            let len = remaining.len().min(1 + rng.index(150));
+            let batch = remaining.split_off(..len).unwrap();
             let apply_one = |entry: &Arc<Entry>| {
                 let _pin = reference.store.ranges().pin();
                 reference.apply(RANGE, std::slice::from_ref(entry))
@@ -132,14 +124,12 @@ fn replicas_that_batch_differently_end_with_the_same_bytes() {
 
 /// Sets one key `times` times, in apply batches of one entry.
 fn overwrite(process: &Process, times: u64) {
-    let command = set(RANGE, 0, &[7; 100]);
+    let write = set(RANGE, 0, &[7; 100]);
     process.store.ranges().set_max_apply_batch_entries(1);
-    let entries: Vec<_> = (1..=times)
-        .map(|index| super::command(1, index, &command))
-        .collect();
-    entries
-        .chunks(500)
-        .for_each(|chunk| process.commit(RANGE, chunk));
+    let entries = Vec::from_iter((1..=times).map(|index| command(1, index, &write)));
+    for chunk in entries.chunks(500) {
+        process.commit(RANGE, chunk);
+    }
 }
 
 fn with_one_long_segment() -> Process {
@@ -147,14 +137,7 @@ fn with_one_long_segment() -> Process {
         segment_bytes: 64 << 20,
         ..options(Sync::No)
     };
-    let process = Process::start_with(&FaultyStorage::new(), options).unwrap();
-    (process.block_on(
-        process
-            .store
-            .create_replicas(&[RANGE], initial_member(), &replicated()),
-    ))
-    .unwrap();
-    process
+    Process::bootstrap_with(&[RANGE], &replicated(), options)
 }
 
 #[test]
@@ -162,7 +145,7 @@ fn overwrites_do_not_fill_the_memtable() {
     let process = with_one_long_segment();
     // Without in-place overwrites, these writes would fill the memtable twice.
     overwrite(&process, 6_000);
-    process.runtime.advance(std::time::Duration::from_secs(1));
+    process.runtime.advance(Duration::from_secs(1));
     assert_eq!(process.store.ranges().progress()[&RANGE].flushed, 0);
 }
 
@@ -170,7 +153,7 @@ fn overwrites_do_not_fill_the_memtable() {
 fn a_memtable_is_flushed_before_overwrites_make_replay_long() {
     let process = with_one_long_segment();
     overwrite(&process, 25_000);
-    process.runtime.advance(std::time::Duration::from_secs(1));
+    process.runtime.advance(Duration::from_secs(1));
     let replayed = process.kill().range(RANGE).entries.len();
     assert!(replayed < 12_000, "{replayed}");
 }

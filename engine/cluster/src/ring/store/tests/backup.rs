@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ring::store::{BackupItem, Position, RangeBackup};
-use trilith_redis::command::Deadline;
+use trilith_redis::command::{Parsed, parse};
 
 type Backup = RangeBackup<FaultyStorage, TestRuntime>;
 
@@ -45,22 +45,18 @@ fn a_backup_is_unaffected_by_entries_applied_while_it_is_read() {
     let first_part = process.block_on(pinned.next(1)).unwrap();
     assert_eq!(first_part.len(), 1, "the smallest part has one key");
 
-    let second: Vec<_> = (1..=50)
-        .map(|n| command(1, 50 + n, &set(2, n + 25, b"second")))
-        .collect();
+    let second = Vec::from_iter((1..=50).map(|n| command(1, 50 + n, &set(2, n + 25, b"second"))));
     process.commit(2, &second);
     process.flush();
-    process.block_on(process.store.db().compact()).unwrap();
+    process.compact();
     let mut items = first_part;
     items.extend(read_all(&process, &mut pinned, 300));
     assert_eq!(items.len(), 50);
     assert!(items.is_sorted_by(|a, b| a.key < b.key));
     assert!(items.iter().all(|entry| entry.value == "first"));
     assert!(process.block_on(pinned.next(300)).unwrap().is_empty());
-    assert_eq!(
-        read_all(&process, &mut backup(&process, 2), 1 << 20).len(),
-        75
-    );
+    let items = read_all(&process, &mut backup(&process, 2), 1 << 20);
+    assert_eq!(items.len(), 75);
 }
 
 #[test]
@@ -74,16 +70,10 @@ fn a_backup_keeps_deadlines_and_omits_expired_keys() {
     ];
     process.commit(2, &entries);
     let mut pinned = backup(&process, 2);
-    assert_eq!(
-        pinned.key_counts(),
-        (3, 2),
-        "the expired key is still counted"
-    );
+    let counts = pinned.key_counts();
+    assert_eq!(counts, (3, 2), "the expired key is still counted");
     let items = read_all(&process, &mut pinned, 1 << 20);
-    let found: Vec<_> = items
-        .iter()
-        .map(|entry| (&entry.value[..], entry.deadline_ms))
-        .collect();
+    let found = Vec::from_iter(items.iter().map(|item| (&item.value[..], item.deadline_ms)));
     let expected: [(&[u8], u64); 2] = [(b"stays", NOW_MS + 5), (b"for ever", 0)];
     assert_eq!(found, expected);
 }
@@ -134,13 +124,10 @@ fn a_backup_fails_if_its_replica_is_destroyed() {
     process.block_on(process.store.destroy(2)).unwrap();
     let error = process.block_on(pinned.next(1)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);
-    let destroyed = process.block_on(process.store.backup(2)).err();
-    assert_eq!(
-        destroyed.map(|error| error.kind()),
-        Some(ErrorKind::Invalid)
-    );
-    let meta = process.block_on(process.store.backup(META)).err();
-    assert_eq!(meta.map(|error| error.kind()), Some(ErrorKind::Invalid));
+    for range in [2, META] {
+        let error = process.block_on(process.store.backup(range)).err();
+        assert_eq!(error.map(|error| error.kind()), Some(ErrorKind::Invalid));
+    }
 }
 
 #[test]
@@ -149,9 +136,7 @@ fn a_large_list_is_backed_up_in_parts_and_never_as_a_string() {
     for index in 1..=20 {
         let mut args = vec!["RPUSH".into(), key(2, 1)];
         args.resize(252, "element".into());
-        let Ok(trilith_redis::command::Parsed::Store(push)) =
-            trilith_redis::command::parse(&mut args)
-        else {
+        let Ok(Parsed::Store(push)) = parse(&mut args) else {
             panic!("no command");
         };
         process.commit(2, &[command(1, index, &push)]);
@@ -162,7 +147,7 @@ fn a_large_list_is_backed_up_in_parts_and_never_as_a_string() {
     assert_eq!(process.block_on(pinned.next_rdb(1)).unwrap().keys, 1);
     process.commit(2, &[command(1, 21, &Command::FlushAll)]);
     process.flush();
-    process.block_on(process.store.db().compact()).unwrap();
+    process.compact();
     let parts = std::iter::repeat_with(|| process.block_on(pinned.next_rdb(1)).unwrap().bytes);
     let parts: Vec<Vec<u8>> = parts.take_while(|part| !part.is_empty()).collect();
     assert!(parts.len() >= 4, "{} parts", parts.len());

@@ -20,11 +20,8 @@ fn read_log(process: &Process, from: u64, upto: u64) -> Vec<Arc<Entry>> {
         let Some(found) = process.block_on(process.store.read_log(8, request)) else {
             break;
         };
-        assert!(
-            entries
-                .last()
-                .is_none_or(|last| last.term == found.term_before)
-        );
+        let term_before = entries.last().map(|last| last.term);
+        assert!(term_before.is_none_or(|term| term == found.term_before));
         entries.extend(found.entries);
     }
     entries
@@ -54,13 +51,10 @@ fn write_log(process: &Process, retention: u64) -> Vec<Arc<Entry>> {
     entries
 }
 
-fn count(process: &Process, is_counted: fn(&Object) -> bool) -> usize {
-    let objects = process.storage.objects().into_iter();
-    objects.filter(|(object, _)| is_counted(object)).count()
-}
-
 fn tables(process: &Process) -> usize {
-    count(process, |object| matches!(object, Object::Table(_)))
+    let objects = process.storage.objects().into_iter();
+    let tables = objects.filter(|(object, _)| matches!(object, Object::Table(_)));
+    tables.count()
 }
 
 #[test]
@@ -83,14 +77,7 @@ fn the_retained_log_is_bounded_and_dropped_when_the_disk_is_full() {
     assert_eq!(read_log(&process, 260, 300), entries[259..]);
     process.storage.set_full(true);
     let records = as_records(&[put(8, 40, 301, b"no room")]);
-    let ticket = process.store.append(8, LogId::default(), &records).unwrap();
-    let store = process.store.clone();
-    process.in_background(async move {
-        store
-            .ranges()
-            .await_durable(ticket, Durability::Synced)
-            .await
-    });
+    process.log_in_background(8, &records, Durability::Synced);
     process.sleep_ms(100);
     assert_eq!(ranges.retained_log_bytes(), 0);
 }
@@ -122,11 +109,7 @@ fn parts_belong_to_one_snapshot_and_are_stored_in_order() {
     ] {
         assert_eq!(store(id, number).unwrap(), Some(next), "{id} {number}");
     }
-    let install = process.block_on(process.store.install_snapshot(
-        8,
-        &snapshot_head(2, at),
-        state(1, None),
-    ));
+    let install = process.install(8, &snapshot_head(2, at), state(1, None));
     assert_eq!(install.unwrap_err().kind(), ErrorKind::Invalid);
     for part in [&parts[0], &Bytes::from_static(b"no part")] {
         let error = store_part(&process, 8, (2, 1), part, false).unwrap_err();
@@ -152,24 +135,15 @@ fn a_snapshot_resumes_after_a_crash_and_stays_invisible_until_it_is_installed() 
         let target = Process::with_ranges(&[8, 9]);
         target.commit(8, &[command(1, 1, &set(8, 500, b"old"))]);
         target.flush();
-        let target = target
-            .restart_with(CrashMode::ProcessKilled, small_tables())
-            .unwrap();
+        let target = target.restart_with(CrashMode::ProcessKilled, small_tables());
         for (number, part) in all_parts[..crash_at].iter().enumerate() {
             store_part(&target, 8, (7, number), part, false).unwrap();
             target.commit(9, &[put(9, 1, number as u64 + 1, &[9; 900])]);
         }
-        let target = target
-            .restart_with(CrashMode::PowerLoss, small_tables())
-            .unwrap();
+        let target = target.restart_with(CrashMode::PowerLoss, small_tables());
         let store = |number: usize| {
-            store_part(
-                &target,
-                8,
-                (7, number),
-                &all_parts[number],
-                number + 1 == all_parts.len(),
-            )
+            let is_last = number + 1 == all_parts.len();
+            store_part(&target, 8, (7, number), &all_parts[number], is_last)
         };
         let mut next = store(crash_at).unwrap();
         assert!(
@@ -179,43 +153,27 @@ fn a_snapshot_resumes_after_a_crash_and_stays_invisible_until_it_is_installed() 
         while let Some(number) = next {
             next = store(number as usize).unwrap();
         }
-        assert_eq!(
-            (target.get(8, 1), target.get(8, 500).unwrap()),
-            (None, b"old".to_vec())
-        );
+        assert_eq!(target.get(8, 1), None);
+        assert_eq!(target.get(8, 500).unwrap(), b"old");
         let before = target.block_on(target.store.open_snapshot(8)).unwrap();
-        target
-            .block_on(
-                target
-                    .store
-                    .install_snapshot(8, &snapshot_head(7, at), state(6, None)),
-            )
-            .unwrap();
+        let head = snapshot_head(7, at);
+        target.install(8, &head, state(6, None)).unwrap();
         let pinned = target.block_on(target.store.read_snapshot_part(&before, 0, 1 << 20));
         assert!(pinned.unwrap().0.ends_with(b"old"));
         drop(before);
         let check = |target: &Process| {
             assert_eq!(snapshot_parts(target, 8, 700).1, all_parts);
-            assert_eq!(
-                (target.get(8, 500), target.get(8, 2).unwrap()),
-                (None, vec![2; 9000])
-            );
-            assert_eq!(
-                target.store.ranges().counts(8),
-                source.store.ranges().counts(8)
-            );
-            assert!(
-                target
-                    .block_on(target.store.db().verify())
-                    .unwrap()
-                    .is_sound()
-            );
+            assert_eq!(target.get(8, 500), None);
+            assert_eq!(target.get(8, 2).unwrap(), [2; 9000]);
+            let counts = |process: &Process| process.store.ranges().counts(8);
+            assert_eq!(counts(target), counts(&source));
+            target.assert_intact();
         };
         check(&target);
         let target = target.kill();
         check(&target);
         assert_eq!(target.store.receiving_ranges(), []);
-        target.block_on(target.store.db().compact()).unwrap();
+        target.compact();
         check(&target);
     }
 }
@@ -224,9 +182,7 @@ fn a_snapshot_resumes_after_a_crash_and_stays_invisible_until_it_is_installed() 
 fn an_abandoned_snapshot_leaves_no_files() {
     let (_, all_parts) = snapshot_parts(&source(), 8, 700);
     let target = Process::with_ranges(&[8]);
-    let target = target
-        .restart_with(CrashMode::ProcessKilled, small_tables())
-        .unwrap();
+    let target = target.restart_with(CrashMode::ProcessKilled, small_tables());
     let store_partially = |target: &Process, id| {
         for (number, part) in all_parts[..20].iter().enumerate() {
             store_part(target, 8, (id, number), part, false).unwrap();
@@ -236,9 +192,8 @@ fn an_abandoned_snapshot_leaves_no_files() {
     assert_eq!(store_partially(&target, 1), store_partially(&target, 2));
     let target = target.kill();
     assert!(tables(&target) > 1 && target.store.receiving_ranges() == [8]);
-    target
-        .block_on(target.store.discard_snapshot_parts(8))
-        .unwrap();
+    let discard = target.store.discard_snapshot_parts(8);
+    target.block_on(discard).unwrap();
     assert_eq!(tables(&target), 0);
     assert_eq!(target.kill().store.receiving_ranges(), []);
 }
@@ -249,13 +204,10 @@ fn spans_cover_every_key_and_show_where_states_differ() {
         let snapshot = process.block_on(process.store.open_snapshot(8)).unwrap();
         let (mut digests, mut from) = (Vec::new(), Bytes::new());
         loop {
-            let span = ScrubSpan {
-                from,
-                max_bytes: 2_000,
-            };
-            let (digest, next) = process
-                .block_on(process.store.digest(&snapshot, &span))
-                .unwrap();
+            let max_bytes = 2_000;
+            let span = ScrubSpan { from, max_bytes };
+            let digest = process.store.digest(&snapshot, &span);
+            let (digest, next) = process.block_on(digest).unwrap();
             digests.push(digest);
             if next.is_empty() {
                 return digests;
@@ -268,10 +220,8 @@ fn spans_cover_every_key_and_show_where_states_differ() {
     for n in 4..=60 {
         let other = source();
         other.commit(8, &[command(2, 61, &set(8, n, &[0; 300]))]);
-        let differing = digests_of(&other)
-            .into_iter()
-            .zip(&expected)
-            .filter(|(a, b)| a != *b);
+        let digests = digests_of(&other);
+        let differing = digests.iter().zip(&expected).filter(|(a, b)| a != b);
         assert_eq!(differing.count(), 1, "{n}");
     }
 }

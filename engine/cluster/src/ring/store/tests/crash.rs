@@ -3,10 +3,10 @@
 //! The workload records what was acknowledged as durable. Recovery must return all of that, and nothing that was neither
 //! acknowledged nor in progress. `TRILITH_LONG=1` tries every crash mode at every point.
 
-use std::collections::BTreeMap;
+use futures_lite::future::zip;
 
 use super::*;
-use trilith_store::storage::faulty::{Fault, Moment, OpKind, When};
+use trilith_store::storage::faulty::Moment;
 
 const A: RangeId = 10;
 const B: RangeId = 11;
@@ -25,13 +25,22 @@ struct RangeState {
     installed: bool,
 }
 
+impl RangeState {
+    fn destroyed() -> Self {
+        Self {
+            destroyed: Some(true),
+            ..Self::default()
+        }
+    }
+}
+
 /// The successive states of both ranges, and how many of them are durable.
 #[derive(Default)]
 struct History {
     states: BTreeMap<RangeId, Vec<RangeState>>,
-    /// For each range, the position of the oldest state that a process crash may leave. `synced` is the same for a power
-    /// loss.
+    /// For each range, the position of the oldest state that a process crash may leave.
     written: BTreeMap<RangeId, usize>,
+    /// As `written`, for a power loss.
     synced: BTreeMap<RangeId, usize>,
 }
 
@@ -63,7 +72,7 @@ impl History {
 }
 
 struct Workload<'a> {
-    store: &'a RangeStore<FaultyStorage, TestRuntime>,
+    store: &'a Store,
     history: &'a mut History,
 }
 
@@ -91,10 +100,8 @@ impl Workload<'_> {
             });
         }
         let ticket = self.store.append(range, LogId::default(), records)?;
-        self.store
-            .ranges()
-            .await_durable(ticket, durability)
-            .await?;
+        let ranges = self.store.ranges();
+        ranges.await_durable(ticket, durability).await?;
         self.history.mark_durable(durability);
         Ok(())
     }
@@ -133,30 +140,22 @@ impl Workload<'_> {
         self.install().await?;
         self.log(B, &as_records(&[put(B, 9, 6, b"behind")]), written)
             .await?;
-        self.history.begin(A, |model| {
-            *model = RangeState {
-                destroyed: Some(true),
-                ..RangeState::default()
-            };
-        });
+        self.history
+            .begin(A, |model| *model = RangeState::destroyed());
         self.store.destroy(A).await?;
         self.history.mark_durable(synced);
         self.log(B, &as_records(&[put(B, 9, 7, b"last")]), synced)
-            .await?;
-        Ok(())
+            .await
     }
 
     /// Replaces `B`'s keys by `A`'s.
     async fn install(&mut self) -> Result<()> {
-        let snapshot = self.store.open_snapshot(A).await?;
+        let store = self.store;
+        let snapshot = store.open_snapshot(A).await?;
         for number in 0.. {
-            let (part, last) = self
-                .store
-                .read_snapshot_part(&snapshot, number, 900)
-                .await?;
-            self.store
-                .store_snapshot_part(B, (5, number), part, last)
-                .await?;
+            let (part, last) = store.read_snapshot_part(&snapshot, number, 900).await?;
+            let stored = store.store_snapshot_part(B, (5, number), part, last);
+            stored.await?;
             if last {
                 break;
             }
@@ -173,9 +172,7 @@ impl Workload<'_> {
             configuration: replicated(),
             configured_at: 0,
         };
-        self.store
-            .install_snapshot(B, &head, state(9, None))
-            .await?;
+        store.install_snapshot(B, &head, state(9, None)).await?;
         self.history.mark_durable(Durability::Synced);
         Ok(())
     }
@@ -184,8 +181,7 @@ impl Workload<'_> {
 fn run(storage: &FaultyStorage, sync: Sync, busy: bool, history: &mut History) -> Result<()> {
     let runtime = TestRuntime::new(4);
     let result = runtime.block_on(async {
-        let (store, _) =
-            RangeStore::open(storage.clone(), runtime.clone(), crash_options(sync)).await?;
+        let (store, _) = Store::open(storage.clone(), runtime.clone(), crash_options(sync)).await?;
         let mut workload = Workload {
             store: &store,
             history,
@@ -193,8 +189,7 @@ fn run(storage: &FaultyStorage, sync: Sync, busy: bool, history: &mut History) -
         if !busy {
             return workload.run().await;
         }
-        let (result, background) =
-            futures_lite::future::zip(workload.run(), keep_busy(&store)).await;
+        let (result, background) = zip(workload.run(), keep_busy(&store)).await;
         result.and(background)
     });
     runtime.kill_all();
@@ -202,18 +197,12 @@ fn run(storage: &FaultyStorage, sync: Sync, busy: bool, history: &mut History) -
 }
 
 /// Writes to a third range, so that flushes, WAL rotations and trims overlap with the workload.
-async fn keep_busy(store: &RangeStore<FaultyStorage, TestRuntime>) -> Result<()> {
+async fn keep_busy(store: &Store) -> Result<()> {
     store
         .create_replica(C, initial_member(), &replicated())
         .await?;
     for index in 1..=40 {
-        let entry = [put(C, 1, index, &[index as u8; 1500])];
-        let ticket = store.append(C, LogId::default(), &as_records(&entry))?;
-        store
-            .ranges()
-            .await_durable(ticket, Durability::Written)
-            .await?;
-        store.apply(C, &entry).await?;
+        commit(store, C, &[put(C, 1, index, &[index as u8; 1500])]).await?;
         if index % 6 == 0 {
             store.db().flush().await?;
         }
@@ -225,50 +214,33 @@ async fn keep_busy(store: &RangeStore<FaultyStorage, TestRuntime>) -> Result<()>
 fn recovered_state(process: &Process, range: RangeId) -> RangeState {
     let destroyed = process.store.destroyed();
     if destroyed.iter().any(|(other, _)| *other == range) {
-        return RangeState {
-            destroyed: Some(true),
-            ..RangeState::default()
-        };
+        return RangeState::destroyed();
     }
-    let Some(recovered) = process
-        .recovered
-        .iter()
-        .find(|recovered| recovered.range == range)
-    else {
+    let Some(recovered) = process.find_range(range) else {
         return RangeState::default();
     };
     let installed = recovered.applied.term == 8;
-    let applied_term = |index| {
-        if installed || index < 5 {
-            recovered.applied.term
-        } else {
-            3
-        }
+    let applied_term = |index| match installed || index < 5 {
+        true => recovered.applied.term,
+        false => 3,
     };
     let applied = (1..=recovered.applied.index).map(|index| (applied_term(index), index));
-    let applied_ids = if recovered.applied.term == 3 {
-        vec![(1, 1), (1, 2), (1, 3), (1, 4), (3, 5)]
-    } else {
-        applied.collect()
+    let mut log = match recovered.applied.term {
+        3 => vec![(1, 1), (1, 2), (1, 3), (1, 4), (3, 5)],
+        _ => applied.collect(),
     };
-    let unapplied = recovered
-        .entries
-        .iter()
-        .map(|entry| (entry.term, entry.index));
+    log.extend(process.entry_ids(range));
     RangeState {
         destroyed: Some(false),
         term: recovered.state.term,
-        log: applied_ids.into_iter().chain(unapplied).collect(),
+        log,
         installed,
     }
 }
 
 /// Checks that the keys reflect the applied entries only.
 fn check_keys(process: &Process, range: RangeId, recovered: &RangeState) {
-    let replica = process
-        .recovered
-        .iter()
-        .find(|replica| replica.range == range);
+    let replica = process.find_range(range);
     let applied = replica.map_or(0, |replica| replica.applied.index);
     for n in 1..=6 {
         let value = process.get(range, n);
@@ -282,10 +254,10 @@ fn check_keys(process: &Process, range: RangeId, recovered: &RangeState) {
 
 fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bool, torn: bool) {
     let process = Process::start_with(storage, crash_options(sync)).unwrap();
-    let durable = if loses_power && sync != Sync::Always {
-        &history.synced
-    } else {
-        &history.written
+    let may_lose = loses_power && sync != Sync::Always;
+    let durable = match may_lose {
+        true => &history.synced,
+        false => &history.written,
     };
     for range in [A, B] {
         let actual = recovered_state(&process, range);
@@ -296,20 +268,13 @@ fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bo
             "range {range}: {actual:?} is not one of {allowed:#?}"
         );
         check_keys(&process, range, &actual);
-        if let Some(replica) = process
-            .recovered
-            .iter()
-            .find(|replica| replica.range == range)
+        match process
+            .find_range(range)
+            .map(|replica| replica.state.flagged)
         {
-            let must_be_flagged = loses_power && sync != Sync::Always;
-            assert!(
-                replica.state.flagged || !must_be_flagged,
-                "the replica should be flagged"
-            );
-            assert!(
-                !replica.state.flagged || must_be_flagged || torn,
-                "the replica should not be flagged"
-            );
+            Some(true) => assert!(may_lose || torn, "the replica should not be flagged"),
+            Some(false) => assert!(!may_lose, "the replica should be flagged"),
+            None => {}
         }
     }
     let counted = process.store.dbsize();
@@ -317,20 +282,12 @@ fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bo
     // B's snapshot contains A's keys, which only a scan finds there.
     let scanned = [A, B, C].map(|range| keys(range).len());
     assert_eq!(counted as usize, scanned.iter().sum::<usize>());
-    let verified = process.block_on(process.store.db().verify()).unwrap();
-    assert!(verified.is_sound(), "{:?}", verified.problems);
+    process.assert_intact();
     // The recovered state must survive a second crash unchanged.
-    let before = (recovered_state(&process, A), recovered_state(&process, B));
-    let restarted = process
-        .restart_with(CrashMode::PowerLoss, crash_options(sync))
-        .unwrap();
-    assert_eq!(
-        (
-            recovered_state(&restarted, A),
-            recovered_state(&restarted, B)
-        ),
-        before
-    );
+    let states = |process: &Process| [A, B].map(|range| recovered_state(process, range));
+    let before = states(&process);
+    let restarted = process.restart_with(CrashMode::PowerLoss, crash_options(sync));
+    assert_eq!(states(&restarted), before);
     restarted.runtime.kill_all();
 }
 
@@ -345,13 +302,8 @@ fn check_modes(
     for mode in modes_to_check(rng) {
         eprintln!("{mode:?}, {sync:?}");
         let survivor = storage.restart(mode);
-        check(
-            &survivor,
-            sync,
-            history,
-            mode.loses_power(),
-            torn || mode.is_torn(),
-        );
+        let torn = torn || mode.is_torn();
+        check(&survivor, sync, history, mode.loses_power(), torn);
     }
 }
 
@@ -411,15 +363,8 @@ fn a_crash_at_any_operation_keeps_written_entries_or_flags_the_replica() {
 
 #[test]
 fn a_crash_during_concurrent_flushes_loses_nothing_durable() {
-    for seed in 0..4 {
-        check_every_crash(
-            if seed % 2 == 0 {
-                Sync::Always
-            } else {
-                Sync::No
-            },
-            Some(seed),
-        );
+    for (seed, sync) in (0..4).zip([Sync::Always, Sync::No].into_iter().cycle()) {
+        check_every_crash(sync, Some(seed));
     }
 }
 

@@ -1,9 +1,6 @@
 //! Flushes, and the WAL segments that they release.
 
-use std::time::Duration;
-
 use super::*;
-use trilith_store::Runtime;
 
 fn segments(process: &Process) -> usize {
     process.store.db().stats().segments
@@ -25,7 +22,7 @@ fn a_flush_persists_and_reports_the_applied_index() {
     process.log(1, &[Record::HardState(state(5, Some(7)))]);
     process.commit(1, &[put(1, 5, 1, b"x"), empty(5, 2)]);
     process.log(1, &as_records(&[put(1, 5, 3, b"later")]));
-    process.block_on(process.store.db().flush()).unwrap();
+    process.flush();
     let (flushes, after) = process.store.ranges().flushed();
     assert!(flushes > flushes_before);
     assert_eq!(after, [(1, 2), (2, 0)]);
@@ -48,14 +45,11 @@ fn an_idle_range_does_not_pin_the_log() {
     fill(&process, 1, 0, 100);
     process.flush();
     assert!(segments(&process) <= 2, "{}", segments(&process));
-    let first = process
-        .storage
-        .objects()
-        .into_iter()
-        .find_map(|(object, _)| match object {
-            Object::Segment(id) => Some(id),
-            _ => None,
-        });
+    let mut objects = process.storage.objects().into_iter();
+    let first = objects.find_map(|(object, _)| match object {
+        Object::Segment(id) => Some(id),
+        _ => None,
+    });
     assert!(first.unwrap() > 1, "the first segment is still there");
     for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
         let survivor = process.storage.survivor(mode);
@@ -90,7 +84,7 @@ fn the_wal_is_trimmed_even_if_no_key_changes() {
         process.commit(1, &[empty(1, index)]);
     }
     process.runtime.run_until_idle();
-    process.runtime.advance(std::time::Duration::from_secs(3));
+    process.runtime.advance(Duration::from_secs(3));
     assert!(segments(&process) <= 6, "{}", segments(&process));
     let process = process.kill();
     assert!(process.range(1).applied.index > 0);
@@ -121,9 +115,8 @@ fn compaction_and_flushes_leave_the_store_intact() {
         upto = fill(&process, 1, upto, 50);
         process.flush();
     }
-    process.block_on(process.store.db().compact()).unwrap();
-    let verified = process.block_on(process.store.db().verify()).unwrap();
-    assert!(verified.is_sound(), "{:?}", verified.problems);
+    process.compact();
+    process.assert_intact();
     let process = process.restart(CrashMode::PowerLoss);
     assert_eq!(process.range(1).applied.index, upto);
     assert_eq!(process.store.dbsize(), upto);

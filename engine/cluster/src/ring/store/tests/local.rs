@@ -1,15 +1,11 @@
 //! Entries that are applied as soon as they are durable, with a crash at every operation. Several writers overlap, so that
 //! memtables are frozen while entries are in progress.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::time::Duration;
+use futures_lite::future::{yield_now, zip};
 
 use super::*;
 use crate::ring::store::{LocalEntry, Submission};
 use trilith_redis::command::PipelineResult;
-use trilith_store::Runtime;
-use trilith_store::storage::faulty::{Fault, When};
 
 const RANGES: [RangeId; 3] = [3, 4, 5];
 /// Each batch fills about half a segment.
@@ -29,43 +25,33 @@ fn batch(range: RangeId, batch: u64) -> impl Iterator<Item = LocalEntry> {
     })
 }
 
-async fn write(
-    store: &RangeStore<FaultyStorage, TestRuntime>,
-    range: RangeId,
-    acknowledged: &Acknowledged,
-) -> Result<()> {
+async fn write(store: &Store, range: RangeId, acknowledged: &Acknowledged) -> Result<()> {
     for number in 0..BATCHES {
         let replies = Submission::default();
         let ticket = loop {
             match store.ranges().append_local(batch(range, number), &replies) {
                 // Nothing was logged, so retry.
                 Err(error) if !store.ranges().has_stopped() => {
-                    assert!(matches!(
-                        error.kind(),
-                        ErrorKind::ReadOnly | ErrorKind::Full
-                    ));
+                    let kind = error.kind();
+                    assert!(matches!(kind, ErrorKind::ReadOnly | ErrorKind::Full));
                     store.db().runtime().sleep(Duration::from_millis(90)).await;
                 }
                 appended => break appended?,
             }
         };
         store.ranges().finish(ticket).await?;
-        let answers = replies.take().requests.results;
-        assert_eq!(
-            answers,
-            vec![PipelineResult::Reply(Reply::OK); BATCH_LEN as usize]
-        );
-        acknowledged
-            .borrow_mut()
-            .insert(range, (number + 1) * BATCH_LEN);
+        let expected = vec![PipelineResult::Reply(Reply::OK); BATCH_LEN as usize];
+        assert_eq!(replies.take().requests.results, expected);
+        let last = (number + 1) * BATCH_LEN;
+        acknowledged.borrow_mut().insert(range, last);
     }
     Ok(())
 }
 
-async fn flush(store: &RangeStore<FaultyStorage, TestRuntime>) -> Result<()> {
+async fn flush(store: &Store) -> Result<()> {
     for _ in 0..FLUSHES {
         store.db().flush().await?;
-        futures_lite::future::yield_now().await;
+        yield_now().await;
     }
     Ok(())
 }
@@ -73,14 +59,12 @@ async fn flush(store: &RangeStore<FaultyStorage, TestRuntime>) -> Result<()> {
 fn run(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged) -> Result<()> {
     let runtime = TestRuntime::new(4);
     let result = runtime.block_on(async {
-        let (store, _) =
-            RangeStore::open(storage.clone(), runtime.clone(), crash_options(sync)).await?;
+        let (store, _) = Store::open(storage.clone(), runtime.clone(), crash_options(sync)).await?;
         store
             .create_replicas(&RANGES, initial_member(), &single_voter())
             .await?;
         let [a, b, c] = RANGES.map(|range| write(&store, range, acknowledged));
-        let writes = futures_lite::future::zip(futures_lite::future::zip(a, b), c);
-        let (((a, b), c), flushed) = futures_lite::future::zip(writes, flush(&store)).await;
+        let (((a, b), c), flushed) = zip(zip(zip(a, b), c), flush(&store)).await;
         a.and(b).and(c).and(flushed)
     });
     runtime.kill_all();
@@ -100,22 +84,15 @@ fn check(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged, survi
             last >= acked || !survives,
             "{last} of {acked} acknowledged entries were recovered"
         );
-        process
-            .block_on(process.store.apply(range, &recovered.entries))
-            .unwrap();
+        process.apply(range, &recovered.entries);
         for n in 1..=BATCH_LEN * BATCHES {
             let value = (n <= last).then(|| vec![n as u8; 900]);
-            assert_eq!(
-                process.get(range, n).as_deref(),
-                value.as_deref(),
-                "key {n}"
-            );
+            assert_eq!(process.get(range, n), value, "key {n}");
         }
     }
     let acked: u64 = acknowledged.borrow().values().sum();
     assert!(!process.recovered.is_empty() || acked == 0);
-    let verified = process.block_on(process.store.db().verify()).unwrap();
-    assert!(verified.is_sound(), "{:?}", verified.problems);
+    process.assert_intact();
     process.runtime.kill_all();
 }
 
@@ -137,10 +114,8 @@ fn check_every_failure(sync: Sync, seed: u64, fault: &Fault) {
             check(&storage.restart(mode), sync, &acknowledged, survives);
         }
     }
-    assert!(
-        completed > baseline.operations() / 2,
-        "{completed} runs completed"
-    );
+    let runs = baseline.operations();
+    assert!(completed > runs / 2, "{completed} runs completed");
 }
 
 fn check_every_crash(sync: Sync, seed: u64) {
@@ -170,29 +145,16 @@ fn a_crash_at_any_operation_loses_nothing_that_was_acknowledged() {
 #[test]
 fn a_flush_keeps_durable_but_unapplied_entries_in_the_wal() {
     let process = Process::bootstrap(&RANGES, &single_voter());
-    let replies = Submission::default();
-    let append = |range, number| {
-        process
-            .store
-            .ranges()
-            .append_local(batch(range, number), &replies)
-    };
+    let (ranges, replies) = (process.store.ranges(), Submission::default());
+    let append = |range, number| ranges.append_local(batch(range, number), &replies);
     let ticket = append(3, 0).unwrap();
-    process
-        .block_on(process.store.ranges().finish(ticket))
-        .unwrap();
+    process.block_on(ranges.finish(ticket)).unwrap();
     // More than a segment of entries that are not applied.
     for number in 0..3 {
         let _ticket = append(4, number).unwrap();
         let last_ticket = append(5, number).unwrap();
-        process
-            .block_on(
-                process
-                    .store
-                    .ranges()
-                    .await_durable(last_ticket, Durability::Synced),
-            )
-            .unwrap();
+        let synced = ranges.await_durable(last_ticket, Durability::Synced);
+        process.block_on(synced).unwrap();
     }
     process.flush();
     let process = process.kill();
@@ -214,17 +176,10 @@ fn a_failure_of_any_operation_loses_nothing_that_was_acknowledged() {
 /// Otherwise no apply batch would span connections.
 #[test]
 fn the_first_writer_applies_all_entries_that_share_its_write() {
-    let process = Process::start_with(&FaultyStorage::new(), options(Sync::EverySecond)).unwrap();
-    let (store, replies) = (&process.store, Submission::default());
-    process
-        .block_on(store.create_replicas(&RANGES, initial_member(), &single_voter()))
-        .unwrap();
-    let tickets = RANGES.map(|range| {
-        store
-            .ranges()
-            .append_local(batch(range, 0).take(1), &replies)
-            .unwrap()
-    });
-    process.block_on(store.ranges().finish(tickets[0])).unwrap();
+    let process = Process::bootstrap(&RANGES, &single_voter());
+    let (ranges, replies) = (process.store.ranges(), Submission::default());
+    let append = |range| ranges.append_local(batch(range, 0).take(1), &replies);
+    let tickets = RANGES.map(|range| append(range).unwrap());
+    process.block_on(ranges.finish(tickets[0])).unwrap();
     assert_eq!(replies.take().requests.results.len(), RANGES.len());
 }

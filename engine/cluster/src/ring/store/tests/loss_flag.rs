@@ -1,18 +1,10 @@
 //! When recovery flags a replica as having possibly lost entries (rule 9).
 
 use super::*;
-use trilith_store::storage::faulty::{Fault, OpKind, When};
 
 /// Returns a store with a hard state and an entry that other nodes may rely on.
 fn with_entry(sync: Sync) -> Process {
-    let process = Process::start_with(&FaultyStorage::new(), options(sync)).unwrap();
-    process
-        .block_on(
-            process
-                .store
-                .create_replica(5, initial_member(), &replicated()),
-        )
-        .unwrap();
+    let process = Process::bootstrap_with(&[5], &replicated(), options(sync));
     process.log(5, &[Record::HardState(state(4, Some(7)))]);
     process.log(5, &as_records(&[put(5, 4, 1, b"x")]));
     process
@@ -25,9 +17,7 @@ fn is_flagged(process: &Process) -> bool {
 #[test]
 fn a_process_crash_does_not_set_the_flag() {
     for sync in [Sync::Always, Sync::EverySecond, Sync::No] {
-        let process = with_entry(sync)
-            .restart_with(CrashMode::ProcessKilled, options(sync))
-            .unwrap();
+        let process = with_entry(sync).restart_with(CrashMode::ProcessKilled, options(sync));
         assert!(!is_flagged(&process));
         assert_eq!(process.entry_ids(5), [(4, 1)]);
     }
@@ -40,9 +30,7 @@ fn a_power_loss_sets_the_flag_unless_every_write_is_synced() {
         (Sync::EverySecond, true),
         (Sync::No, true),
     ] {
-        let process = with_entry(sync)
-            .restart_with(CrashMode::PowerLoss, options(Sync::Always))
-            .unwrap();
+        let process = with_entry(sync).restart_with(CrashMode::PowerLoss, options(Sync::Always));
         assert_eq!(is_flagged(&process), may_lose, "{sync:?}");
         if !may_lose {
             assert_eq!(process.entry_ids(5), [(4, 1)]);
@@ -79,36 +67,26 @@ fn a_power_loss_after_a_clean_shutdown_does_not_set_the_flag() {
 #[test]
 fn a_torn_wal_tail_sets_the_flag() {
     let process = with_entry(Sync::Always);
-    let runtime = process.runtime.clone();
-    runtime.kill_all();
+    process.runtime.kill_all();
     let storage = process.storage.restart(CrashMode::ProcessKilled);
-    let segment = storage
-        .objects()
-        .into_iter()
-        .find_map(|(object, _)| match object {
-            Object::Segment(_) => Some(object),
-            _ => None,
-        });
+    let mut objects = storage.objects().into_iter().map(|(object, _)| object);
+    let segment = objects.find(|object| matches!(object, Object::Segment(_)));
     // Append garbage, as a torn write would, and leave the synced bytes intact.
     storage.tamper(&segment.unwrap(), |bytes| bytes.extend_from_slice(&[9; 20]));
     let process = Process::start_with(&storage, options(Sync::Always)).unwrap();
     assert!(is_flagged(&process));
     assert_eq!(process.entry_ids(5), [(4, 1)]);
     let process = process.restart_with(CrashMode::ProcessKilled, options(Sync::Always));
-    assert!(is_flagged(&process.unwrap()));
+    assert!(is_flagged(&process));
 }
 
 #[test]
 fn unsynced_records_are_synced_when_reopening_with_sync_always() {
     let process = with_entry(Sync::No).kill();
     // The next run syncs the existing WAL before it records the stricter sync policy.
-    let process = process
-        .restart_with(CrashMode::ProcessKilled, options(Sync::Always))
-        .unwrap();
+    let process = process.restart_with(CrashMode::ProcessKilled, options(Sync::Always));
     assert!(!is_flagged(&process));
-    let process = process
-        .restart_with(CrashMode::PowerLoss, options(Sync::Always))
-        .unwrap();
+    let process = process.restart_with(CrashMode::PowerLoss, options(Sync::Always));
     assert!(!is_flagged(&process));
     assert_eq!(process.entry_ids(5), [(4, 1)]);
 }
@@ -117,10 +95,8 @@ fn unsynced_records_are_synced_when_reopening_with_sync_always() {
 fn a_failed_wal_repair_stops_writes_and_sets_the_flag() {
     for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
         let process = with_entry(Sync::Always);
-        let failing = When::kind(OpKind::SettleSynced);
-        process
-            .storage
-            .set_plan(Plan::new().always(failing, Fault::Fail));
+        let plan = Plan::new().always(When::kind(OpKind::SettleSynced), Fault::Fail);
+        process.storage.set_plan(plan);
         let records = as_records(&[put(5, 4, 2, b"y")]);
         let failed = process.log_until(5, &records, Durability::Synced);
         assert_eq!(failed.unwrap_err().kind(), ErrorKind::Unknown);
@@ -128,17 +104,14 @@ fn a_failed_wal_repair_stops_writes_and_sets_the_flag() {
         // The applied state is still readable.
         assert_eq!(process.get(5, 1), None);
         process.storage.set_plan(Plan::new());
-        let process = process.restart_with(mode, options(Sync::Always)).unwrap();
+        let process = process.restart_with(mode, options(Sync::Always));
         assert!(is_flagged(&process), "{mode:?}");
         assert!(process.entry_ids(5).starts_with(&[(4, 1)]), "{mode:?}");
         // The WAL is usable again.
         let next = process.entry_ids(5).len() as u64 + 1;
-        process
-            .log_until(5, &as_records(&[put(5, 5, next, b"z")]), Durability::Synced)
-            .unwrap();
-        let process = process
-            .restart_with(CrashMode::PowerLoss, options(Sync::Always))
-            .unwrap();
+        let records = as_records(&[put(5, 5, next, b"z")]);
+        process.log_until(5, &records, Durability::Synced).unwrap();
+        let process = process.restart_with(CrashMode::PowerLoss, options(Sync::Always));
         assert_eq!(process.entry_ids(5).len() as u64, next, "{mode:?}");
     }
 }

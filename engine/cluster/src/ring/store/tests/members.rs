@@ -10,31 +10,14 @@ use trilith_store::storage::{Storage, Writer};
 fn a_manifest_lists_the_nodes_that_have_replicas() {
     let process = Process::start(&FaultyStorage::new());
     let node = process.store.node_id();
-    let manifest_nodes =
-        |process: &Process| ManifestNodes::decode(&process.storage.meta().unwrap()).unwrap();
-    let no_members = ManifestNodes {
-        node,
-        members: SortedSet::new(),
-    };
-    assert_eq!(manifest_nodes(&process), no_members);
-    process
-        .block_on(
-            process
-                .store
-                .create_replicas(&[3], initial_member(), &single_voter()),
-        )
-        .unwrap();
-    assert_eq!(manifest_nodes(&process).members, [NODE].into());
+    let nodes = || ManifestNodes::decode(&process.storage.meta().unwrap()).unwrap();
+    let members = SortedSet::new();
+    assert_eq!(nodes(), ManifestNodes { node, members });
+    process.create_replicas(&[3], &single_voter()).unwrap();
+    assert_eq!(nodes().members, [NODE].into());
     let others = Configuration::initial(&[NODE, NodeId(8), NodeId(9)], Quorum::SINGLE);
-    process
-        .block_on(
-            process
-                .store
-                .create_replicas(&[4], initial_member(), &others),
-        )
-        .unwrap();
-    let all_nodes = [NODE, NodeId(8), NodeId(9)].into();
-    assert_eq!(manifest_nodes(&process).members, all_nodes);
+    process.create_replicas(&[4], &others).unwrap();
+    assert_eq!(nodes().members, [NODE, NodeId(8), NodeId(9)].into());
 
     let meta = process.storage.meta().unwrap();
     for at in 0..meta.len() {

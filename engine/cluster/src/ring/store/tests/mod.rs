@@ -20,6 +20,7 @@ mod warm;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use trilith_redis::collection::{Namespace, Type};
@@ -32,14 +33,16 @@ use crate::ring::ids::{LogId, META, NodeId, RangeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::message::SnapshotHead;
 use crate::ring::replica::RecoveredReplica;
-use trilith_redis::command::{Command, Expiry, Reply, command_payload};
+use trilith_redis::command::{Command, Deadline, Expiry, Reply, command_payload};
 use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::db::{Options, Sync};
 use trilith_store::random::Random;
 use trilith_store::sim::TestRuntime;
 use trilith_store::storage::Durability;
-use trilith_store::storage::faulty::{CrashMode, Plan};
-use trilith_store::{ErrorKind, FaultyStorage, Object, Result};
+use trilith_store::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
+use trilith_store::{ErrorKind, FaultyStorage, Object, Result, Runtime};
+
+type Store = RangeStore<FaultyStorage, TestRuntime>;
 
 const NODE: NodeId = NodeId(7);
 const NOW_MS: u64 = 1_700_000_000_000;
@@ -48,7 +51,7 @@ const NOW_MS: u64 = 1_700_000_000_000;
 struct Process {
     storage: FaultyStorage,
     runtime: TestRuntime,
-    store: RangeStore<FaultyStorage, TestRuntime>,
+    store: Store,
     recovered: Vec<RecoveredReplica>,
 }
 
@@ -70,23 +73,6 @@ fn crash_options(sync: Sync) -> Options {
 }
 
 impl Process {
-    fn keys(&self, range: RangeId, now_ms: u64) -> Vec<(Bytes, Type)> {
-        let (home, mut keys) = (
-            Namespace {
-                range: range as u16,
-                database: 0,
-            },
-            Vec::new(),
-        );
-        let add = |key: &[u8], key_type| keys.push((Bytes::copy_from_slice(key), key_type));
-        self.block_on(
-            self.store
-                .keys(home, (b"", None), &mut KeyBudget::new(100), now_ms, add),
-        )
-        .unwrap();
-        keys
-    }
-
     fn start(storage: &FaultyStorage) -> Self {
         Self::start_with(storage, options(Sync::EverySecond)).unwrap()
     }
@@ -109,30 +95,40 @@ impl Process {
     }
 
     fn bootstrap(ranges: &[RangeId], members: &Configuration) -> Self {
-        let process = Self::start(&FaultyStorage::new());
+        Self::bootstrap_with(ranges, members, options(Sync::EverySecond))
+    }
+
+    fn bootstrap_with(ranges: &[RangeId], members: &Configuration, options: Options) -> Self {
+        let process = Self::start_with(&FaultyStorage::new(), options).unwrap();
+        process.create_replicas(ranges, members).unwrap();
         process
-            .block_on(
-                process
-                    .store
-                    .create_replicas(ranges, initial_member(), members),
-            )
-            .unwrap();
-        process
+    }
+
+    fn create_replicas(&self, ranges: &[RangeId], members: &Configuration) -> Result<()> {
+        let me = initial_member();
+        self.block_on(self.store.create_replicas(ranges, me, members))
     }
 
     fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.runtime.block_on(future)
     }
 
-    /// Crashes the process, and reopens the store from the surviving data.
-    fn restart(self, mode: CrashMode) -> Self {
-        self.restart_with(mode, options(Sync::EverySecond)).unwrap()
+    fn sleep(&self, duration: Duration) {
+        self.block_on(self.runtime.sleep(duration));
     }
 
-    fn restart_with(self, mode: CrashMode, options: Options) -> Result<Self> {
+    fn sleep_ms(&self, time_ms: u64) {
+        self.sleep(Duration::from_millis(time_ms));
+    }
+
+    /// Crashes the process, and reopens the store from the surviving data.
+    fn restart(self, mode: CrashMode) -> Self {
+        self.restart_with(mode, options(Sync::EverySecond))
+    }
+
+    fn restart_with(self, mode: CrashMode, options: Options) -> Self {
         self.runtime.kill_all();
-        let survivor = self.storage.restart(mode);
-        Self::start_with(&survivor, options)
+        Self::start_with(&self.storage.restart(mode), options).unwrap()
     }
 
     fn kill(self) -> Self {
@@ -168,15 +164,40 @@ impl Process {
         }
     }
 
+    fn keys(&self, range: RangeId, now_ms: u64) -> Vec<(Bytes, Type)> {
+        let (range, database) = (range as u16, 0);
+        let home = Namespace { range, database };
+        let (mut keys, mut budget) = (Vec::new(), KeyBudget::new(100));
+        let add = |key: &[u8], key_type| keys.push((Bytes::copy_from_slice(key), key_type));
+        let listing = self.store.keys(home, (b"", None), &mut budget, now_ms, add);
+        self.block_on(listing).unwrap();
+        keys
+    }
+
     fn flush(&self) {
         self.block_on(self.store.db().flush()).unwrap();
     }
 
+    fn compact(&self) {
+        self.block_on(self.store.db().compact()).unwrap();
+    }
+
+    #[track_caller]
+    fn assert_intact(&self) {
+        let report = self.block_on(self.store.db().verify()).unwrap();
+        assert!(report.is_sound(), "{:?}", report.problems);
+    }
+
+    fn install(&self, range: RangeId, head: &SnapshotHead, state: HardState) -> Result<()> {
+        self.block_on(self.store.install_snapshot(range, head, state))
+    }
+
+    fn find_range(&self, range: RangeId) -> Option<&RecoveredReplica> {
+        self.recovered.iter().find(|replica| replica.range == range)
+    }
+
     fn range(&self, range: RangeId) -> &RecoveredReplica {
-        self.recovered
-            .iter()
-            .find(|recovered| recovered.range == range)
-            .unwrap()
+        self.find_range(range).unwrap()
     }
 
     /// The (term, index) of each recovered entry.
@@ -186,11 +207,23 @@ impl Process {
     }
 }
 
-fn initial_member() -> Member {
+/// Appends entries to the WAL, and applies them, from within a task.
+async fn commit(store: &Store, range: RangeId, entries: &[Arc<Entry>]) -> Result<()> {
+    let ticket = store.append(range, LogId::default(), &as_records(entries))?;
+    let written = store.ranges().await_durable(ticket, Durability::Written);
+    written.await?;
+    store.apply(range, entries).await.map(drop)
+}
+
+fn member(incarnation: LogId) -> Member {
     Member {
         node: NODE,
-        incarnation: LogId::default(),
+        incarnation,
     }
+}
+
+fn initial_member() -> Member {
+    member(LogId::default())
 }
 
 /// A configuration with a second voter, so that entries are applied only once they are declared committed.
@@ -210,29 +243,25 @@ thread_local! {
 
 /// The `n`th key of a range.
 fn key(range: RangeId, n: u64) -> Bytes {
-    let in_range = |key: &String| u32::from(range_of_slot(slot_of(key.as_bytes()))) == range;
-    let search = || {
-        (0..)
-            .map(|tag| format!("{{{tag}}}"))
-            .find(in_range)
-            .unwrap()
-    };
+    let in_range = |key: &String| range_of_key(key.as_bytes()) == range;
+    let tag = |number| format!("{{{number}}}");
+    let search = || (0..).map(tag).find(in_range).unwrap();
     TAGS.with_borrow_mut(|tags| format!("{}{n}", tags.entry(range).or_insert_with(search)).into())
+}
+
+fn range_of_key(key: &[u8]) -> RangeId {
+    range_of_slot(slot_of(key)).into()
 }
 
 /// The crash modes to test: the two exact ones and a random torn one, or all if `TRILITH_LONG` is set.
 fn modes_to_check(rng: &mut Random) -> Vec<CrashMode> {
-    let mut modes: Vec<CrashMode> = CrashMode::all(0..4).collect();
-    if std::env::var("TRILITH_LONG").is_err() {
-        let chosen = rng.index(modes.len());
-        modes = modes
-            .into_iter()
-            .enumerate()
-            .filter(|&(number, _)| number < 2 || number == chosen)
-            .map(|(_, mode)| mode)
-            .collect();
+    let modes: Vec<CrashMode> = CrashMode::all(0..4).collect();
+    if std::env::var("TRILITH_LONG").is_ok() {
+        return modes;
     }
-    modes
+    let chosen = rng.index(modes.len());
+    let numbers = (0..modes.len()).filter(|&number| number < 2 || number == chosen);
+    numbers.map(|number| modes[number]).collect()
 }
 
 fn set(range: RangeId, n: u64, value: &[u8]) -> Command {

@@ -1,23 +1,19 @@
 //! Tests of creating, replacing and destroying replicas while flushes and compactions are starved of CPU time.
 
-use std::time::Duration;
-
 use parking_lot::Mutex;
 
 use super::replace::{snapshot_head, snapshot_parts, source, stage_snapshot};
 use super::*;
-use trilith_store::{MaybeSend, Runtime, Work};
-
-type Store = RangeStore<FaultyStorage, TestRuntime>;
+use trilith_store::{MaybeSend, Work};
 
 /// The number of entries that [`Process::write_base`] writes to each range.
 const BASE_ENTRIES: u64 = 40;
 
 /// The result of a background task; `None` while it runs.
-type TaskResult = Arc<Mutex<Option<Result<()>>>>;
+pub(super) type TaskResult = Arc<Mutex<Option<Result<()>>>>;
 
 impl Process {
-    fn spawn_task<F>(&self, task: impl FnOnce(Store) -> F) -> TaskResult
+    pub(super) fn spawn_task<F>(&self, task: impl FnOnce(Store) -> F) -> TaskResult
     where
         F: Future<Output = Result<()>> + MaybeSend + 'static,
     {
@@ -49,27 +45,22 @@ impl Process {
                 self.commit(range, &[put(range, 1, index, &noise)]);
             }
         }
-        self.block_on(self.store.db().compact()).unwrap();
+        self.compact();
     }
 
     /// Starts installing a snapshot of [`source`] as range 8.
     fn start_install(&self) -> TaskResult {
         let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
         stage_snapshot(self, 8, 77, &parts);
-        self.start_task(|store| async move {
-            store
-                .install_snapshot(8, &snapshot_head(77, last_id), state(6, Some(2)))
-                .await
-        })
+        let (head, state) = (snapshot_head(77, last_id), state(6, Some(2)));
+        self.start_task(|store| async move { store.install_snapshot(8, &head, state).await })
     }
 
     fn join_tasks(&self, tasks: &[TaskResult]) {
         self.runtime.advance(Duration::from_secs(3));
         for task in tasks {
-            task.lock()
-                .take()
-                .expect("the task should have finished")
-                .unwrap();
+            let result = task.lock().take();
+            result.expect("the task should have finished").unwrap();
         }
     }
 }
@@ -95,7 +86,7 @@ fn a_range_is_installed_between_two_that_are_destroyed_in_the_same_batch() {
     let process = process.restart(CrashMode::PowerLoss);
     check(&process);
     assert_eq!((process.get(7, 1), process.get(9, 1)), (None, None));
-    process.block_on(process.store.db().compact()).unwrap();
+    process.compact();
     check(&process);
 }
 
@@ -141,13 +132,7 @@ async fn pause(store: &Store, rng: &mut Random, max_ms: u64) {
 async fn write_and_flush(store: Store, range: RangeId, mut rng: Random) -> Result<()> {
     for index in BASE_ENTRIES + 1..=2 * BASE_ENTRIES {
         pause(&store, &mut rng, 2_000).await;
-        let entries = [put(range, 1, index, b"small")];
-        let ticket = store.append(range, LogId::default(), &as_records(&entries))?;
-        store
-            .ranges()
-            .await_durable(ticket, Durability::Written)
-            .await?;
-        store.apply(range, &entries).await?;
+        commit(&store, range, &[put(range, 1, index, b"small")]).await?;
         store.db().flush().await?;
     }
     Ok(())
@@ -162,13 +147,8 @@ async fn churn_replica(
 ) -> Result<()> {
     let (last_id, part) = snapshot;
     for term in 1..=3 {
-        let member = Member {
-            incarnation: LogId { term, index: 1 },
-            ..initial_member()
-        };
-        store
-            .create_replica(range, member, &Configuration::unknown())
-            .await?;
+        let (me, unknown) = (member(LogId { term, index: 1 }), Configuration::unknown());
+        store.create_replica(range, me, &unknown).await?;
         for id in 1..=2 {
             pause(&store, &mut rng, 8_000).await;
             store
@@ -212,9 +192,8 @@ fn replicas_are_created_and_destroyed_while_background_work_is_starved() {
                     false => process.runtime.unstarve(work),
                 }
             }
-            process
-                .runtime
-                .advance(Duration::from_millis(rng.below(4_000)));
+            let duration = Duration::from_millis(rng.below(4_000));
+            process.runtime.advance(duration);
         }
         process.runtime.unstarve(Work::Flush);
         process.runtime.unstarve(Work::Compaction);
@@ -222,8 +201,7 @@ fn replicas_are_created_and_destroyed_while_background_work_is_starved() {
         process.join_tasks(&tasks);
         assert_eq!(process.store.dbsize(), 4 * BASE_ENTRIES);
         let process = process.restart(CrashMode::PowerLoss);
-        let report = process.block_on(process.store.db().verify()).unwrap();
-        assert!(report.is_sound(), "{:?}", report.problems);
+        process.assert_intact();
         assert_eq!(process.get(11, 2 * BASE_ENTRIES).unwrap(), b"small");
     }
 }

@@ -7,13 +7,7 @@ use trilith_store::Db;
 fn a_new_store_is_empty_and_a_bootstrapped_range_survives_a_crash() {
     let process = Process::start(&FaultyStorage::new());
     assert!(process.recovered.is_empty());
-    process
-        .block_on(
-            process
-                .store
-                .create_replica(4, initial_member(), &replicated()),
-        )
-        .unwrap();
+    process.create_replicas(&[4], &replicated()).unwrap();
     for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
         let survivor = process.storage.survivor(mode);
         let reopened = Process::start(&survivor);
@@ -27,11 +21,7 @@ fn a_new_store_is_empty_and_a_bootstrapped_range_survives_a_crash() {
         assert!(recovered.entries.is_empty());
         reopened.runtime.kill_all();
     }
-    let duplicate = process.block_on(process.store.create_replica(
-        4,
-        initial_member(),
-        &replicated(),
-    ));
+    let duplicate = process.create_replicas(&[4], &replicated());
     assert_eq!(duplicate.unwrap_err().kind(), ErrorKind::Invalid);
 }
 
@@ -76,13 +66,8 @@ fn ranges_that_share_a_wal_are_recovered_separately() {
     assert_eq!(process.range(0).entries.len(), 20);
     assert_eq!(process.range(255).entries.len(), 10);
     assert_eq!(process.entry_ids(META), [(2, 1), (2, 2), (2, 3), (2, 4)]);
-    assert!(
-        process
-            .range(255)
-            .entries
-            .iter()
-            .all(|entry| entry.term == 3)
-    );
+    let entries = &process.range(255).entries;
+    assert!(entries.iter().all(|entry| entry.term == 3));
 }
 
 #[test]
@@ -127,35 +112,14 @@ fn nothing_is_visible_before_it_is_applied_and_nothing_is_applied_by_opening() {
 #[test]
 fn only_the_current_incarnation_may_append() {
     let process = Process::with_ranges(&[9]);
-    let records = as_records(&[put(9, 1, 1, b"x")]);
-    assert!(
-        process
-            .store
-            .append(9, LogId { term: 1, index: 5 }, &records)
-            .is_err()
-    );
-    assert!(process.store.append(8, LogId::default(), &records).is_err());
-    assert!(
-        process
-            .block_on(process.store.apply(8, &[empty(1, 1)]))
-            .is_err()
-    );
-    assert!(
-        process
-            .block_on(
-                process
-                    .store
-                    .create_replica(256, initial_member(), &replicated())
-            )
-            .is_err()
-    );
-    let empty_command = entry(1, 1, Content::Command(Bytes::new()));
-    assert!(
-        process
-            .store
-            .append(9, LogId::default(), &as_records(&[empty_command]))
-            .is_err()
-    );
+    let (store, records) = (&process.store, as_records(&[put(9, 1, 1, b"x")]));
+    let later = LogId { term: 1, index: 5 };
+    assert!(store.append(9, later, &records).is_err());
+    assert!(store.append(8, LogId::default(), &records).is_err());
+    assert!(process.block_on(store.apply(8, &[empty(1, 1)])).is_err());
+    assert!(process.create_replicas(&[256], &replicated()).is_err());
+    let empty_command = as_records(&[entry(1, 1, Content::Command(Bytes::new()))]);
+    assert!(store.append(9, LogId::default(), &empty_command).is_err());
     process.log(9, &records);
 }
 
@@ -177,8 +141,6 @@ fn range_stores_and_embedded_stores_reject_each_others_files() {
     drop(embedded);
     runtime.kill_all();
     let storage = storage.restart(CrashMode::ProcessKilled);
-    let error = Process::start_with(&storage, options(Sync::No))
-        .err()
-        .unwrap();
-    assert_eq!(error.kind(), ErrorKind::Invalid);
+    let opened = Process::start_with(&storage, options(Sync::No));
+    assert_eq!(opened.err().unwrap().kind(), ErrorKind::Invalid);
 }

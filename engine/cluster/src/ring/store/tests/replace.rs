@@ -1,5 +1,8 @@
 //! Tests of installing snapshots and destroying replicas.
 
+use std::pin::Pin;
+use std::task::Poll;
+
 use trilith_redis::command::Paging;
 
 use super::*;
@@ -20,15 +23,11 @@ pub(super) fn snapshot_parts(
     range: RangeId,
     max_bytes: usize,
 ) -> (LogId, Vec<Bytes>) {
-    let snapshot = process
-        .block_on(process.store.open_snapshot(range))
-        .unwrap();
+    let store = &process.store;
+    let snapshot = process.block_on(store.open_snapshot(range)).unwrap();
     let mut parts = Vec::new();
     loop {
-        let number = parts.len() as u64;
-        let read = process
-            .store
-            .read_snapshot_part(&snapshot, number, max_bytes);
+        let read = store.read_snapshot_part(&snapshot, parts.len() as u64, max_bytes);
         let (part, is_last) = process.block_on(read).unwrap();
         parts.push(part);
         if is_last {
@@ -39,14 +38,8 @@ pub(super) fn snapshot_parts(
 
 pub(super) fn stage_snapshot(process: &Process, range: RangeId, id: u64, parts: &[Bytes]) {
     for (number, part) in parts.iter().enumerate() {
-        store_part(
-            process,
-            range,
-            (id, number),
-            part,
-            number + 1 == parts.len(),
-        )
-        .unwrap();
+        let is_last = number + 1 == parts.len();
+        store_part(process, range, (id, number), part, is_last).unwrap();
     }
 }
 
@@ -61,18 +54,22 @@ pub(super) fn store_part(
     process.block_on(store.store_snapshot_part(range, (id, number as u64), part.clone(), is_last))
 }
 
+/// Creates an empty replica of a range, as on a node that is added to it.
+fn add_replica(process: &Process, range: RangeId, incarnation: LogId) -> Result<()> {
+    let (me, unknown) = (member(incarnation), Configuration::unknown());
+    process.block_on(process.store.create_replica(range, me, &unknown))
+}
+
 /// Returns a snapshot source whose range 8 has small, large and expiring values, in memory and in SSTables.
 pub(super) fn source() -> Process {
     let process = Process::with_ranges(&[7, 8]);
-    let expiry = Expiry::Set(trilith_redis::command::Deadline::At(NOW_MS as i64 + 10));
+    let expiry = Expiry::Set(Deadline::At(NOW_MS as i64 + 10));
     process.commit(7, &[put(7, 1, 1, b"another range")]);
     process.commit(8, &[put(8, 1, 1, b"small")]);
     process.commit(8, &[put(8, 1, 2, &[2; 9000])]);
     process.flush();
-    process.commit(
-        8,
-        &[command(1, 3, &set_with_expiry(8, 3, b"expires", expiry))],
-    );
+    let expiring = set_with_expiry(8, 3, b"expires", expiry);
+    process.commit(8, &[command(1, 3, &expiring)]);
     for index in 4..=60 {
         process.commit(8, &[put(8, 2, index, &[index as u8; 300])]);
     }
@@ -91,7 +88,7 @@ fn a_snapshot_is_the_state_at_its_index() {
     // Entries applied later are not in the snapshot, and rereading a part returns the same bytes.
     process.commit(8, &[command(2, 61, &Command::FlushAll)]);
     process.flush();
-    process.block_on(process.store.db().compact()).unwrap();
+    process.compact();
     read(1).unwrap();
     assert_eq!(read(0).unwrap().0, first);
     let mut bytes = 0;
@@ -124,14 +121,8 @@ fn an_install_replaces_data_log_and_hard_state() {
         target.log(8, &as_records(&[put(8, 1, 31, b"void")]));
         target.log(8, &[Record::HardState(state(1, Some(1)))]);
         stage_snapshot(&target, 8, 77, &parts);
-        let hard_state = state(6, Some(2));
-        target
-            .block_on(
-                target
-                    .store
-                    .install_snapshot(8, &snapshot_head(77, last_id), hard_state),
-            )
-            .unwrap();
+        let (head, hard_state) = (snapshot_head(77, last_id), state(6, Some(2)));
+        target.install(8, &head, hard_state).unwrap();
         let check = |target: &Process| {
             assert_eq!(target.get(8, 1).unwrap(), b"small");
             assert_eq!(target.get(8, 2).unwrap(), [2; 9000]);
@@ -144,20 +135,15 @@ fn an_install_replaces_data_log_and_hard_state() {
         check(&target);
         assert_eq!(target.store.dbsize(), 61);
         // Both replicas have the same records, including expired keys.
-        assert_eq!(
-            self::snapshot_parts(&target, 8, 1 << 20).1,
-            self::snapshot_parts(&source, 8, 1 << 20).1
-        );
-        let report = target.block_on(target.store.db().verify()).unwrap();
-        assert!(report.is_sound(), "{:?}", report.problems);
+        let records = |process| snapshot_parts(process, 8, 1 << 20).1;
+        assert_eq!(records(&target), records(&source));
+        target.assert_intact();
         // The log continues after the snapshot's last entry.
         target.commit(8, &[put(8, 6, 61, b"next")]);
         let target = target.restart(CrashMode::ProcessKilled);
         let recovered = target.range(8);
-        assert_eq!(
-            (recovered.applied, recovered.applied_time_ms),
-            (last_id, NOW_MS + 1000)
-        );
+        assert_eq!(recovered.applied, last_id);
+        assert_eq!(recovered.applied_time_ms, NOW_MS + 1000);
         assert_eq!(recovered.state, hard_state);
         assert_eq!(recovered.configurations, [(3, replicated())]);
         assert_eq!(target.entry_ids(8), [(6, 61)]);
@@ -165,7 +151,7 @@ fn an_install_replaces_data_log_and_hard_state() {
         // Entry 61 is logged, but has not been applied since the restart.
         assert_eq!(target.store.dbsize(), 61);
         target.flush();
-        target.block_on(target.store.db().compact()).unwrap();
+        target.compact();
         check(&target);
     }
 }
@@ -179,13 +165,8 @@ fn an_install_may_lower_the_applied_index() {
     process.commit(8, &more);
     process.flush();
     stage_snapshot(&process, 8, 1, &parts);
-    process
-        .block_on(
-            process
-                .store
-                .install_snapshot(8, &snapshot_head(1, last_id), state(3, None)),
-        )
-        .unwrap();
+    let head = snapshot_head(1, last_id);
+    process.install(8, &head, state(3, None)).unwrap();
     assert_eq!(process.store.dbsize(), 1);
     assert_eq!(process.store.ranges().flushed().1, [(8, 1)]);
     process.commit(8, &[put(8, 3, 2, b"other")]);
@@ -200,16 +181,9 @@ fn a_destroyed_replica_stays_destroyed_after_a_restart() {
     process.commit(9, &[put(9, 1, 1, b"stays")]);
     process.log(8, &as_records(&[put(8, 1, 3, b"z")]));
     process.block_on(process.store.destroy(8)).unwrap();
-    let read = Command::Get(key(8, 1));
-    assert!(
-        process
-            .block_on(
-                process
-                    .store
-                    .read_range(8, &read, 0, || NOW_MS, Paging::Never)
-            )
-            .is_err()
-    );
+    let (store, get) = (&process.store, Command::Get(key(8, 1)));
+    let read = process.block_on(store.read_range(8, &get, 0, || NOW_MS, Paging::Never));
+    assert!(read.is_err());
     assert_eq!(process.store.dbsize(), 1);
     assert!(process.block_on(process.store.destroy(8)).is_err());
     assert!(process.store.append(8, LogId::default(), &[]).is_err());
@@ -218,20 +192,9 @@ fn a_destroyed_replica_stays_destroyed_after_a_restart() {
     assert_eq!(process.store.destroyed(), [(8, initial_member())]);
     assert_eq!(process.get(8, 1), None);
     // The node may create an empty replica of the range again, with a later incarnation.
-    let create = |incarnation| {
-        let member = Member {
-            incarnation,
-            ..initial_member()
-        };
-        process.block_on(
-            process
-                .store
-                .create_replica(8, member, &Configuration::unknown()),
-        )
-    };
-    assert!(create(LogId::default()).is_err());
+    assert!(add_replica(&process, 8, LogId::default()).is_err());
     let later = LogId { term: 2, index: 12 };
-    create(later).unwrap();
+    add_replica(&process, 8, later).unwrap();
     let process = process.kill();
     assert_eq!(process.range(8).me.incarnation, later);
     assert_eq!(process.entry_ids(8), []);
@@ -247,22 +210,14 @@ fn a_recreated_replica_has_no_data_of_its_earlier_incarnation() {
         let old: Vec<_> = (1..=61).map(|n| put(8, 1, n, b"old")).collect();
         process.commit(8, &old);
         process.block_on(process.store.destroy(8)).unwrap();
-        let member = Member {
-            incarnation: LogId { term: 2, index: 12 },
-            ..initial_member()
-        };
-        let unknown = Configuration::unknown();
-        process
-            .block_on(process.store.create_replica(8, member, &unknown))
-            .unwrap();
+        add_replica(&process, 8, LogId { term: 2, index: 12 }).unwrap();
         if is_read_before {
             assert_eq!((process.get(8, 1), process.get(8, 61)), (None, None));
         }
         // Install before any other flush: the deletion of the old incarnation must not hide the snapshot's keys.
         stage_snapshot(&process, 8, 77, &parts);
         let head = snapshot_head(77, last_id);
-        let install = (process.store).install_snapshot(8, &head, state(6, Some(2)));
-        process.block_on(install).unwrap();
+        process.install(8, &head, state(6, Some(2))).unwrap();
         let check = |process: &Process| {
             assert_eq!(process.get(8, 1).unwrap(), b"small");
             assert_eq!(process.get(8, 60).unwrap(), [60; 300]);
@@ -272,7 +227,7 @@ fn a_recreated_replica_has_no_data_of_its_earlier_incarnation() {
         };
         check(&process);
         process.flush();
-        process.block_on(process.store.db().compact()).unwrap();
+        process.compact();
         check(&process);
         check(&process.kill());
     }
@@ -283,18 +238,7 @@ fn replicas_recreated_in_sequence_share_one_hash_table_sweep() {
     let process = Process::with_ranges(&[7, 8, 9]);
     let destroy = |range| process.block_on(process.store.destroy(range)).unwrap();
     let recreate = |range, index| {
-        let incarnation = LogId { term: 2, index };
-        let member = Member {
-            incarnation,
-            ..initial_member()
-        };
-        process
-            .block_on(
-                process
-                    .store
-                    .create_replica(range, member, &Configuration::unknown()),
-            )
-            .unwrap();
+        add_replica(&process, range, LogId { term: 2, index }).unwrap();
         assert_eq!(process.get(range, 1), None);
     };
     for range in [7, 8, 9] {
@@ -323,24 +267,22 @@ fn the_first_replica_of_a_range_is_installed_without_a_flush() {
     let flushes = || process.store.db().stats().flushes;
     let before = flushes();
     let head = snapshot_head(77, last_id);
-    let install = (process.store).install_snapshot(8, &head, state(6, Some(2)));
-    process.block_on(install).unwrap();
+    process.install(8, &head, state(6, Some(2))).unwrap();
     assert_eq!(flushes(), before);
     // Later writes are newer than the snapshot, in whichever level they end up.
     let n = last_id.index + 1;
     process.commit(8, &[put(8, 6, n, b"newer")]);
     process.commit(9, &[put(9, 1, 2, b"stays too")]);
     process.flush();
-    process.block_on(process.store.db().compact()).unwrap();
+    process.compact();
     assert_eq!(process.get(8, n).unwrap(), b"newer");
     assert_eq!(process.get(8, 60).unwrap(), [60; 300]);
     assert_eq!(process.get(9, 1).unwrap(), b"stays");
-    let report = process.block_on(process.store.db().verify()).unwrap();
-    assert!(report.is_sound(), "{:?}", report.problems);
+    process.assert_intact();
 }
 
 /// A future, with a number that identifies it.
-type NumberedFuture<'a> = (u32, std::pin::Pin<Box<dyn Future<Output = ()> + 'a>>);
+type NumberedFuture<'a> = (u32, Pin<Box<dyn Future<Output = ()> + 'a>>);
 
 /// Polls the futures concurrently until all complete, and returns their numbers in order of completion.
 fn join_all<'a>(process: &Process, mut pending: Vec<NumberedFuture<'a>>) -> Vec<u32> {
@@ -354,8 +296,8 @@ fn join_all<'a>(process: &Process, mut pending: Vec<NumberedFuture<'a>>) -> Vec<
             !ready
         });
         match pending.is_empty() {
-            true => std::task::Poll::Ready(()),
-            false => std::task::Poll::Pending,
+            true => Poll::Ready(()),
+            false => Poll::Pending,
         }
     }));
     order
@@ -370,11 +312,10 @@ fn concurrent_destroys_share_two_flushes() {
     }
     let flushes = || process.store.db().stats().flushes;
     let before = flushes();
-    let destroys = ranges[1..].iter().map(|&range| {
-        let store = &process.store;
-        let future: std::pin::Pin<Box<dyn Future<Output = ()>>> =
-            Box::pin(async move { store.destroy(range).await.unwrap() });
-        (range, future)
+    let store = &process.store;
+    let destroys = ranges[1..].iter().map(|&range| -> NumberedFuture<'_> {
+        let destroy = async move { store.destroy(range).await.unwrap() };
+        (range, Box::pin(destroy))
     });
     join_all(&process, destroys.collect());
     // The first destroy runs by itself, and all others in the next batch.
@@ -394,7 +335,7 @@ fn a_failed_destroy_does_not_affect_the_rest_of_its_batch() {
     let results = parking_lot::Mutex::new(Vec::new());
     let destroys = [1, 9, 2, 1].into_iter().enumerate().map(|(index, range)| {
         let results = &results;
-        let future: std::pin::Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {
+        let future: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {
             let is_ok = store.destroy(range).await.is_ok();
             results.lock().push((index, is_ok));
         });
@@ -422,7 +363,7 @@ fn concurrent_snapshot_installs_share_two_flushes() {
     let (head, store) = (snapshot_head(77, last_id), &target.store);
     let installs = ranges[1..19].iter().map(|&range| {
         let head = &head;
-        let future: std::pin::Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {
+        let future: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {
             let installed = store.install_snapshot(range, head, state(6, None)).await;
             installed.unwrap();
         });
@@ -434,7 +375,7 @@ fn concurrent_snapshot_installs_share_two_flushes() {
     target.commit(0, &[put(0, 1, 2, b"later")]);
     target.commit(19, &[put(19, 1, 2, b"later")]);
     target.flush();
-    target.block_on(target.store.db().compact()).unwrap();
+    target.compact();
     let target = target.kill();
     assert_eq!(target.get(8, 60).unwrap(), [60; 300]);
     assert_eq!(target.get(0, 1).unwrap(), b"in memory");
@@ -450,12 +391,9 @@ fn a_range_that_catches_up_yields_to_other_ranges() {
     process.log(7, &as_records(&many));
     process.log(8, &as_records(&one));
     let store = &process.store;
-    let order = join_all(
-        &process,
-        vec![
-            (7, Box::pin(async { drop(store.apply(7, &many).await) })),
-            (8, Box::pin(async { drop(store.apply(8, &one).await) })),
-        ],
-    );
-    assert_eq!(order, [8, 7]);
+    let applies: Vec<NumberedFuture<'_>> = vec![
+        (7, Box::pin(async { drop(store.apply(7, &many).await) })),
+        (8, Box::pin(async { drop(store.apply(8, &one).await) })),
+    ];
+    assert_eq!(join_all(&process, applies), [8, 7]);
 }

@@ -1,10 +1,8 @@
 //! Readers that overlap the installation of a snapshot.
 
-use std::time::Duration;
-
 use futures_lite::future::{or, poll_once};
 use trilith_redis::command::Paging;
-use trilith_store::{Range, Runtime, Work};
+use trilith_store::{Range, Work};
 
 use super::replace::{snapshot_head, snapshot_parts, source, stage_snapshot};
 use super::*;
@@ -29,10 +27,8 @@ fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new
     let mut install = Box::pin(prepare_install(&target));
     // Starving flushes stalls the sweep of the hash table.
     target.runtime.starve(Work::Flush);
-    target.block_on(or(
-        &mut install,
-        target.runtime.sleep(Duration::from_secs(1)),
-    ));
+    let timeout = target.runtime.sleep(Duration::from_secs(1));
+    target.block_on(or(&mut install, timeout));
     assert!(target.block_on(poll_once(&mut install)).is_none());
     assert_eq!(store.ranges().status(8).unwrap().applied.index, 60);
 

@@ -1,10 +1,7 @@
 //! Tests of the effects of applied entries, and of their visibility to reads.
 
 use super::*;
-use crate::ring::store::LOST_WRITES;
-use crate::ring::store::SweepCursor;
-use trilith_redis::command::Deadline;
-use trilith_store::storage::faulty::{Fault, OpKind, When};
+use crate::ring::store::{LOST_WRITES, SweepCursor};
 
 fn expiring(range: RangeId, index: u64, at_ms: u64) -> Arc<Entry> {
     let expiry = Expiry::Set(Deadline::At(at_ms as i64));
@@ -58,16 +55,9 @@ fn counts_are_exact_after_a_crash_at_any_distance_from_a_flush() {
 fn reads_use_the_callers_time_and_expired_keys_are_listed_for_removal() {
     let process = Process::with_ranges(&[6]);
     process.commit(6, &[expiring(6, 1, NOW_MS + 500), put(6, 1, 2, b"long")]);
-    let read = |now_ms| {
-        let command = Command::Get(key(6, 1));
-        process
-            .block_on(process.store.read(&command, now_ms))
-            .unwrap()
-    };
-    assert_eq!(
-        read(NOW_MS + 499),
-        Reply::Bulk(Bytes::from_static(b"short"))
-    );
+    let get = Command::Get(key(6, 1));
+    let read = |now_ms| process.block_on(process.store.read(&get, now_ms)).unwrap();
+    assert_eq!(read(NOW_MS + 499), Reply::Bulk("short".into()));
     assert_eq!(read(NOW_MS + 500), Reply::Null);
     let expired = |now_ms| {
         let mut cursor = SweepCursor::default();
@@ -77,10 +67,7 @@ fn reads_use_the_callers_time_and_expired_keys_are_listed_for_removal() {
     assert_eq!(expired(NOW_MS + 499), None);
     let keys = |now_ms| process.keys(6, now_ms);
     assert_eq!(keys(NOW_MS + 499).len(), 2);
-    assert_eq!(
-        keys(NOW_MS + 500),
-        [(key(6, 2), trilith_redis::command::Type::String)]
-    );
+    assert_eq!(keys(NOW_MS + 500), [(key(6, 2), Type::String)]);
     let payload = expired(NOW_MS + 500).unwrap();
     let removal = Arc::new(Entry {
         time_ms: NOW_MS + 500,
@@ -106,10 +93,8 @@ fn a_sweep_never_visits_a_deadline_twice() {
         };
         std::iter::from_fn(next).take(10).count()
     };
-    assert_eq!(
-        [5_000, 5_001, 5_002].map(|ms| batches(NOW_MS + ms)),
-        [3, 1, 0]
-    );
+    let counts = [5_000, 5_001, 5_002].map(|ms| batches(NOW_MS + ms));
+    assert_eq!(counts, [3, 1, 0]);
 }
 
 #[test]
@@ -132,10 +117,8 @@ fn applying_meta_entries_updates_and_persists_the_meta_state() {
         Ok((state.into(), Reply::Int(entry.index as i64)))
     };
     process.log(META, &as_records(&entries));
-    let replies = process
-        .block_on(process.store.apply_meta(&entries, apply))
-        .unwrap();
-    assert_eq!(replies, [(1, Reply::Int(1)), (3, Reply::Int(3))]);
+    let replies = process.block_on(process.store.apply_meta(&entries, apply));
+    assert_eq!(replies.unwrap(), [(1, Reply::Int(1)), (3, Reply::Int(3))]);
     let meta = |process: &Process| process.block_on(process.store.meta()).unwrap();
     assert_eq!(meta(&process).unwrap(), b"ab"[..]);
     process.flush();
@@ -145,20 +128,21 @@ fn applying_meta_entries_updates_and_persists_the_meta_state() {
     assert_eq!(process.store.dbsize(), 0);
 }
 
+fn write_lost(process: &Process, entries: &[Arc<Entry>]) {
+    let last_common = LogId { term: 1, index: 1 };
+    let write = process.store.write_lost(6, entries, last_common);
+    process.block_on(write).unwrap();
+}
+
 #[test]
 fn lost_writes_are_recorded_in_readable_form() {
     let process = Process::with_ranges(&[6]);
-    let last_common = LogId { term: 1, index: 1 };
     let lost = |process: &Process| process.block_on(process.store.lost_writes()).unwrap();
     assert!(lost(&process).is_empty());
     let entries = [put(6, 1, 2, b"gone"), empty(1, 3)];
-    process
-        .block_on(process.store.write_lost(6, &entries, last_common))
-        .unwrap();
+    write_lost(&process, &entries);
     let process = process.restart(CrashMode::PowerLoss);
-    process
-        .block_on(process.store.write_lost(6, &entries[1..], last_common))
-        .unwrap();
+    write_lost(&process, &entries[1..]);
     let lines = lost(&process);
     assert_eq!(lines.len(), 3);
     assert!(lines[0].starts_with("range 6 index 2 term 1 time 1700000000002 behind 1@1: "));
@@ -168,18 +152,12 @@ fn lost_writes_are_recorded_in_readable_form() {
 #[test]
 fn lost_writes_are_recorded_after_a_failed_sync_of_their_file() {
     let process = Process::with_ranges(&[6]);
-    let last_common = LogId { term: 1, index: 1 };
-    let write = |process: &Process, entry| {
-        process.block_on(process.store.write_lost(6, &[entry], last_common))
-    };
-    write(&process, put(6, 1, 2, b"first")).unwrap();
+    write_lost(&process, &[put(6, 1, 2, b"first")]);
     let file = Object::Archive(LOST_WRITES.into());
-    let trigger = When::kind(OpKind::SettleSynced).of(file);
-    process
-        .storage
-        .set_plan(Plan::new().once(trigger, Fault::Fail));
-    write(&process, put(6, 1, 3, b"second")).unwrap();
-    write(&process, put(6, 1, 4, b"third")).unwrap();
+    let plan = Plan::new().once(When::kind(OpKind::SettleSynced).of(file), Fault::Fail);
+    process.storage.set_plan(plan);
+    write_lost(&process, &[put(6, 1, 3, b"second")]);
+    write_lost(&process, &[put(6, 1, 4, b"third")]);
     let process = process.restart(CrashMode::PowerLoss);
     let lines = process.block_on(process.store.lost_writes()).unwrap();
     let has = |line: &String, word| line.contains(word);

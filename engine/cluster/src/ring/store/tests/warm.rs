@@ -1,9 +1,6 @@
 //! Tests of warm restarts, in which a reopened range store reloads its hot keys.
 
-use std::time::Duration;
-
 use super::*;
-use trilith_store::Runtime;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const RANGES: [RangeId; 3] = [1, 2, 200];
@@ -18,14 +15,7 @@ fn warm_options() -> Options {
 
 /// Returns a store whose keys have all been flushed to SSTables.
 fn flushed_store() -> Process {
-    let process = Process::start_with(&FaultyStorage::new(), warm_options()).unwrap();
-    process
-        .block_on(
-            process
-                .store
-                .create_replicas(&RANGES, initial_member(), &replicated()),
-        )
-        .unwrap();
+    let process = Process::bootstrap_with(&RANGES, &replicated(), warm_options());
     for range in RANGES {
         let puts: Vec<_> = (1..=KEYS).map(|n| put(range, 1, n, b"value")).collect();
         process.commit(range, &puts);
@@ -49,7 +39,7 @@ fn cold_reads(process: &Process) -> u64 {
 
 fn await_warm(process: &Process) {
     while process.store.db().stats().warm.is_loading {
-        process.block_on(process.runtime.sleep(Duration::from_millis(1)));
+        process.sleep_ms(1);
     }
 }
 
@@ -61,13 +51,11 @@ fn hot_keys_of_every_range_are_reloaded_after_a_close_or_a_kill() {
             count_hits(&process, range, 1..=100);
         }
         if is_killed {
-            process.block_on(process.runtime.sleep(SAVE_INTERVAL + SAVE_INTERVAL / 2));
+            process.sleep(SAVE_INTERVAL + SAVE_INTERVAL / 2);
         } else {
             process.block_on(process.store.close()).unwrap();
         }
-        let process = process
-            .restart_with(CrashMode::ProcessKilled, warm_options())
-            .unwrap();
+        let process = process.restart_with(CrashMode::ProcessKilled, warm_options());
         await_warm(&process);
         assert_eq!(process.store.db().stats().warm.keys_loaded, 300);
         for range in RANGES {
@@ -81,14 +69,10 @@ fn hot_keys_of_every_range_are_reloaded_after_a_close_or_a_kill() {
 fn entries_applied_after_opening_supersede_reloaded_values() {
     let process = flushed_store();
     count_hits(&process, 1, 1..=100);
-    let newer: Vec<_> = (1..=50)
-        .map(|n| command(1, KEYS + n, &set(1, n, b"newer")))
-        .collect();
+    let newer = Vec::from_iter((1..=50).map(|n| command(1, KEYS + n, &set(1, n, b"newer"))));
     process.log(1, &as_records(&newer));
     process.block_on(process.store.close()).unwrap();
-    let process = process
-        .restart_with(CrashMode::ProcessKilled, warm_options())
-        .unwrap();
+    let process = process.restart_with(CrashMode::ProcessKilled, warm_options());
     await_warm(&process);
     assert_eq!(process.get(1, 7).as_deref(), Some(&b"value"[..]));
     process.apply(1, &newer);
@@ -102,11 +86,9 @@ fn keys_of_a_destroyed_replica_are_not_reloaded() {
     for range in RANGES {
         count_hits(&process, range, 1..=100);
     }
-    process.block_on(process.runtime.sleep(SAVE_INTERVAL + SAVE_INTERVAL / 2));
+    process.sleep(SAVE_INTERVAL + SAVE_INTERVAL / 2);
     process.block_on(process.store.destroy(2)).unwrap();
-    let process = process
-        .restart_with(CrashMode::ProcessKilled, warm_options())
-        .unwrap();
+    let process = process.restart_with(CrashMode::ProcessKilled, warm_options());
     await_warm(&process);
     assert_eq!(process.store.db().stats().warm.keys_loaded, 200);
     assert_eq!(process.get(2, 7), None);

@@ -1,27 +1,15 @@
 //! Tests of commands and transactions that span slots.
 
 use crate::ring::driver::tests::*;
-use trilith_redis::command::Transaction;
-use trilith_store::storage::faulty::CrashMode;
 
 /// Keys in five different slots and ranges.
 const KEYS: [&str; 5] = ["apple", "banana", "cherry", "date", "elder"];
 
-fn transaction(lines: &[&str]) -> Command {
-    let commands = lines.iter().map(|line| command(line)).collect();
-    Command::Exec(Transaction::new(Vec::new(), commands).into())
-}
-
-pub(crate) fn exec(cluster: &Cluster, lines: &[&str]) -> Reply {
-    let batch = vec![transaction(lines)];
-    let executing = cluster.node(0).execute(batch, Consistency::default());
-    cluster.runtime.block_on(executing).pop().unwrap()
-}
-
 fn mset(value: usize) -> String {
-    KEYS.iter().fold("MSET".to_owned(), |line, key| {
-        line + &format!(" {key} {value}")
-    })
+    format!(
+        "MSET {}",
+        KEYS.map(|key| format!("{key} {value}")).join(" ")
+    )
 }
 
 fn mget(cluster: &Cluster) -> Vec<Reply> {
@@ -62,49 +50,37 @@ fn a_single_node_accepts_cross_slot_commands() {
 fn a_transaction_may_contain_keyspace_commands() {
     let cluster = Cluster::single_node(BALANCED, 3);
     cluster.query(0, "MSET apple 1 banana 2 cherry 3");
-    let lines = [
-        "DEL apple",
-        "SET date 4",
-        "DBSIZE",
-        "FLUSHALL",
-        "SET elder 5",
-        "KEYS *",
-        "DBSIZE",
-    ];
+    let text = "DEL apple; SET date 4; DBSIZE; FLUSHALL; SET elder 5; KEYS *; DBSIZE";
+    let only_elder = Reply::Array(vec![bulk("elder")]);
     let expected = vec![
         Reply::Int(1),
         Reply::OK,
         Reply::Int(3),
         Reply::OK,
         Reply::OK,
-        Reply::Array(vec![bulk("elder")]),
+        only_elder.clone(),
         Reply::Int(1),
     ];
-    assert_eq!(exec(&cluster, &lines), Reply::Array(expected));
-    assert_eq!(
-        cluster.query(0, "KEYS *"),
-        Reply::Array(vec![bulk("elder")])
-    );
+    assert_eq!(cluster.execute(0, request(text)), Reply::Array(expected));
+    assert_eq!(cluster.query(0, "KEYS *"), only_elder);
     assert_eq!(cluster.query(0, "DBSIZE"), Reply::Int(1));
 }
 
 #[test]
 fn a_multi_node_cluster_rejects_cross_slot_commands() {
     let mut cluster = Cluster::single_node(BALANCED, 1);
-    let contacts = vec![cluster.node(0).id()];
-    cluster.add(StartMode::Join { contacts });
+    cluster.join();
     cluster.wait_until("the second node is a member", |cluster| {
         let view = cluster.node(0).view();
         view.map.as_ref().is_some_and(|map| map.members.len() == 2)
     });
     let crossslot = Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
     assert_eq!(cluster.query(0, "RENAME apple banana"), crossslot);
-    assert_eq!(exec(&cluster, &["SET apple 1", "SET banana 1"]), crossslot);
-    assert_eq!(
-        cluster.query_with_retry(0, "MSET apple 1 banana 2"),
-        Reply::OK
-    );
-    let one_slot = exec(&cluster, &["SET {x}a 1", "INCR {x}a"]);
+    let two_slots = cluster.execute(0, request("SET apple 1; SET banana 1"));
+    assert_eq!(two_slots, crossslot);
+    let split = cluster.query_with_retry(0, "MSET apple 1 banana 2");
+    assert_eq!(split, Reply::OK);
+    let one_slot = cluster.execute(0, request("SET {x}a 1; INCR {x}a"));
     assert_eq!(one_slot, Reply::Array(vec![Reply::OK, Reply::Int(2)]));
 }
 
@@ -118,7 +94,7 @@ fn continuous_writes_do_not_starve_transactions() {
             for _ in 0..ROUNDS {
                 let batch = match writer {
                     // The other writers keep writing both of the transaction's keys.
-                    0 | 1 => vec![transaction(&["INCR apple", "INCR banana"])],
+                    0 | 1 => vec![request("INCR apple; INCR banana")],
                     writer => vec![command(&format!("INCR {}", KEYS[writer % 2]))],
                 };
                 let replies = node.execute(batch, Consistency::default()).await;
@@ -127,10 +103,9 @@ fn continuous_writes_do_not_starve_transactions() {
             }
         });
     }
-    let sum = 2 * ROUNDS + 3 * ROUNDS;
+    let sum = bulk(&(2 * ROUNDS + 3 * ROUNDS).to_string());
     cluster.wait_until("all writers have finished", |cluster| {
-        [0, 1].map(|key| cluster.query(0, &format!("GET {}", KEYS[key])))
-            == [bulk(&sum.to_string()), bulk(&sum.to_string())]
+        ["GET apple", "GET banana"].map(|line| cluster.query(0, line)) == [sum.clone(), sum.clone()]
     });
 }
 
@@ -149,23 +124,17 @@ fn cross_slot_writes_are_atomic_across_a_crash() {
             for value in 1.. {
                 let batch = vec![
                     command(&mset(value)),
-                    transaction(&["RENAME apple fig", "RENAME fig apple"]),
+                    request("RENAME apple fig; RENAME fig apple"),
                 ];
                 node.execute(batch, Consistency::default()).await;
                 runtime.sleep(Duration::from_micros(300)).await;
             }
         });
         cluster.sleep_ms(kill_after_ms);
-        cluster.kill(0);
-        let machine = &mut cluster.machines[0];
-        machine.storage = machine.storage.restart(mode);
-        let quorum = Quorum::new(3, 2, 2).unwrap();
-        cluster.boot(0, StartMode::Bootstrap { quorum });
+        cluster.restart_single_node(mode);
         let values = mget(&cluster);
-        assert!(
-            values.iter().all(|value| *value == values[0]),
-            "{mode:?}: {values:?}"
-        );
+        let are_equal = values.iter().all(|value| *value == values[0]);
+        assert!(are_equal, "{mode:?}: {values:?}");
         assert_eq!(cluster.query(0, "DBSIZE"), Reply::Int(5));
     }
 }

@@ -1,7 +1,6 @@
 //! Blocking commands.
 
 use crate::ring::driver::tests::*;
-use trilith_redis::command::testing::format_reply;
 use trilith_store::signal::Signal;
 
 /// A client that has sent a blocking command.
@@ -19,10 +18,8 @@ impl BlockedClient {
     }
 
     pub(crate) fn status(&self) -> String {
-        self.reply
-            .lock()
-            .as_ref()
-            .map_or("waits".to_owned(), format_reply)
+        let reply = self.reply.lock();
+        reply.as_ref().map_or("waits".to_owned(), format_reply)
     }
 }
 
@@ -89,17 +86,15 @@ fn clients_are_served_in_arrival_order() {
 #[test]
 fn a_client_blocked_on_several_keys_gets_one_element() {
     let cluster = single_node();
-    let (both, second) = (
-        cluster.start_blocked_client(0, "BLPOP a b 0"),
-        cluster.start_blocked_client(0, "BLPOP b 0"),
-    );
+    let both = cluster.start_blocked_client(0, "BLPOP a b 0");
+    let second = cluster.start_blocked_client(0, "BLPOP b 0");
     cluster.write(&["RPUSH a 1", "RPUSH b 2"]);
     assert_eq!([both.status(), second.status()], ["[$a $1]", "[$b $2]"]);
 }
 
 #[test]
 fn a_retry_does_not_change_the_order_in_which_keys_are_served() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     // A client's arrival schedules a retry of its keys in sorted order. Some delays make the push coincide with it.
     for delay_ms in 10..150 {
@@ -115,38 +110,27 @@ fn a_retry_does_not_change_the_order_in_which_keys_are_served() {
 #[test]
 fn keys_of_other_types_or_databases_do_not_unblock_a_client() {
     let cluster = single_node();
-    let other_db_client = cluster.start_blocked_command(0, command("BLPOP b 0").in_database(1));
-    let (list_client, zset_client) = (
-        cluster.start_blocked_client(0, "BLPOP a b 0"),
-        cluster.start_blocked_client(0, "BZPOPMIN a 0"),
-    );
+    let other_db = cluster.start_blocked_command(0, command("BLPOP b 0").in_database(1));
+    let list = cluster.start_blocked_client(0, "BLPOP a b 0");
+    let zset = cluster.start_blocked_client(0, "BZPOPMIN a 0");
     cluster.write(&["SET a text"]);
-    assert!(
-        cluster
-            .start_blocked_client(0, "BLPOP a 0")
-            .status()
-            .starts_with("-WRONGTYPE")
-    );
+    let late = cluster.start_blocked_client(0, "BLPOP a 0");
+    assert!(late.status().starts_with("-WRONGTYPE"));
     cluster.write(&["FLUSHALL", "ZADD a 1 m 2 n"]);
-    assert!(zset_client.status().starts_with("[$a $m "));
-    assert_eq!(list_client.status(), "waits");
+    assert!(zset.status().starts_with("[$a $m "));
+    assert_eq!(list.status(), "waits");
     cluster.write(&["RPUSH c 1 2", "RENAME c b"]);
-    assert_eq!(
-        [list_client.status(), other_db_client.status()],
-        ["[$b $1]", "waits"]
-    );
+    assert_eq!([list.status(), other_db.status()], ["[$b $1]", "waits"]);
     cluster.write(&["MOVE b 1"]);
-    assert_eq!(other_db_client.status(), "[$b $2]");
+    assert_eq!(other_db.status(), "[$b $2]");
 }
 
 #[test]
 fn a_wrong_type_destination_leaves_the_element_for_the_next_client() {
     let cluster = single_node();
     cluster.write(&["SET text v"]);
-    let (first, second) = (
-        cluster.start_blocked_client(0, "BRPOPLPUSH k text 0"),
-        cluster.start_blocked_client(0, "BLPOP k 0"),
-    );
+    let first = cluster.start_blocked_client(0, "BRPOPLPUSH k text 0");
+    let second = cluster.start_blocked_client(0, "BLPOP k 0");
     cluster.write(&["RPUSH k a"]);
     assert!(first.status().starts_with("-WRONGTYPE"));
     assert_eq!(second.status(), "[$k $a]");
@@ -169,13 +153,11 @@ fn closing_a_node_unblocks_its_clients_with_clusterdown() {
     let cluster = single_node();
     let clients = ["BLPOP k 0", "XREAD BLOCK 0 STREAMS s $"]
         .map(|line| cluster.start_blocked_client(0, line));
-    cluster.runtime.block_on(cluster.node(0).close()).unwrap();
+    cluster.block_on(cluster.node(0).close()).unwrap();
     cluster.sleep_ms(5);
-    assert!(
-        clients
-            .iter()
-            .all(|client| client.status().starts_with("-CLUSTERDOWN"))
-    );
+    for client in &clients {
+        assert!(client.status().starts_with("-CLUSTERDOWN"));
+    }
 }
 
 #[test]
@@ -197,15 +179,12 @@ fn a_stream_entry_is_delivered_to_every_reader_and_one_consumer_per_group() {
     ];
     let clients = clients.map(|line| cluster.start_blocked_client(0, line));
     cluster.write(&["XADD s 2 f new"]);
-    let entry = format_reply(&cluster.query(0, "XREAD STREAMS s 1"));
+    let entry = cluster.query_text(0, "XREAD STREAMS s 1");
     let statuses = clients.each_ref().map(|client| client.status());
     assert_eq!(statuses, ["waits", &entry, &entry, &entry, "waits", &entry]);
     cluster.write(&["XGROUP DESTROY s g"]);
-    assert!(
-        clients[4]
-            .status()
-            .starts_with("-NOGROUP No such key 's' or consumer group 'g'")
-    );
+    let no_group = "-NOGROUP No such key 's' or consumer group 'g'";
+    assert!(clients[4].status().starts_with(no_group));
     let last = cluster.start_blocked_client(0, "XREADGROUP GROUP streams c BLOCK 0 STREAMS s >");
     cluster.write(&["DEL s"]);
     assert!(last.status().starts_with("-NOGROUP No such key 's'"));
@@ -223,17 +202,13 @@ fn a_blocked_claim_is_served_once_an_entry_is_idle_and_logs_nothing_meanwhile() 
         "XCLAIM s g first 0 1 TIME 0",
         "XDEL s 1",
     ]);
-    let clients = [0, 1, 2, 3].map(|node| {
-        cluster.start_blocked_client(node, "XREADGROUP GROUP g c CLAIM 10000 BLOCK 0 STREAMS s >")
-    });
+    let claim = "XREADGROUP GROUP g c CLAIM 10000 BLOCK 0 STREAMS s >";
+    let clients = [0, 1, 2, 3].map(|node| cluster.start_blocked_client(node, claim));
     let served_count = |id| {
-        clients
-            .iter()
-            .filter(|client| client.status().contains(id))
-            .count()
+        let statuses = clients.iter().map(|client| client.status());
+        statuses.filter(|status| status.contains(id)).count()
     };
-    let range = range_of_key("s");
-    let last_index = || cluster.range(cluster.leader_of(range), range).unwrap().last;
+    let last_index = || cluster.range_at_leader(range_of_key("s")).last;
     let before = last_index();
     cluster.sleep_ms(1000);
     assert_eq!((served_count("$2-0"), last_index()), (0, before));
@@ -249,24 +224,14 @@ fn a_blocked_claim_is_served_once_an_entry_is_idle_and_logs_nothing_meanwhile() 
 #[test]
 fn clients_block_on_any_node_without_appending_to_the_log() {
     let cluster = Cluster::new(4, BALANCED);
-    assert!(
-        cluster
-            .start_blocked_client(0, "BLPOP a b 0")
-            .status()
-            .starts_with("-CROSSSLOT")
-    );
+    let cross_slot = cluster.start_blocked_client(0, "BLPOP a b 0");
+    assert!(cross_slot.status().starts_with("-CROSSSLOT"));
     cluster.write(&["XGROUP CREATE {k}s g $ MKSTREAM"]);
-    let block_on_all_nodes =
-        |line| [0, 1, 2, 3].map(|index| cluster.start_blocked_client(index, line));
-    let consumers = block_on_all_nodes("XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS {k}s >");
-    let last_index = || {
-        cluster
-            .range(cluster.leader_of(range_of_key("k")), range_of_key("k"))
-            .unwrap()
-            .last
-    };
+    let block_on_all = |line| [0, 1, 2, 3].map(|index| cluster.start_blocked_client(index, line));
+    let consumers = block_on_all("XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS {k}s >");
+    let last_index = || cluster.range_at_leader(range_of_key("k")).last;
     let before = last_index();
-    let pop_clients = block_on_all_nodes("BLPOP k 0");
+    let pop_clients = block_on_all("BLPOP k 0");
     assert_eq!(last_index(), before);
     cluster.write(&["XADD {k}s * f v"; 4]);
     cluster.write(&["RPUSH k 1 2 3 4"]);
@@ -274,11 +239,9 @@ fn clients_block_on_any_node_without_appending_to_the_log() {
     let mut popped = pop_clients.map(|client| client.status());
     popped.sort();
     assert_eq!(popped, ["[$k $1]", "[$k $2]", "[$k $3]", "[$k $4]"]);
-    assert!(
-        consumers
-            .iter()
-            .all(|client| client.status().contains("[$f $v]"))
-    );
+    for client in &consumers {
+        assert!(client.status().contains("[$f $v]"));
+    }
 }
 
 #[test]
@@ -293,16 +256,10 @@ fn a_cancelled_client_gets_the_element_of_an_in_flight_pop() {
         let was_waiting = client.status() == "waits";
         client.cancel();
         cluster.sleep_ms(20);
-        let element_remains = cluster.query(leader, "DEL k") == Reply::Int(1);
-        assert_eq!(
-            client.status(),
-            if element_remains {
-                "-UNBLOCKED"
-            } else {
-                "[$k $a]"
-            }
-        );
-        outcomes.push((was_waiting, element_remains));
+        let remains = cluster.query(leader, "DEL k") == Reply::Int(1);
+        let expected = if remains { "-UNBLOCKED" } else { "[$k $a]" };
+        assert_eq!(client.status(), expected);
+        outcomes.push((was_waiting, remains));
     }
     assert!(
         outcomes.contains(&(true, true)) && outcomes.contains(&(true, false)),
@@ -323,15 +280,10 @@ impl crate::ring::driver::Permit for RevocablePermit {
 #[test]
 fn a_client_with_a_revoked_permit_is_skipped() {
     let cluster = single_node();
-    let (permit, revoked) = (
-        Arc::<RevocablePermit>::default(),
-        Arc::<BlockedClient>::default(),
-    );
-    let (node, client_permit, client) = (
-        cluster.node(0).clone(),
-        Arc::clone(&permit),
-        Arc::clone(&revoked),
-    );
+    let permit = Arc::<RevocablePermit>::default();
+    let revoked = Arc::<BlockedClient>::default();
+    let (client_permit, client) = (Arc::clone(&permit), Arc::clone(&revoked));
+    let node = cluster.node(0).clone();
     cluster.machines[0].process.spawn(Work::Ring, async move {
         let (pop, consistency) = (command("BLPOP q 0"), Consistency::default());
         let reply = node

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use trilith_redis::collection::{ChunkKey, Limits};
-use trilith_redis::command::testing::format_reply;
 
 use crate::ring::driver::tests::*;
 
@@ -11,11 +10,6 @@ const TINY_LIMITS: Limits = Limits {
     packed_bytes: 40,
     chunk_bytes: 48,
 };
-
-/// Repeats `template` for each number, with `#` replaced by the number, and joins the results with spaces.
-pub(crate) fn expand(numbers: std::ops::Range<u64>, template: &str) -> String {
-    Vec::from_iter(numbers.map(|number| template.replace('#', &number.to_string()))).join(" ")
-}
 
 impl Cluster {
     pub(crate) fn use_tiny_limits(&self) {
@@ -26,35 +20,31 @@ impl Cluster {
     /// Waits for the sweep to finish, and returns the number of values that have chunks.
     pub(crate) fn count_chunked_values(&self, index: usize) -> usize {
         self.sleep_ms(4_000);
-        let mut records = self
-            .node(index)
-            .store()
-            .db()
-            .scan(db::Range::between(&[0], &[1]))
-            .unwrap();
+        let db = self.node(index).store().db();
+        let mut records = db.scan(db::Range::between(&[0], &[1])).unwrap();
         let mut values = BTreeSet::new();
-        while let Some((key, _)) = self.runtime.block_on(records.next()).unwrap() {
-            assert!(
-                !matches!(key[2], 33 | 34 | 48..64),
-                "a sweep marker or deadline record remains"
-            );
+        while let Some((key, _)) = self.block_on(records.next()).unwrap() {
+            let is_marker = matches!(key[2], 33 | 34 | 48..64);
+            assert!(!is_marker, "a sweep marker or deadline record remains");
             values.extend(ChunkKey::parse(key).map(|key| (key.namespace, key.collection)));
         }
         values.len()
+    }
+
+    /// Runs `work`, and returns the number of entries that the leader of range 0 applied meanwhile.
+    pub(crate) fn count_entries(&self, work: impl FnOnce()) -> u64 {
+        let before = self.applied_index(self.leader_of(0));
+        work();
+        self.applied_index(self.leader_of(0)) - before
     }
 }
 
 /// Starts three nodes with a 150-member sorted set `from`, and a one-member sorted set `to` for builds to replace.
 fn cluster_with_source() -> Cluster {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     cluster.use_tiny_limits();
-    cluster.run(
-        0,
-        &[
-            &format!("ZADD from {}", expand(0..150, "# m#")),
-            "ZADD to 1 old",
-        ],
-    );
+    let add = format!("ZADD from {}", expand(0..150, "# m#"));
+    cluster.run(0, &[&add, "ZADD to 1 old"]);
     cluster
 }
 
@@ -67,21 +57,9 @@ fn at_every_increment(
     for entries in 1.. {
         let mut cluster = cluster_with_source();
         let (leader, follower) = cluster.leader_and_follower();
-        let applied = || {
-            cluster
-                .node(leader)
-                .store()
-                .ranges()
-                .applied(0)
-                .unwrap()
-                .0
-                .index
-        };
-        let (start, replies) = (
-            applied(),
-            cluster.client(follower, vec![vec![request(line)]]),
-        );
-        while applied() < start + entries {
+        let start = cluster.applied_index(leader);
+        let replies = cluster.client(follower, vec![vec![request(line)]]);
+        while cluster.applied_index(leader) < start + entries {
             cluster.sleep_ms(1);
             if !replies.lock().is_empty() {
                 return assert!(entries > 8, "the build ended after only {entries} steps");
@@ -96,15 +74,12 @@ fn at_every_increment(
 
 #[test]
 fn a_build_survives_a_failover_at_any_increment_without_leaks() {
-    at_every_increment(
-        "ZUNIONSTORE to 1 from",
-        Cluster::restart,
-        |cluster, reply| {
-            assert_eq!(reply, Some(Reply::Int(150)));
-            assert_eq!(cluster.query(0, "ZINTERCARD 2 from to"), Reply::Int(150));
-            assert_eq!(cluster.count_chunked_values(0), 2);
-        },
-    );
+    let line = "ZUNIONSTORE to 1 from";
+    at_every_increment(line, Cluster::restart, |cluster, reply| {
+        assert_eq!(reply, Some(Reply::Int(150)));
+        assert_eq!(cluster.query(0, "ZINTERCARD 2 from to"), Reply::Int(150));
+        assert_eq!(cluster.count_chunked_values(0), 2);
+    });
 }
 
 #[test]
@@ -114,10 +89,9 @@ fn a_crash_at_any_increment_leaves_the_old_or_the_new_value() {
         (0..3).for_each(|index| cluster.restart(index));
     };
     at_every_increment("COPY from to REPLACE", crash, |cluster, _| {
-        let is_old = cluster.query(0, "ZRANGE to 0 -1") == Reply::Array(vec![bulk("old")]);
-        assert!(
-            is_old || cluster.query(0, "ZRANGE to 0 -1") == cluster.query(0, "ZRANGE from 0 -1")
-        );
+        let members = |key| cluster.query(0, &format!("ZRANGE {key} 0 -1"));
+        let is_old = members("to") == Reply::Array(vec![bulk("old")]);
+        assert!(is_old || members("to") == members("from"));
         assert_eq!(cluster.count_chunked_values(0), if is_old { 1 } else { 2 });
     });
 }
@@ -128,7 +102,7 @@ fn a_write_to_the_source_at_any_increment_is_not_lost() {
     let write = |cluster: &mut Cluster, leader: usize| {
         let (parts, write) = (&cluster.node(leader).parts, command("ZADD from 0 late"));
         let written = parts.rounds.run_on(0, &write, Consistency::default());
-        assert_eq!(cluster.runtime.block_on(written), Ok(Reply::Int(1)));
+        assert_eq!(cluster.block_on(written), Ok(Reply::Int(1)));
     };
     at_every_increment("MOVE from 1", write, |cluster, reply| {
         assert_eq!(reply, Some(Reply::Int(1)));
@@ -154,10 +128,8 @@ fn flushing_the_target_database_at_any_increment_leaves_no_partial_value() {
         let copy = cluster.execute(0, command("ZRANGE to 0 -1").in_database(1));
         let is_flushed = copy == Reply::Array(Vec::new());
         assert!(is_flushed || copy == cluster.query(0, "ZRANGE from 0 -1"));
-        assert_eq!(
-            cluster.count_chunked_values(0),
-            if is_flushed { 1 } else { 2 }
-        );
+        let expected = if is_flushed { 1 } else { 2 };
+        assert_eq!(cluster.count_chunked_values(0), expected);
     });
 }
 
@@ -172,36 +144,27 @@ fn only_writers_of_the_source_wait_for_a_build() {
         command("INCR other"),
     ]
     .map(repeat);
-    assert_eq!(
-        cluster.eval(leader, "INCR runs; ZUNIONSTORE to 1 from"),
-        Reply::Int(150)
-    );
+    let reply = cluster.eval(leader, "INCR runs; ZUNIONSTORE to 1 from");
+    assert_eq!(reply, Reply::Int(150));
     let [writes, scripts, others] = clients.each_ref().map(|replies| replies.lock().len());
     assert!(
         writes < 6 && scripts < 6 && others > 10,
         "{writes} {scripts} {others}"
     );
     cluster.sleep_ms(3_000);
-    assert_eq!(
-        format_reply(&cluster.execute(0, request("ZMSCORE from m1 m2; GET runs"))),
-        "[[$101 $102] $1]"
-    );
+    let totals = cluster.query_text(0, "ZMSCORE from m1 m2; GET runs");
+    assert_eq!(totals, "[[$101 $102] $1]");
 }
 
 #[test]
 fn pruning_follows_a_rename_and_does_not_invalidate_watch() {
     let cluster = cluster_with_source();
     cluster.run(0, &["ZREMRANGEBYRANK from 20 120", "RENAME from to"]);
-    let (fingerprint, size) = (
-        || cluster.execute(0, Command::Watch(vec!["to".into()])),
-        || cluster.query(0, "OBJECT BYTES to"),
-    );
+    let fingerprint = || cluster.execute(0, Command::Watch(vec!["to".into()]));
+    let size = || cluster.query(0, "OBJECT BYTES to");
     let before = (fingerprint(), size());
     for read in ["ZSCAN to 0 COUNT 1000", "ZRANDMEMBER to 100"] {
-        assert_eq!(
-            format_reply(&cluster.query(0, read)).matches('m').count(),
-            49
-        );
+        assert_eq!(cluster.query_text(0, read).matches('m').count(), 49);
     }
     assert_eq!(cluster.count_chunked_values(0), 1);
     assert_eq!(fingerprint(), before.0);
@@ -210,65 +173,36 @@ fn pruning_follows_a_rename_and_does_not_invalidate_watch() {
     );
 }
 
-impl Cluster {
-    /// Runs `work`, and returns the number of entries that the leader of range 0 applied meanwhile.
-    pub(crate) fn count_entries(&self, work: impl FnOnce()) -> u64 {
-        let applied = || {
-            self.node(self.leader_of(0))
-                .store()
-                .ranges()
-                .applied(0)
-                .unwrap()
-                .0
-                .index
-        };
-        let before = applied();
-        work();
-        applied() - before
-    }
-}
-
 #[test]
 fn builds_that_replace_their_source_are_serialised() {
     let (cluster, line) = (cluster_with_source(), "ZUNIONSTORE from 1 from WEIGHTS 2");
     let one_build = cluster.count_entries(|| drop(cluster.query(0, line)));
     let six_builds = cluster.count_entries(|| {
-        let clients =
-            [0, 1, 2, 0, 1, 2].map(|index| cluster.client(index, vec![vec![command(line)]]));
-        cluster.wait_until("every client has a reply", |_| {
-            clients.iter().all(|replies| !replies.lock().is_empty())
-        });
+        let start = |index| cluster.client(index, vec![vec![command(line)]]);
+        cluster.await_replies(&[0, 1, 2, 0, 1, 2].map(start), 1);
     });
-    assert!(
-        (5 * one_build..8 * one_build).contains(&six_builds),
-        "{one_build} {six_builds}"
-    );
-    assert_eq!(format_reply(&cluster.query(0, "ZSCORE from m1")), "$128");
+    let expected = 5 * one_build..8 * one_build;
+    assert!(expected.contains(&six_builds), "{one_build} {six_builds}");
+    assert_eq!(cluster.query_text(0, "ZSCORE from m1"), "$128");
 }
 
 #[test]
 fn a_transaction_with_a_new_source_and_a_random_choice_builds_once() {
     let cluster = cluster_with_source();
     let baseline = cluster.count_entries(|| drop(cluster.query(0, "ZUNIONSTORE to 1 from")));
-    let text = format!(
-        "SADD new {}; SPOP new; ZUNIONSTORE to 2 from new",
-        expand(0..50, "m#")
-    );
+    let members = expand(0..50, "m#");
+    let text = format!("SADD new {members}; SPOP new; ZUNIONSTORE to 2 from new");
     let entries = cluster.count_entries(|| drop(cluster.execute(0, request(&text))));
     assert!(entries.abs_diff(baseline) < 5, "{baseline} {entries}");
 }
 
 #[test]
 fn only_a_removal_that_exceeds_its_quota_rebuilds_the_collection() {
-    let cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+    let cluster = Cluster::single_standalone_node();
     cluster.use_tiny_limits();
-    cluster.run(
-        0,
-        &[
-            &format!("RPUSH l {}", expand(0..900, "# x")),
-            &format!("SADD s {}", expand(0..2000, "#")),
-        ],
-    );
+    let push = format!("RPUSH l {}", expand(0..900, "# x"));
+    let add = format!("SADD s {}", expand(0..2000, "#"));
+    cluster.run(0, &[push, add]);
     for (line, removed, rebuilds) in [
         ("LREM l 0 700", 1, false),
         ("LREM l -898 x", 898, true),
@@ -278,33 +212,23 @@ fn only_a_removal_that_exceeds_its_quota_rebuilds_the_collection() {
             cluster.count_entries(|| assert_eq!(cluster.query(0, line), Reply::Int(removed)));
         assert_eq!(entries > 1, rebuilds, "{line:.20}");
     }
-    assert_eq!(
-        format_reply(&cluster.execute(0, request("LRANGE l 0 5; SMEMBERS s"))),
-        "[[$0 $x $1 $x $2 $3] [$0 $1]]"
-    );
+    let rest = cluster.query_text(0, "LRANGE l 0 5; SMEMBERS s");
+    assert_eq!(rest, "[[$0 $x $1 $x $2 $3] [$0 $1]]");
 }
 
 #[test]
 fn a_removal_sees_the_size_of_a_list_renamed_in_the_same_batch() {
-    let cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+    let cluster = Cluster::single_standalone_node();
     cluster.use_tiny_limits();
     for texts in [
         &["RENAME new l; LREM l 0 x"][..],
         &["RENAME new l", "LREM l 0 x"],
     ] {
-        cluster.run(
-            0,
-            &["DEL l", &format!("RPUSH new {}", expand(0..900, "# x"))],
-        );
+        let push = format!("RPUSH new {}", expand(0..900, "# x"));
+        cluster.run(0, &["DEL l", &push]);
         cluster.sleep_ms(4_000);
         let requests = Vec::from_iter(texts.iter().map(|text| request(text)));
-        let entries = cluster.count_entries(|| {
-            drop(
-                cluster
-                    .runtime
-                    .block_on(cluster.node(0).execute(requests, Consistency::default())),
-            )
-        });
+        let entries = cluster.count_entries(|| drop(cluster.execute_batch(0, requests)));
         assert!(entries > 2, "{texts:?} took {entries} entries");
         assert_eq!(cluster.query(0, "LLEN l"), Reply::Int(900));
     }

@@ -1,9 +1,8 @@
 //! Random commands that build their result incrementally, compared with a model and with the AOF.
 
-use trilith_redis::command::testing::{Store, format_reply};
+use trilith_redis::command::testing::Store;
 use trilith_store::random::Random;
 
-use super::builds::expand;
 use crate::restore;
 use crate::ring::driver::tests::*;
 
@@ -94,11 +93,9 @@ fn run_model_test(mut cluster: Cluster, seed: u64) {
     cluster.restart(index);
     cluster.sleep_ms(3_000);
     cluster.use_tiny_limits();
-    let mut model = Store::at(1);
+    let (mut model, storage) = (Store::at(1), &cluster.machines[index].storage);
     for iteration in 1..250 {
-        cluster.machines[index]
-            .storage
-            .set_cold_reads(rng.coin_flip());
+        storage.set_cold_reads(rng.coin_flip());
         let (kind, line) = random_line(&mut rng, iteration);
         let [key, other] =
             [(); 2].map(|()| format!("{}{}", KEY_PREFIXES[rng.index(3)], READS[kind].0));
@@ -120,17 +117,11 @@ fn run_model_test(mut cluster: Cluster, seed: u64) {
     let expected = read_all_keys(|read| model.apply(&read));
     cluster.sleep_ms(2_000);
     assert_eq!(read_all_keys(|read| cluster.execute(index, read)), expected);
-    let mut loaded = restore::testing::load_newest(
-        cluster.machines[index]
-            .storage
-            .survivor(CrashMode::ProcessKilled),
-    );
+    let mut loaded = restore::testing::load_newest(storage.survivor(CrashMode::ProcessKilled));
     assert_eq!(read_all_keys(|read| loaded.apply(&read)), expected);
     for (_, key) in model.keyspace.keys().into_keys() {
-        assert_eq!(
-            cluster.execute(index, Command::Del(vec![key])),
-            Reply::Int(1)
-        );
+        let deleted = cluster.execute(index, Command::Del(vec![key]));
+        assert_eq!(deleted, Reply::Int(1));
     }
     assert_eq!(cluster.count_chunked_values(index), 0);
 }
@@ -156,24 +147,18 @@ fn a_single_node_and_its_aof_agree_with_the_model() {
 
 #[test]
 fn a_follower_and_its_aof_agree_with_the_model() {
-    run_model_test(Cluster::in_mode(Mode::Standalone, 3, BALANCED), 2);
+    run_model_test(Cluster::standalone(3), 2);
 }
 
 /// Runs each of `lines` after `setup`, and checks that it takes several entries and that its reply matches the model's.
 fn check_incremental(setup: &str, lines: &[&str], read: &str) {
     for line in lines {
-        let (cluster, mut model) = (
-            Cluster::single_node_in(Mode::Standalone, BALANCED, 1),
-            Store::at(1),
-        );
+        let (cluster, mut model) = (Cluster::single_standalone_node(), Store::at(1));
         cluster.use_tiny_limits();
         let mut compare = |text: &str| {
-            let command = request(text);
-            assert_eq!(
-                format_reply(&cluster.execute(0, command.clone())),
-                format_reply(&model.apply(&command)),
-                "{line:.50}"
-            );
+            let reply = cluster.query_text(0, text);
+            let expected = format_reply(&model.apply(&request(text)));
+            assert_eq!(reply, expected, "{line:.50}");
         };
         compare(setup);
         assert!(cluster.count_entries(|| compare(line)) > 1, "{line:.50}");
@@ -196,18 +181,12 @@ fn incremental_sorts_agree_with_the_model() {
         ("SADD", "# -# #.0"),
         ("ZADD", "1 # # -# 2 #.0"),
     ] {
-        check_incremental(
-            &format!("{name} k {}", expand(0..200, template)),
-            &lines,
-            "LRANGE to 0 -1",
-        );
+        let setup = format!("{name} k {}", expand(0..200, template));
+        check_incremental(&setup, &lines, "LRANGE to 0 -1");
     }
     let binary = format!("RPUSH k {}", expand(0..200, "# #\0 #\0\0 #\x01"));
-    check_incremental(
-        &binary,
-        &[lines[2], "RPUSH k word; SORT k STORE to"],
-        "LRANGE to 0 -1",
-    );
+    let lines = [lines[2], "RPUSH k word; SORT k STORE to"];
+    check_incremental(&binary, &lines, "LRANGE to 0 -1");
 }
 
 #[test]
@@ -216,11 +195,8 @@ fn incremental_geo_searches_agree_with_the_model() {
         "GEOSEARCHSTORE to k FROMLONLAT 1 1 BYBOX 150 150 km",
         "GEORADIUS k 1 1 19000 km STOREDIST to",
     ];
-    check_incremental(
-        &format!("GEOADD k {}", expand(0..300, "1.# 1.0# m#")),
-        &lines,
-        "ZRANGE to 0 -1 WITHSCORES",
-    );
+    let setup = format!("GEOADD k {}", expand(0..300, "1.# 1.0# m#"));
+    check_incremental(&setup, &lines, "ZRANGE to 0 -1 WITHSCORES");
 }
 
 #[test]
@@ -239,9 +215,6 @@ fn rebuilt_streams_agree_with_the_model() {
         "XGROUP DELCONSUMER k g one",
         "XGROUP DESTROY k g",
     ];
-    check_incremental(
-        &setup,
-        &lines,
-        "XRANGE k - +; XPENDING k g; XPENDING k h; XINFO GROUPS k",
-    );
+    let read = "XRANGE k - +; XPENDING k g; XPENDING k h; XINFO GROUPS k";
+    check_incremental(&setup, &lines, read);
 }

@@ -21,7 +21,7 @@ struct Capture {
 
 impl Capture {
     fn new() -> Self {
-        let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+        let cluster = Cluster::standalone(3);
         cluster.sleep_ms(500);
         let (leader, follower) = cluster.leader_and_follower();
         let payloads = Arc::<Mutex<Vec<Bytes>>>::default();
@@ -89,7 +89,7 @@ fn a_script_and_its_options_keep_their_encoding() {
         author: Author::new(7),
     };
     let script = vec![cluster.script(follower, "INCR n")];
-    (cluster.runtime).block_on(cluster.node(follower).execute(script, consistency));
+    cluster.block_on(cluster.node(follower).execute(script, consistency));
     let call = encode_script_call("INCR n", &[2, 3, 0, 1, 7], false);
     assert_eq!(capture.take(), [call, capture.encode_result(ONE_REPLY)]);
 }
@@ -127,7 +127,7 @@ fn a_watch_and_its_transaction_keep_their_encoding() {
     let capture = Capture::new();
     let (cluster, follower) = (&capture.cluster, capture.follower);
     let future = cluster.node(follower).watch_keys(5, vec!["key".into()]);
-    let watch = cluster.runtime.block_on(future).unwrap().remove(0);
+    let watch = cluster.block_on(future).unwrap().remove(0);
     let id = varint(watch.registration.id());
     // `Procedure::Watch`: the id, the database and the keys. The result is the node and an array of fingerprints.
     let call = [&[1], &id[..], &[5], &[1, 3], b"key"].concat();
@@ -155,9 +155,6 @@ fn a_watch_and_its_transaction_keep_their_encoding() {
         DEFAULT_OPTIONS,
         &[0],
     ];
-    let one_array = [1, 6, 2, 2, 2, 2, 2];
-    assert_eq!(
-        capture.take(),
-        [call.concat(), capture.encode_result(&one_array)]
-    );
+    let result = capture.encode_result(&[1, 6, 2, 2, 2, 2, 2]); // One array.
+    assert_eq!(capture.take(), [call.concat(), result]);
 }

@@ -1,8 +1,8 @@
 //! Tests of command execution: pipelines, transactions, scripts, blocking commands and incremental builds.
 
-pub(crate) mod atomic;
+mod atomic;
 mod blocking;
-pub(crate) mod builds;
+mod builds;
 pub(crate) mod builds_model;
 mod call_encoding;
 mod pipelines;

@@ -1,8 +1,6 @@
 //! Pipelines that alternate between writes and reads.
 
-use crate::ring::driver::CommandBatch;
 use crate::ring::driver::tests::*;
-use trilith_redis::command::{Transaction, testing::format_reply};
 
 /// Returns `pairs` pairs of `SET` and `GET`, all on one key.
 fn set_get_pairs(pairs: usize) -> Vec<String> {
@@ -15,11 +13,7 @@ fn count_appends(cluster: &Cluster, pairs: usize, consistency: Consistency) -> u
     let (leader, lines) = (cluster.leader_of(range_of_key("a")), set_get_pairs(pairs));
     let appends = || cluster.node(leader).stats().appends;
     let before = appends();
-    let replies = cluster.run_with(
-        leader,
-        &Vec::from_iter(lines.iter().map(String::as_str)),
-        consistency,
-    );
+    let replies = cluster.run_with(leader, &lines, consistency);
     let expected = (0..pairs).flat_map(|n| [Reply::OK, bulk(&n.to_string())]);
     assert_eq!(replies, Vec::from_iter(expected));
     appends() - before
@@ -30,11 +24,8 @@ fn reads_are_piggybacked_on_preceding_writes() {
     for nodes in [1, 3] {
         let cluster = Cluster::new(nodes, BALANCED);
         cluster.sleep_ms(500);
-        assert_eq!(
-            count_appends(&cluster, 20, Consistency::default()),
-            1,
-            "{nodes} nodes"
-        );
+        let appends = count_appends(&cluster, 20, Consistency::default());
+        assert_eq!(appends, 1, "{nodes} nodes");
     }
 }
 
@@ -45,11 +36,8 @@ fn a_read_whose_quorum_exceeds_the_commit_quorum_is_not_piggybacked() {
             r,
             ..Consistency::default()
         };
-        assert_eq!(
-            count_appends(&Cluster::new(3, quorum), 5, consistency),
-            5,
-            "{quorum:?}"
-        );
+        let appends = count_appends(&Cluster::new(3, quorum), 5, consistency);
+        assert_eq!(appends, 5, "{quorum:?}");
     }
 }
 
@@ -57,20 +45,11 @@ fn a_read_whose_quorum_exceeds_the_commit_quorum_is_not_piggybacked() {
 fn an_uncached_or_long_read_sees_the_state_at_its_pipeline_position() {
     for nodes in [1, 3] {
         let mut cluster = Cluster::new(nodes, BALANCED);
-        let elements = " element".repeat(20_000);
-        cluster.run(
-            0,
-            &["SET {a}cold before", &format!("RPUSH {{a}}long{elements}")],
-        );
-        for index in 0..nodes {
-            (cluster
-                .runtime
-                .block_on(cluster.node(index).store().db().flush()))
-            .unwrap();
-        }
+        let push = format!("RPUSH {{a}}long{}", " element".repeat(20_000));
+        cluster.run(0, &["SET {a}cold before", &push]);
+        (0..nodes).for_each(|index| cluster.flush(index));
         if nodes == 1 {
-            cluster.kill(0);
-            crate::ring::driver::tests::replication::cluster_map::reboot(&mut cluster, 0);
+            cluster.restart(0);
             cluster.machines[0].storage.set_cold_reads(true);
             cluster.sleep_ms(500);
         }
@@ -96,27 +75,19 @@ fn an_uncached_or_long_read_sees_the_state_at_its_pipeline_position() {
 fn large_reads_between_writes_wait_for_reply_buffer_capacity() {
     let cluster = Cluster::new(1, BALANCED);
     cluster.query(0, "SETRANGE large 499999 x");
-    let pair = |n| {
-        [
-            command(&format!("SETRANGE large 0 {n:02}")),
-            command("GET large"),
-        ]
-    };
+    let pair = |n| [&format!("SETRANGE large 0 {n:02}"), "GET large"].map(command);
     let mut batch: CommandBatch = (0..30).flat_map(pair).collect();
     let mut values = Vec::new();
     while !batch.is_empty() {
-        let future = (cluster.node(0)).execute_some(&mut batch, Consistency::default(), &());
-        let replies = cluster.runtime.block_on(future);
+        let replies = cluster.execute_some(0, &mut batch);
         assert!(replies.len() <= 20, "{}", replies.len());
         values.extend(replies.into_iter().filter_map(|reply| match reply {
             Reply::Bulk(value) => Some(value[..2].to_vec()),
             _ => None,
         }));
     }
-    assert_eq!(
-        values,
-        Vec::from_iter((0..30).map(|n| format!("{n:02}").into_bytes()))
-    );
+    let expected = (0..30).map(|n| format!("{n:02}").into_bytes());
+    assert_eq!(values, Vec::from_iter(expected));
 }
 
 #[test]
@@ -128,8 +99,7 @@ fn only_a_few_large_reads_are_piggybacked_on_one_write() {
     let lines = std::iter::once("INCR {a}n").chain(["GET {a}large"; 200]);
     let (mut batch, mut reply_count): (CommandBatch, _) = (lines.map(command).collect(), 0);
     while !batch.is_empty() {
-        let future = (cluster.node(leader)).execute_some(&mut batch, Consistency::default(), &());
-        let replies = cluster.runtime.block_on(future);
+        let replies = cluster.execute_some(leader, &mut batch);
         assert!(replies.len() <= 33, "{}", replies.len());
         assert!(!replies.iter().any(|reply| matches!(reply, Reply::Error(_))));
         reply_count += replies.len();
@@ -142,20 +112,13 @@ fn expiry_observed_by_a_pipeline_advances_the_log_time() {
     let cluster = Cluster::new(1, BALANCED);
     cluster.node(0).set_active_expiry(false);
     cluster.query(0, "SET brief v PX 20");
-    let log_time = || {
-        let status = cluster
-            .node(0)
-            .store()
-            .ranges()
-            .status(range_of_key("brief"));
-        status.unwrap().applied.time_ms
-    };
+    let ranges = cluster.node(0).store().ranges();
+    let range = range_of_key("brief");
+    let log_time = || ranges.status(range).unwrap().applied.time_ms;
     let deadline_ms = log_time() + 20;
     cluster.sleep_ms(30);
-    assert_eq!(
-        cluster.run(0, &["SET other 1", "GET brief"]),
-        [Reply::OK, Reply::Null]
-    );
+    let replies = cluster.run(0, &["SET other 1", "GET brief"]);
+    assert_eq!(replies, [Reply::OK, Reply::Null]);
     assert!(log_time() >= deadline_ms);
 }
 
@@ -164,14 +127,9 @@ fn transactions_over_several_slots_share_a_batch() {
     let cluster = Cluster::new(1, BALANCED);
     cluster.sleep_ms(500);
     let appends = || cluster.node(0).stats().appends;
-    let transaction = |_| {
-        let commands = ["INCR apple", "LPUSH apple wrong", "INCR banana"].map(command);
-        Command::Exec(Transaction::new(Vec::new(), commands.into()).into())
-    };
+    let text = "INCR apple; LPUSH apple wrong; INCR banana";
     let before = appends();
-    let future =
-        (cluster.node(0)).execute((0..10).map(transaction).collect(), Consistency::default());
-    let replies = cluster.runtime.block_on(future);
+    let replies = cluster.execute_batch(0, (0..10).map(|_| request(text)).collect());
     assert_eq!(appends() - before, 1);
     for (n, reply) in (1..).zip(replies) {
         let expected = Reply::Array(vec![Reply::Int(n), Reply::WRONG_TYPE, Reply::Int(n)]);

@@ -1,7 +1,6 @@
 //! Scripts run at the leader, in log order, whichever node their client is connected to.
 
 use crate::ring::driver::tests::*;
-use trilith_redis::command::Transaction;
 
 /// Increments one key concurrently on every node, by scripts, slow scripts and plain commands. Returns the sorted replies.
 fn increment_concurrently(cluster: &Cluster) -> Vec<Reply> {
@@ -13,15 +12,8 @@ fn increment_concurrently(cluster: &Cluster) -> Vec<Reply> {
             clients.push(cluster.client(index, vec![vec![increment; 2]; REQUESTS_PER_CLIENT / 2]));
         }
     }
-    cluster.wait_until("all clients are done", |_| {
-        clients
-            .iter()
-            .all(|replies| replies.lock().len() == REQUESTS_PER_CLIENT)
-    });
-    let mut all: Vec<Reply> = clients
-        .iter()
-        .flat_map(|replies| replies.lock().clone())
-        .collect();
+    cluster.await_replies(&clients, REQUESTS_PER_CLIENT);
+    let mut all = Vec::from_iter(clients.iter().flat_map(|replies| replies.lock().clone()));
     all.sort_by_key(|reply| match reply {
         Reply::Int(number) => *number,
         _ => 0,
@@ -49,14 +41,14 @@ fn scripts_and_writes_from_all_nodes_are_serialised() {
 
 #[test]
 fn a_write_gate_that_does_not_drain_the_log_loses_updates() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     cluster.restart_with_mutation(Some(Mutation::FenceUndrained));
     assert!(!are_consecutive(&increment_concurrently(&cluster)));
 }
 
 #[test]
 fn a_follower_with_a_slow_clock_grants_a_lock_once() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     cluster.machines[follower].process.skew_wall(-60_000);
     assert_eq!(cluster.eval(follower, "SET lock a NX PX 5000"), Reply::OK);
@@ -67,7 +59,7 @@ fn a_follower_with_a_slow_clock_grants_a_lock_once() {
 
 #[test]
 fn a_script_that_only_reads_is_not_logged() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     cluster.query(leader, "SET k v");
     let last_index = || cluster.range(leader, 0).unwrap().last;
@@ -78,7 +70,7 @@ fn a_script_that_only_reads_is_not_logged() {
 
 #[test]
 fn a_deposed_leader_runs_no_script_on_its_old_state() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     cluster.query(leader, "SET k old");
     let process = &cluster.machines[leader].process;
@@ -94,34 +86,29 @@ fn a_deposed_leader_runs_no_script_on_its_old_state() {
 
 #[test]
 fn script_code_that_the_leader_lacks_is_sent_on_request() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (_, follower) = cluster.leader_and_follower();
     let script = |text| cluster.script(follower, text);
-    let transaction_commands = vec![script("INCR uncached"), command("INCR n"), script("INCR n")];
+    let commands = vec![script("INCR uncached"), command("INCR n"), script("INCR n")];
     let batch = vec![
         script("INCR n"),
         script("INCR uncached"),
-        Command::Exec(Transaction::new(Vec::new(), transaction_commands).into()),
+        transaction(commands),
     ];
-    let future = (cluster.node(follower)).execute(batch, Consistency::default());
-    let transaction_reply = Reply::Array([2, 2, 3].map(Reply::Int).into());
-    assert_eq!(
-        cluster.runtime.block_on(future),
-        [Reply::Int(1), Reply::Int(1), transaction_reply]
-    );
+    let array = Reply::Array([2, 2, 3].map(Reply::Int).into());
+    let replies = cluster.execute_batch(follower, batch);
+    assert_eq!(replies, [Reply::Int(1), Reply::Int(1), array]);
 }
 
 #[test]
 fn scripts_and_transactions_count_scan_and_flush_all_keys() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     cluster.query(leader, "MSET a 1 b 2");
     let only_a = Reply::Array(vec![bulk("a")]);
     assert_eq!(cluster.eval(follower, "KEYS a*"), only_a);
-    let lines = ["KEYS a*", "SET c 3"].map(command).into();
-    let transaction = Command::Exec(Transaction::new(Vec::new(), lines).into());
-    let replies = Reply::Array(vec![only_a, Reply::OK]);
-    assert_eq!(cluster.execute(follower, transaction), replies);
+    let reply = cluster.execute(follower, request("KEYS a*; SET c 3"));
+    assert_eq!(reply, Reply::Array(vec![only_a, Reply::OK]));
     let reply = cluster.eval(follower, "DBSIZE; SET count $; FLUSHALL; SET d 4; DBSIZE");
     assert_eq!(reply, Reply::Int(1));
     assert_eq!(cluster.query(leader, "DBSIZE"), Reply::Int(1));

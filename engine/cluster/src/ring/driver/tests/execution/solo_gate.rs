@@ -37,11 +37,8 @@ fn assert_fair(mode: Mode, flood: &str, observed: &str) {
     let (completed, should_stop) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
     for number in 0..FLOOD_CLIENTS {
         let (node, runtime) = (cluster.node(0).clone(), cluster.runtime.clone());
-        let (request, completed, should_stop) = (
-            cluster.parse(0, flood),
-            completed.clone(),
-            should_stop.clone(),
-        );
+        let (completed, should_stop) = (completed.clone(), should_stop.clone());
+        let request = cluster.parse(0, flood);
         cluster.runtime.spawn(Work::Ring, async move {
             // Staggered, so that some request is always in progress.
             runtime.sleep(Duration::from_micros(70 * number)).await;
@@ -85,20 +82,18 @@ const EXCLUSIVE_REQUESTS: [&str; 4] = [
 
 #[test]
 fn plain_writes_do_not_starve_scripts_and_cross_slot_transactions() {
-    for (mode, text) in Mode::ALL
-        .into_iter()
-        .flat_map(|mode| EXCLUSIVE_REQUESTS.map(|text| (mode, text)))
-    {
-        assert_fair(mode, "INCR n", text);
+    for mode in Mode::ALL {
+        for text in EXCLUSIVE_REQUESTS {
+            assert_fair(mode, "INCR n", text);
+        }
     }
 }
 
 #[test]
 fn scripts_and_cross_slot_transactions_do_not_starve_plain_writes() {
-    for (mode, text) in Mode::ALL
-        .into_iter()
-        .flat_map(|mode| EXCLUSIVE_REQUESTS.map(|text| (mode, text)))
-    {
-        assert_fair(mode, text, "INCR n");
+    for mode in Mode::ALL {
+        for text in EXCLUSIVE_REQUESTS {
+            assert_fair(mode, text, "INCR n");
+        }
     }
 }

@@ -10,8 +10,7 @@ impl Cluster {
         self.query(index, &format!("SET {{n}}cold {}", "x".repeat(20_000)));
         self.sleep_ms(200);
         for index in 0..self.machines.len() {
-            let flush = self.node(index).store().db().flush();
-            self.runtime.block_on(flush).unwrap();
+            self.flush(index);
             self.restart(index);
         }
         self.sleep_ms(2_000);
@@ -23,7 +22,7 @@ impl Cluster {
         disk.set_plan(Plan::new().always(When::kind(OpKind::Read), Fault::Hold));
     }
 
-    pub(super) fn release_reads(&self, index: usize) {
+    pub(crate) fn release_reads(&self, index: usize) {
         let disk = &self.machines[index].storage;
         disk.set_plan(Plan::new());
         disk.release_all();
@@ -33,7 +32,7 @@ impl Cluster {
 
 #[test]
 fn a_slow_read_only_script_does_not_block_writes() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     cluster.store_cold_key(0);
     let (leader, _) = cluster.leader_and_follower();
     cluster.query(leader, "SET n 0");
@@ -49,8 +48,7 @@ fn a_slow_read_only_script_does_not_block_writes() {
     assert_eq!(*script_replies.lock(), [bulk("0")]);
 }
 
-/// Runs a request that waits for `{n}cold` on a single node while another client sends `write`. Returns the request's
-/// reply.
+/// Returns a single node's reply to a request that waits for `{n}cold` while another client sends `write`.
 fn run_with_concurrent_write(mode: Mode, text: &str, write: &str) -> Reply {
     let mut cluster = Cluster::in_mode(mode, 1, BALANCED);
     cluster.store_cold_key(0);
@@ -70,14 +68,11 @@ fn run_with_concurrent_write(mode: Mode, text: &str, write: &str) -> Reply {
 /// Key counts are not versioned, so a pin does not isolate them.
 #[test]
 fn dbsize_in_a_transaction_is_consistent_with_its_reads() {
-    let expected = |n| Reply::Array(vec![bulk("x"), Reply::Int(n), Reply::Int(1 + n)]);
+    let text = "GETRANGE {n}cold 0 0; EXISTS n; DBSIZE";
+    let expected = [0, 1].map(|n| Reply::Array(vec![bulk("x"), Reply::Int(n), Reply::Int(1 + n)]));
     for mode in Mode::ALL {
-        let reply =
-            run_with_concurrent_write(mode, "GETRANGE {n}cold 0 0; EXISTS n; DBSIZE", "DEL n");
-        assert!(
-            [expected(0), expected(1)].contains(&reply),
-            "{mode}: {reply:?}"
-        );
+        let reply = run_with_concurrent_write(mode, text, "DEL n");
+        assert!(expected.contains(&reply), "{mode}: {reply:?}");
     }
 }
 

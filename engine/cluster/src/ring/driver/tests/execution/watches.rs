@@ -1,12 +1,12 @@
 //! `WATCH` through leaders and followers.
 
 use crate::ring::driver::tests::*;
-use trilith_redis::command::{Transaction, WatchResult};
+use trilith_redis::command::WatchResult;
 
 impl Cluster {
     fn watch(&self, index: usize, key: &str) -> WatchResult {
         let future = self.node(index).watch_keys(0, vec![key.to_owned().into()]);
-        self.runtime.block_on(future).unwrap().pop().unwrap()
+        self.block_on(future).unwrap().pop().unwrap()
     }
 
     fn watched_key_count(&self) -> usize {
@@ -16,11 +16,8 @@ impl Cluster {
 
 fn exec(watch: WatchResult, line: &str) -> Command {
     let transaction = Transaction::new(watch.keys, vec![command(line)]);
-    Command::Exec(
-        transaction
-            .with_registrations(vec![watch.registration])
-            .into(),
-    )
+    let transaction = transaction.with_registrations(vec![watch.registration]);
+    Command::Exec(transaction.into())
 }
 
 #[test]
@@ -52,14 +49,14 @@ fn a_key_that_was_changed_and_restored_aborts_a_transaction_at_any_node() {
 
 #[test]
 fn a_write_that_is_logged_and_not_yet_applied_aborts_a_transaction() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, _) = cluster.leader_and_follower();
     cluster.query(leader, "SET k same");
     let watch = cluster.watch(leader, "k");
     let write_replies = cluster.client(leader, vec![vec![command("SET k same")]]);
     let last_index = cluster.range(leader, 0).unwrap().last;
     while cluster.range(leader, 0).unwrap().last == last_index {
-        cluster.runtime.block_on(cluster.runtime.let_others_go());
+        cluster.block_on(cluster.runtime.let_others_go());
     }
     assert!(write_replies.lock().is_empty());
     let reply = cluster.execute(leader, exec(watch, "SET k new"));
@@ -68,18 +65,17 @@ fn a_write_that_is_logged_and_not_yet_applied_aborts_a_transaction() {
 
 #[test]
 fn only_the_first_of_conflicting_transactions_in_a_batch_commits() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, _) = cluster.leader_and_follower();
     cluster.query(leader, "SET k same");
     let batch = [(); 2].map(|()| exec(cluster.watch(leader, "k"), "SET k same"));
-    let future = (cluster.node(leader)).execute(batch.into(), Consistency::default());
-    let replies = cluster.runtime.block_on(future);
+    let replies = cluster.execute_batch(leader, batch.into());
     assert_eq!(replies, [Reply::Array(vec![Reply::OK]), Reply::NullArray]);
 }
 
 #[test]
 fn a_change_of_leader_aborts_a_transaction() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     let watch = cluster.watch(follower, "k");
     cluster.kill(leader);
@@ -89,7 +85,7 @@ fn a_change_of_leader_aborts_a_transaction() {
 
 #[test]
 fn a_watch_lease_is_renewed_until_the_client_node_dies() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     let (_, follower) = cluster.leader_and_follower();
     let (watch, _orphan) = (cluster.watch(follower, "k"), cluster.watch(follower, "l"));
     cluster.sleep_ms(45_000);
@@ -109,27 +105,21 @@ fn expiry_aborts_a_transaction_only_if_the_key_was_alive_at_watch() {
     ] {
         let cluster = Cluster::in_mode(mode, nodes, BALANCED);
         for index in 0..nodes {
-            cluster
-                .nodes()
-                .for_each(|node| node.set_active_expiry(false));
+            cluster.set_active_expiry(false);
             cluster.query(index, "SET k 1 PX 1000");
             let alive = cluster.watch(index, "k");
             cluster.sleep_ms(1_500);
             let expired = cluster.watch(index, "k");
             assert_eq!(cluster.node(index).keys_watched_by_clients(), 1);
-            cluster
-                .nodes()
-                .for_each(|node| node.set_active_expiry(true));
+            cluster.set_active_expiry(true);
             cluster.sleep_ms(2_000);
-            (0..nodes).for_each(|node| {
-                assert_eq!(cluster.execute(node, command("DBSIZE")), Reply::Int(0))
-            });
+            for node in 0..nodes {
+                assert_eq!(cluster.query(node, "DBSIZE"), Reply::Int(0));
+            }
             let reply = cluster.execute(index, exec(expired, "DEL k"));
             assert_eq!(reply, Reply::Array(vec![Reply::Int(0)]), "{mode} {index}");
-            assert_eq!(
-                cluster.execute(index, exec(alive, "DEL k")),
-                Reply::NullArray
-            );
+            let reply = cluster.execute(index, exec(alive, "DEL k"));
+            assert_eq!(reply, Reply::NullArray);
         }
     }
 }

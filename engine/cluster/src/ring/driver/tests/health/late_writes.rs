@@ -17,14 +17,13 @@ impl Client for Connection {
 }
 
 impl Cluster {
-    /// Connects to a node and sends a command, which a paused node reads on resuming. Returns the connection and the
-    /// replies.
-    fn connect(&self, index: usize, command: Command) -> (Arc<Connection>, Arc<Mutex<Vec<Reply>>>) {
-        let (connection, replies) = (Arc::<Connection>::default(), Arc::default());
+    /// Connects to a node and sends a command, which a paused node reads on resuming.
+    fn connect(&self, index: usize, command: Command) -> (Arc<Connection>, Replies) {
+        let (connection, replies) = (Arc::<Connection>::default(), Replies::default());
         let node = self.node(index).clone();
         let mut batch = node.new_batch();
         batch.push(command);
-        let (client, shared) = (Arc::clone(&connection), Arc::<Mutex<_>>::clone(&replies));
+        let (client, shared) = (Arc::clone(&connection), Arc::clone(&replies));
         self.machines[index].process.spawn(Work::Ring, async move {
             let future = node.execute_some(&mut batch, Consistency::default(), &*client);
             let batch_replies = future.await;
@@ -169,12 +168,9 @@ fn value_after_delay(mode: Mode, variant: usize, mutation: Option<Mutation>) -> 
 
 #[test]
 fn a_forwarded_write_that_arrives_after_its_client_got_an_error_is_rejected() {
-    for (mode, variant) in MODES.into_iter().flat_map(|m| [(m, 0), (m, 2)]) {
+    for (mode, variant) in MODES.into_iter().flat_map(|mode| [(mode, 0), (mode, 2)]) {
         assert_eq!(value_after_delay(mode, variant, None), bulk("shipped"));
     }
-    let mutation = Some(Mutation::AppendLate);
-    assert_eq!(
-        value_after_delay(Mode::Standalone, 0, mutation),
-        bulk("paid")
-    );
+    let value = value_after_delay(Mode::Standalone, 0, Some(Mutation::AppendLate));
+    assert_eq!(value, bulk("paid"));
 }

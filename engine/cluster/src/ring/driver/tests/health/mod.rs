@@ -37,9 +37,7 @@ impl Cluster {
 
     fn await_condition(&self, index: usize, condition: Condition) {
         let description = format!("node {index} is {condition:?}");
-        self.wait_until(&description, |cluster| {
-            cluster.condition(index) == condition
-        });
+        self.wait_until(&description, |_| self.condition(index) == condition);
     }
 
     fn await_all_ready(&self) {

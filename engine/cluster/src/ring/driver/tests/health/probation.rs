@@ -30,19 +30,14 @@ fn probation_periods(mutation: Option<Mutation>, stop: impl Fn(&mut Cluster, usi
 #[test]
 fn probation_doubles_from_the_second_crash_of_a_leader() {
     assert_eq!(probation_periods(None, Cluster::kill), [0, 1, 2, 4]);
-    assert_eq!(
-        probation_periods(Some(Mutation::SkipProbation), Cluster::kill),
-        [0; 4]
-    );
+    let mutation = Some(Mutation::SkipProbation);
+    assert_eq!(probation_periods(mutation, Cluster::kill), [0; 4]);
 }
 
 #[test]
 fn graceful_shutdowns_cause_no_probation() {
     let shut_down = |cluster: &mut Cluster, index| {
-        cluster
-            .runtime
-            .block_on(cluster.node(index).close())
-            .unwrap();
+        cluster.block_on(cluster.node(index).close()).unwrap();
         cluster.kill(index);
     };
     assert_eq!(probation_periods(None, shut_down), [0; 4]);
@@ -62,7 +57,6 @@ fn a_node_on_probation_takes_over_if_no_other_can() {
     assert!(cluster.node(follower).view().on_probation.contains(&id));
     let [leader, ..] = cluster.roles();
     cluster.kill(3 - leader - preferred);
-    let step_down = cluster.node(leader).step_down();
-    cluster.runtime.block_on(step_down);
+    cluster.block_on(cluster.node(leader).step_down());
     assert_eq!(cluster.roles()[0], preferred);
 }

@@ -2,8 +2,7 @@
 
 use super::*;
 
-/// Cuts `links` between the leader and the first follower. Returns the conditions of the leader and both followers 10 s
-/// later.
+/// Cuts `links` between the leader and the first follower. Returns the conditions of the leader and followers 10 s later.
 fn conditions_after_partition(
     links: impl Fn(usize, usize) -> Vec<(usize, usize)>,
     mutation: Option<Mutation>,
@@ -26,18 +25,10 @@ fn only_the_follower_that_is_cut_off_from_the_leader_is_not_ready() {
     let both = |leader, follower| vec![(leader, follower), (follower, leader)];
     let inbound = |leader, follower| vec![(leader, follower)];
     let outbound = |leader, follower| vec![(follower, leader)];
-    assert_eq!(
-        conditions_after_partition(both, None),
-        [Ready, CutOff, Ready]
-    );
-    assert_eq!(
-        conditions_after_partition(inbound, None),
-        [Ready, CutOff, Ready]
-    );
-    assert_eq!(
-        conditions_after_partition(outbound, None),
-        [Ready, CutOff, Ready]
-    );
+    let cut_off = [Ready, CutOff, Ready];
+    assert_eq!(conditions_after_partition(both, None), cut_off);
+    assert_eq!(conditions_after_partition(inbound, None), cut_off);
+    assert_eq!(conditions_after_partition(outbound, None), cut_off);
     let mutation = Some(Mutation::ReadyWhenCutOff);
     assert_eq!(conditions_after_partition(both, mutation), [Ready; 3]);
 }
@@ -66,11 +57,7 @@ fn an_isolated_node_is_not_ready_until_it_has_caught_up() {
     cluster.sleep_ms(5_000);
     cluster.heal_network();
     cluster.await_condition(follower, Condition::Ready);
-    let weak = Consistency {
-        weak: true,
-        ..Consistency::default()
-    };
-    let replies = cluster.run_with(follower, &["GET n"], weak);
+    let replies = cluster.run_with(follower, &["GET n"], weak_reads());
     assert_eq!(replies, [bulk("missed")]);
 }
 
@@ -100,17 +87,15 @@ fn restarted_voters_become_ready_although_the_meta_range_has_no_majority() {
     for index in [voters[2], learners[0], learners[1]] {
         cluster.kill(index);
     }
-    let map = cluster.node(voters[0]).view().map.clone().unwrap();
+    let map = cluster.map(voters[0]);
     for index in [voters[0], voters[1]] {
         cluster.restart(index);
         // Supply the cluster map, which the server would load from its file.
         cluster.node(index).parts.admin.learn_map(&map);
     }
     cluster.await_all_ready();
-    assert_eq!(
-        cluster.query_with_retry(voters[0], "SET n written"),
-        Reply::OK
-    );
+    let reply = cluster.query_with_retry(voters[0], "SET n written");
+    assert_eq!(reply, Reply::OK);
 }
 
 #[test]
@@ -150,7 +135,7 @@ fn a_restarted_node_becomes_ready_although_a_stalled_voter_prevents_some_electio
 fn a_restarted_node_is_not_ready_while_no_key_is_served() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
     let [leader, stalled, restarted] = cluster.roles();
-    let map = cluster.node(leader).view().map.clone().unwrap();
+    let map = cluster.map(leader);
     cluster.hang_disk(stalled, When::any());
     cluster.kill(leader);
     cluster.restart(restarted);

@@ -17,10 +17,6 @@ impl Cluster {
         dead
     }
 
-    fn map(&self, index: usize) -> ClusterMap {
-        ClusterMap::clone(self.node(index).view().map.as_ref().unwrap())
-    }
-
     fn await_map(&self, description: &str, predicate: impl Fn(&ClusterMap) -> bool) {
         self.wait_until(description, |cluster| {
             (cluster.nodes()).all(|node| node.view().map.as_ref().is_some_and(&predicate))
@@ -80,11 +76,11 @@ fn a_new_node_is_not_ready_while_an_earlier_predecessor_is_a_voter() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
     cluster.replaces_members = true;
     let rebalancing = cluster.map(0).moving;
-    let paused = true;
-    cluster.propose(Proposal::MoveSettings(crate::ring::meta::MoveSettings {
-        paused,
+    let paused = MoveSettings {
+        paused: true,
         ..rebalancing
-    }));
+    };
+    cluster.propose(Proposal::MoveSettings(paused));
     let [first, _] = [(); 2].map(|()| {
         let dead = cluster.wipe(2);
         cluster.await_map("the dead node is replaced", |map| {
@@ -175,9 +171,7 @@ fn a_cluster_of_four_heals_and_survives_a_second_failure() {
         cluster.kill(first);
         cluster.sleep_ms(19_000);
         assert!(cluster.map((first + 1) % 4).members.contains_key(&dead));
-        cluster.wait_until("the ranges are re-replicated", |cluster| {
-            cluster.has_converged(3)
-        });
+        cluster.await_convergence(3);
 
         let second = cluster.leader_of(cluster.test_key_range());
         cluster.kill(second);

@@ -26,10 +26,7 @@ fn survives_hung_reads(mode: Mode, mutation: Option<Mutation>) -> bool {
     let script = cluster.script(follower, "SET n written");
     let replies = cluster.client(follower, vec![vec![script]; 3]);
     cluster.sleep_ms(10_000);
-    replies
-        .lock()
-        .iter()
-        .any(|reply| !matches!(reply, Reply::Error(_)))
+    !replies.lock().iter().all(Reply::is_error)
 }
 
 #[test]
@@ -44,24 +41,24 @@ fn a_leader_whose_reads_hang_is_replaced() {
 #[test]
 fn a_leader_whose_disk_hangs_gives_up_all_ranges_and_recovers_by_itself() {
     let triggers = [When::kind(OpKind::SettleSynced), When::any()];
-    for (mode, trigger) in MODES
-        .into_iter()
-        .flat_map(|m| triggers.clone().map(|trigger| (m, trigger)))
-    {
+    let cases = MODES.map(|mode| triggers.clone().map(|trigger| (mode, trigger)));
+    for (mode, trigger) in cases.into_iter().flatten() {
         let cluster = Cluster::ready(mode, 3, None);
         let [leader, follower, _] = cluster.roles();
         cluster.hang_disk(leader, trigger);
         cluster.client(leader, vec![vec![command("SET n first")]]);
         cluster.await_condition(leader, Condition::Stalled);
         assert!(cluster.writes_within(follower, 4_000), "{mode:?}");
-        cluster.wait_until("the stalled node leads no range", |c| {
-            c.led_ranges(leader) == 0
+        cluster.wait_until("the stalled node leads no range", |_| {
+            cluster.led_ranges(leader) == 0
         });
         assert_eq!(cluster.condition(follower), Condition::Ready);
 
         cluster.release_disk(leader);
         cluster.await_all_ready();
-        cluster.wait_until("the old leader leads again", |c| c.roles()[0] == leader);
+        cluster.wait_until("the old leader leads again", |_| {
+            cluster.roles()[0] == leader
+        });
         assert_eq!(cluster.query(leader, "GET n"), bulk("written"));
     }
 }
@@ -119,12 +116,8 @@ fn slow_fsyncs_cause_no_leader_change() {
     for mode in MODES {
         let cluster = Cluster::ready(mode, 3, None);
         let [leader, follower, _] = cluster.roles();
-        let term = || {
-            cluster
-                .range(follower, cluster.test_key_range())
-                .unwrap()
-                .term
-        };
+        let range = cluster.test_key_range();
+        let term = || cluster.range(follower, range).unwrap().term;
         let before = term();
         cluster.hang_disk(leader, When::kind(OpKind::SettleSynced));
         // Enough to rotate the WAL several times.
@@ -157,8 +150,7 @@ fn a_process_pause_is_not_reported_as_a_disk_stall() {
 fn a_new_replica_logs_its_terms_in_order_if_the_leader_changes_while_it_is_created() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
     let [_, successor, _] = cluster.roles();
-    let contacts = vec![cluster.node(0).id()];
-    cluster.add(StartMode::Join { contacts });
+    cluster.join();
     cluster.hang_disk(3, When::any());
     cluster.wait_until("the new node has a replica", |cluster| {
         cluster.range(3, 0).is_some()

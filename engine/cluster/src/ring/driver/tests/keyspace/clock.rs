@@ -38,14 +38,10 @@ impl Cluster {
         let Reply::Bulk(id) = self.query(0, "XADD stream * field value") else {
             panic!("no id");
         };
-        let id_ms: i64 = str::from_utf8(&id[..id.len() - 2])
-            .unwrap()
-            .parse()
-            .unwrap();
-        assert!(
-            (59_000..=60_010).contains(&(in_a_minute_ms - id_ms)),
-            "{id_ms}"
-        );
+        let id = str::from_utf8(&id[..id.len() - 2]).unwrap();
+        let id_ms: i64 = id.parse().unwrap();
+        let ahead_ms = in_a_minute_ms - id_ms;
+        assert!((59_000..=60_010).contains(&ahead_ms), "{id_ms}");
         self.sleep_ms(210);
         for index in 0..self.machines.len() {
             assert_eq!(self.eval(index, "SET lock second NX PX 30000"), Reply::Null);
@@ -111,34 +107,23 @@ fn idle_ranges_follow_a_backward_clock_step() {
 fn a_backward_clock_step_does_not_resurrect_expired_keys() {
     for mut cluster in [Cluster::single_node(BALANCED, 2), Cluster::new(3, BALANCED)] {
         let all = 0..cluster.machines.len();
-        cluster
-            .nodes()
-            .for_each(|node| node.set_active_expiry(false));
+        cluster.set_active_expiry(false);
         // More keys than a single entry can remove.
-        let sets: Vec<String> = (0..1_200)
-            .map(|n| format!("SET {{a}}{n} x EX 60"))
-            .collect();
-        cluster.run(0, &sets.iter().map(String::as_str).collect::<Vec<_>>());
+        let sets = Vec::from_iter((0..1_200).map(|n| format!("SET {{a}}{n} x EX 60")));
+        cluster.run(0, &sets);
         cluster.query(0, "SET {a}stays x EX 7200");
         cluster.step_clocks(all.clone(), HOUR_MS);
         cluster.sleep_ms(200);
         // `KEYS` appends nothing to the log.
-        let expected = Reply::Array(vec![bulk("{a}stays")]);
-        assert_eq!(
-            cluster.query(cluster.leader_of(range_of_key("a")), "KEYS *"),
-            expected
-        );
+        let keys = cluster.query(cluster.leader_of(range_of_key("a")), "KEYS *");
+        assert_eq!(keys, Reply::Array(vec![bulk("{a}stays")]));
         cluster.step_clocks(all, -HOUR_MS);
         assert_eq!(cluster.query(0, "SET {a}0 again NX"), Reply::OK);
         for _ in 0..2 {
-            assert_eq!(
-                cluster.query(0, "EXISTS {a}1 {a}999 {a}1199"),
-                Reply::Int(0)
-            );
-            assert!(matches!(
-                cluster.query(0, "TTL {a}stays"),
-                Reply::Int(7_190..=7_200)
-            ));
+            let existing = cluster.query(0, "EXISTS {a}1 {a}999 {a}1199");
+            assert_eq!(existing, Reply::Int(0));
+            let ttl = cluster.query(0, "TTL {a}stays");
+            assert!(matches!(ttl, Reply::Int(7_190..=7_200)));
             cluster.restart_skewed(0, 0);
         }
     }
@@ -150,14 +135,12 @@ fn a_backward_clock_step_does_not_resurrect_expired_keys() {
 fn an_expired_key_whose_ttl_was_renewed_is_not_resurrected() {
     let cluster = Cluster::single_node(BALANCED, 2);
     cluster.node(0).set_active_expiry(false);
-    cluster.run(
-        0,
-        &[
-            "SET {a}renewed x EX 30",
-            "EXPIRE {a}renewed 60",
-            "SET {a}later x EX 90",
-        ],
-    );
+    let writes = [
+        "SET {a}renewed x EX 30",
+        "EXPIRE {a}renewed 60",
+        "SET {a}later x EX 90",
+    ];
+    cluster.run(0, &writes);
     cluster.step_clocks([0], HOUR_MS);
     cluster.sleep_ms(200);
     assert_eq!(cluster.query(0, "GET {a}renewed"), Reply::Null);
@@ -179,14 +162,12 @@ fn expiry_observed_by_a_read_survives_a_restart_with_an_earlier_clock() {
         let mut cluster = Cluster::single_node(BALANCED, 2);
         cluster.sleep_ms(100);
         cluster.node(0).set_active_expiry(false);
-        cluster.run(
-            0,
-            &[
-                "SET key x PX 100",
-                "HSET hash field x other x",
-                "HPEXPIRE hash 100 FIELDS 1 field",
-            ],
-        );
+        let writes = [
+            "SET key x PX 100",
+            "HSET hash field x other x",
+            "HPEXPIRE hash 100 FIELDS 1 field",
+        ];
+        cluster.run(0, &writes);
         assert_eq!(read(&cluster), Reply::Int(1), "{number}");
         cluster.sleep_ms(200);
         assert_eq!(read(&cluster), Reply::Int(0), "{number}");
@@ -249,8 +230,7 @@ fn resumed_sweeps_miss_no_key() {
     // Keys that are written later expire sooner.
     for ttl_ms in [1_500, 700, 100] {
         let set = |n| format!("SET {{a}}{ttl_ms}:{n} x PX {}", ttl_ms + n % 2 * 300);
-        let sets: Vec<String> = (0..1_100).map(set).collect();
-        cluster.run(0, &sets.iter().map(String::as_str).collect::<Vec<_>>());
+        cluster.run(0, &Vec::from_iter((0..1_100).map(set)));
         cluster.sleep_ms(300);
     }
     cluster.sleep_ms(1_500);
@@ -270,13 +250,10 @@ fn the_clock_for_archiving_libraries_follows_a_backward_step() {
 
 #[test]
 fn a_leader_reports_followers_too_skewed_to_take_over() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
-    let skewed = || {
-        cluster
-            .node(leader)
-            .inspect(0, replica::Replica::skewed_followers)
-    };
+    let node = cluster.node(leader);
+    let skewed = || node.inspect(0, replica::Replica::skewed_followers);
     assert_eq!(skewed(), Some(vec![]));
     cluster.machines[follower].process.skew_wall(3_600_000);
     cluster.sleep_ms(500);
@@ -285,7 +262,7 @@ fn a_leader_reports_followers_too_skewed_to_take_over() {
 
 #[test]
 fn a_write_timestamp_does_not_lag_a_leader_clock_that_is_slightly_ahead() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, _) = cluster.leader_and_follower();
     cluster.step_clocks([leader], 3);
     cluster.sleep_ms(1_000);
@@ -299,7 +276,7 @@ fn a_write_timestamp_does_not_lag_a_leader_clock_that_is_slightly_ahead() {
 
 #[test]
 fn a_resumed_follower_does_not_keep_the_time_from_a_delayed_message() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     let deadline_ms = cluster.runtime.wall_ms() + 60_000;
     cluster.query(leader, &format!("SET k v PXAT {deadline_ms}"));

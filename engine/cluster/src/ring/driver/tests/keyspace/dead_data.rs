@@ -1,20 +1,15 @@
 //! Requests that skip many expired fields or deleted keys, and the expiry counters.
 
-use trilith_redis::command::testing::format_reply;
-
 use crate::ring::driver::expiry::MAX_LAZY_REMOVALS;
-use crate::ring::driver::tests::execution::builds::expand;
 use crate::ring::driver::tests::*;
 
 /// Starts a standalone cluster with the expiry sweep disabled.
 fn cluster_without_sweep(nodes: usize) -> Cluster {
     let cluster = match nodes {
-        1 => Cluster::single_node_in(Mode::Standalone, BALANCED, 1),
-        _ => Cluster::in_mode(Mode::Standalone, nodes, BALANCED),
+        1 => Cluster::single_standalone_node(),
+        _ => Cluster::standalone(nodes),
     };
-    cluster
-        .nodes()
-        .for_each(|node| node.set_active_expiry(false));
+    cluster.set_active_expiry(false);
     cluster
 }
 
@@ -22,10 +17,8 @@ fn cluster_without_sweep(nodes: usize) -> Cluster {
 fn expire_most_fields(cluster: &Cluster) {
     cluster.query(0, "HSET h plain 1");
     cluster.query(0, "HSETEX h EX 9999 FIELDS 1 timed 2");
-    cluster.query(
-        0,
-        &format!("HSETEX h PX 5 FIELDS 5000 {}", expand(0..5000, "# v")),
-    );
+    let pairs = expand(0..5000, "# v");
+    cluster.query(0, &format!("HSETEX h PX 5 FIELDS 5000 {pairs}"));
     cluster.sleep_ms(1_000);
 }
 
@@ -35,7 +28,7 @@ fn a_search_finds_the_live_fields_on_every_path() {
         let cluster = cluster_without_sweep(nodes);
         expire_most_fields(&cluster);
         for index in 0..nodes {
-            let run = |line| format_reply(&cluster.execute(index, request(line)));
+            let run = |text| cluster.query_text(index, text);
             assert_eq!(run("HGETALL h"), "{$plain=$1 $timed=$2}");
             assert_eq!(run("SET k v; HKEYS h"), "[+OK [$plain $timed]]");
             assert_eq!(run("COPY h copy REPLACE; HLEN copy"), "[:1 :2]");
@@ -90,10 +83,8 @@ fn a_retried_scan_sees_writes_made_since_its_first_attempt() {
 fn scans_omit_a_hash_whose_fields_have_all_expired() {
     let cluster = cluster_without_sweep(1);
     cluster.query(0, "HSETEX small PX 5 FIELDS 1 f v");
-    cluster.query(
-        0,
-        &format!("HSETEX large PX 5 FIELDS 900 {}", expand(0..900, "# v")),
-    );
+    let pairs = expand(0..900, "# v");
+    cluster.query(0, &format!("HSETEX large PX 5 FIELDS 900 {pairs}"));
     cluster.execute(0, request("HSET live f v; HSETEX live PX 5 FIELDS 1 g v"));
     cluster.sleep_ms(100);
     for (line, reply) in [
@@ -102,7 +93,7 @@ fn scans_omit_a_hash_whose_fields_have_all_expired() {
         ("SCANRANGE a z REV", "[$live]"),
         ("RANDOMKEY", "$live"),
     ] {
-        assert_eq!(format_reply(&cluster.query(0, line)), reply, "{line}");
+        assert_eq!(cluster.query_text(0, line), reply, "{line}");
     }
 }
 
@@ -130,44 +121,36 @@ fn many_reads_of_an_expired_field_log_a_bounded_number_of_removals() {
     cluster.run(leader, &["HSET h keep 1", "HSETEX h PX 5 FIELDS 1 f v"]);
     cluster.sleep_ms(100);
     cluster.query(leader, "SET k v");
-    let applied = || {
-        let status = cluster.node(leader).store().ranges().status(0);
-        status.unwrap().applied.index
-    };
-    let before = applied();
+    let before = cluster.applied_index(leader);
     cluster.run(leader, &["HGET h f"; 8 * MAX_LAZY_REMOVALS]);
     cluster.sleep_ms(1_000);
-    let entries = (applied() - before) as usize;
+    let entries = (cluster.applied_index(leader) - before) as usize;
     assert!((1..2 * MAX_LAZY_REMOVALS).contains(&entries), "{entries}");
 }
 
 #[test]
 fn deadlines_in_the_past_count_as_in_redis() {
     let cluster = cluster_without_sweep(1);
-    cluster.run(
-        0,
-        &[
-            "SET a v PXAT 1",
-            "SET a v PXAT 1 XX",
-            "SET a v",
-            "PEXPIREAT a 1",
-        ],
-    );
-    cluster.eval(
-        0,
-        "SET b v; SET b v PXAT 1; HSETEX h PXAT 1 FIELDS 2 f v g v",
-    );
+    let writes = [
+        "SET a v PXAT 1",
+        "SET a v PXAT 1 XX",
+        "SET a v",
+        "PEXPIREAT a 1",
+    ];
+    cluster.run(0, &writes);
+    let script = "SET b v; SET b v PXAT 1; HSETEX h PXAT 1 FIELDS 2 f v g v";
+    cluster.eval(0, script);
     let commands = cluster.node(0).store().commands();
     assert_eq!((commands.expired(), commands.expired_fields()), (2, 2));
 }
 
 #[test]
 fn every_replica_counts_the_hashes_with_field_deadlines() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     let assert_counts = |cluster: &Cluster, expected: [i64; 2], after: &str| {
         cluster.sleep_ms(1_000);
         for node in cluster.nodes() {
-            let counts = cluster.runtime.block_on(node.store().expiring_hashes());
+            let counts = cluster.block_on(node.store().expiring_hashes());
             assert_eq!(counts.unwrap()[..2], expected, "{after}");
         }
     };
@@ -188,10 +171,8 @@ fn every_replica_counts_the_hashes_with_field_deadlines() {
         cluster.execute(0, request(line));
         assert_counts(&cluster, [expected, 1], line);
     }
-    cluster.eval(
-        0,
-        "HSETEX s EX 9 FIELDS 1 f v; HEXPIRE s 999 FIELDS 1 f; COPY s t; DEL a",
-    );
+    let script = "HSETEX s EX 9 FIELDS 1 f v; HEXPIRE s 999 FIELDS 1 f; COPY s t; DEL a";
+    cluster.eval(0, script);
     assert_counts(&cluster, [2, 1], "a script");
     (0..3).for_each(|index| cluster.restart(index));
     assert_counts(&cluster, [2, 1], "a restart");

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use crate::ring::driver::tests::execution::builds::expand;
 use crate::ring::driver::tests::*;
 use crate::ring::driver::{DataLimit, EvictionPolicy};
 
@@ -18,28 +17,22 @@ impl Cluster {
     /// Runs `template` once per number, with `#` replaced by the number and `$` by a 100-byte value.
     fn run_each(&self, numbers: Range<u64>, template: &str) -> Vec<Reply> {
         let template = template.replace('$', &"v".repeat(100));
-        let lines =
-            Vec::from_iter(numbers.map(|number| template.replace('#', &number.to_string())));
-        self.run(0, &Vec::from_iter(lines.iter().map(String::as_str)))
+        let lines = numbers.map(|number| template.replace('#', &number.to_string()));
+        self.run(0, &Vec::from_iter(lines))
     }
 
     fn count_existing(&self, numbers: Range<u64>, template: &str) -> usize {
         let replies = self.run_each(numbers, &format!("EXISTS {template}"));
-        replies
-            .iter()
-            .filter(|&reply| *reply == Reply::Int(1))
-            .count()
+        let exists = |reply: &&Reply| **reply == Reply::Int(1);
+        replies.iter().filter(exists).count()
     }
 
     #[track_caller]
     fn assert_at_limit(&self, limit: u64) {
         self.sleep_ms(1_000);
         for node in self.nodes() {
-            assert!(
-                (limit / 10 * 9..=limit).contains(&node.data_bytes()),
-                "{}",
-                node.data_bytes()
-            );
+            let bytes = node.data_bytes();
+            assert!((limit / 10 * 9..=limit).contains(&bytes), "{bytes}");
         }
     }
 }
@@ -60,16 +53,14 @@ fn the_incrementally_tracked_size_matches_a_full_measurement() {
         "HSETEX h PX 10 FIELDS 1 f v",
         "FLUSHDB; SET a 1",
     ] {
-        cluster.runtime.block_on(cluster.node(0).compact()).unwrap();
+        cluster.block_on(cluster.node(0).compact()).unwrap();
         assert!(!cluster.execute(0, request(line)).is_error(), "{line}");
         cluster.sleep_ms(2_000);
-        let tracked_bytes = cluster.node(0).data_bytes();
+        let tracked = cluster.node(0).data_bytes();
         cluster.limit_data(0, EvictionPolicy::NoEviction);
         cluster.limit_data(u64::MAX, EvictionPolicy::NoEviction);
-        assert!(
-            tracked_bytes > 0 && tracked_bytes == cluster.node(0).data_bytes(),
-            "{line:.30}"
-        );
+        let measured = cluster.node(0).data_bytes();
+        assert!(tracked > 0 && tracked == measured, "{line:.30}");
     }
     cluster.query(0, "FLUSHALL");
     assert_eq!(cluster.node(0).data_bytes(), 0);
@@ -92,10 +83,8 @@ fn each_policy_evicts_down_to_the_limit_and_volatile_ones_spare_other_keys() {
             policy.name().starts_with("volatile")
         );
         if *policy == EvictionPolicy::VolatileTtl {
-            assert_eq!(
-                [1000..2050, 2200..2500].map(|keys| cluster.count_existing(keys, "volatile#")),
-                [0, 300]
-            );
+            let count = |keys| cluster.count_existing(keys, "volatile#");
+            assert_eq!([1000..2050, 2200..2500].map(count), [0, 300]);
         }
     }
 }
@@ -114,21 +103,17 @@ fn a_node_is_full_while_its_policy_has_nothing_to_evict() {
 
 #[test]
 fn keys_in_use_survive_whether_or_not_the_data_fits_in_memory() {
-    for (limit, keys_per_iteration, value_units) in
-        [(LIMIT_BYTES, 50, 1), (2 << 20, 1000, 1), (3 << 20, 30, 50)]
-    {
-        let value_template = "$".repeat(value_units);
-        let mut cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+    for (limit, new_keys, units) in [(LIMIT_BYTES, 50, 1), (2 << 20, 1000, 1), (3 << 20, 30, 50)] {
+        let value = "$".repeat(units);
+        let mut cluster = Cluster::single_standalone_node();
         cluster.memory_bytes = 2 << 20;
         cluster.restart(0);
         cluster.limit_data(limit, EvictionPolicy::AllKeysLru);
-        cluster.run_each(0..100, &format!("SET hot# {value_template}"));
+        cluster.run_each(0..100, &format!("SET hot# {value}"));
         for iteration in 0..50 {
             cluster.run_each(0..100, "GET hot#");
-            cluster.run_each(
-                iteration * keys_per_iteration..(iteration + 1) * keys_per_iteration,
-                &format!("SET cold# {value_template}"),
-            );
+            let first = iteration * new_keys;
+            cluster.run_each(first..first + new_keys, &format!("SET cold# {value}"));
             cluster.sleep_ms(50);
         }
         cluster.assert_at_limit(limit);
@@ -137,20 +122,20 @@ fn keys_in_use_survive_whether_or_not_the_data_fits_in_memory() {
     }
 }
 
-/// Starts a node whose limit fits about 1,500 values of `value_units` × 100 bytes, all in memory if they are short. Also
+/// Starts a node whose limit fits about 1,500 values of `units` × 100 bytes, all in memory if they are short. Also
 /// returns the `SET` template for such values.
-fn cache_of_1500(policy: EvictionPolicy, value_units: usize) -> (Cluster, String) {
-    let mut cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+fn cache_of_1500(policy: EvictionPolicy, units: usize) -> (Cluster, String) {
+    let mut cluster = Cluster::single_standalone_node();
     cluster.memory_bytes = 8 << 20;
     cluster.restart(0);
-    cluster.limit_data(1500 * (100 * value_units as u64 + 25), policy);
-    (cluster, format!("SET key# {}", "$".repeat(value_units)))
+    cluster.limit_data(1500 * (100 * units as u64 + 25), policy);
+    (cluster, format!("SET key# {}", "$".repeat(units)))
 }
 
 #[test]
 fn keys_read_once_outlast_older_unread_keys() {
-    for value_units in [1, 45] {
-        let (cluster, set) = cache_of_1500(EvictionPolicy::AllKeysLru, value_units);
+    for units in [1, 45] {
+        let (cluster, set) = cache_of_1500(EvictionPolicy::AllKeysLru, units);
         cluster.run_each(0..1400, &set);
         cluster.run_each(0..140, "GET key#0");
         cluster.run_each(1..140, "GET key#");
@@ -159,17 +144,9 @@ fn keys_read_once_outlast_older_unread_keys() {
             cluster.sleep_ms(50);
         }
         assert!(cluster.node(0).store().commands().evicted() > 600);
-        assert_eq!(
-            cluster.count_existing(1..140, "key#0"),
-            139,
-            "{value_units}"
-        );
-        assert_eq!(cluster.count_existing(1..140, "key#"), 139, "{value_units}");
-        assert_eq!(
-            cluster.count_existing(2000..2800, "key#"),
-            800,
-            "{value_units}"
-        );
+        assert_eq!(cluster.count_existing(1..140, "key#0"), 139, "{units}");
+        assert_eq!(cluster.count_existing(1..140, "key#"), 139, "{units}");
+        assert_eq!(cluster.count_existing(2000..2800, "key#"), 800, "{units}");
     }
 }
 
@@ -186,21 +163,16 @@ fn only_lfu_keeps_popular_keys_through_a_flood_of_new_ones() {
             cluster.run_each(first..first + 100, &set);
             cluster.sleep_ms(50);
         }
-        assert_eq!(
-            cluster.count_existing(0..100, "key#"),
-            survivors,
-            "{policy:?}"
-        );
+        let existing = cluster.count_existing(0..100, "key#");
+        assert_eq!(existing, survivors, "{policy:?}");
     }
 }
 
 #[test]
 fn a_few_large_keys_are_not_evicted_as_if_they_were_small() {
-    let cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
-    cluster.run_each(
-        0..100,
-        &format!("RPUSH large# {}", "$ ".repeat(100).trim_end()),
-    );
+    let cluster = Cluster::single_standalone_node();
+    let push = format!("RPUSH large# {}", "$ ".repeat(100).trim_end());
+    cluster.run_each(0..100, &push);
     cluster.run_each(0..5000, "SET small# v");
     cluster.limit_data(1_100_000, EvictionPolicy::AllKeysRandom);
     cluster.assert_at_limit(1_100_000);
@@ -215,13 +187,8 @@ fn leaders_share_the_evictions_and_replicas_agree() {
     let mut bytes_by_leader = [0; 3];
     for range in 0..256 {
         let size = |index| {
-            cluster
-                .node(index)
-                .store()
-                .commands()
-                .data_size()
-                .range_size(range)
-                .unwrap()
+            let sizes = cluster.node(index).store().commands().data_size();
+            sizes.range_size(range).unwrap()
         };
         assert!(size(0) == size(1) && size(1) == size(2));
         bytes_by_leader[cluster.leader_of(range.into())] += size(0);

@@ -1,7 +1,6 @@
 //! EXPLAIN of collections and other databases.
 
 use crate::ring::driver::tests::*;
-use trilith_redis::command::testing::format_reply;
 
 #[test]
 fn the_type_and_the_layout_of_a_key_are_explained() {
@@ -10,11 +9,7 @@ fn the_type_and_the_layout_of_a_key_are_explained() {
     cluster.run(0, &["SET text v", "HSET small f v", &large, "MOVE large 2"]);
     let explain = |database, key| {
         let command = command(&format!("EXPLAIN FIELDS TYPE {key}")).in_database(database);
-        let replies = cluster.runtime.block_on(
-            cluster
-                .node(0)
-                .execute(vec![command], Consistency::default()),
-        );
+        let replies = cluster.execute_batch(0, vec![command]);
         let [Reply::Array(keys)] = &replies[..] else {
             panic!("{replies:?}")
         };
@@ -22,23 +17,16 @@ fn the_type_and_the_layout_of_a_key_are_explained() {
             panic!("{keys:?}")
         };
         let field = |name| {
-            format_reply(
-                &fields
-                    .iter()
-                    .find(|(other, _)| *other == bulk(name))
-                    .unwrap()
-                    .1,
-            )
+            let found = fields.iter().find(|(other, _)| *other == bulk(name));
+            format_reply(&found.unwrap().1)
         };
-        ["database", "type", "layout", "elements"]
-            .map(field)
-            .join(" ")
+        let names = ["database", "type", "layout", "elements"];
+        names.map(field).join(" ")
     };
     assert_eq!(explain(0, "text"), ":0 $string $-1 $-1");
     assert_eq!(explain(0, "small"), ":0 $hash $packed :1");
     assert_eq!(explain(0, "large"), ":0 $-1 $-1 $-1");
     assert_eq!(explain(2, "large"), ":2 $list $large :1000");
-    assert!(
-        format_reply(&cluster.query(0, "EXPLAIN HGET small f")).contains("packed hash of length 1")
-    );
+    let explained = cluster.query_text(0, "EXPLAIN HGET small f");
+    assert!(explained.contains("packed hash of length 1"));
 }

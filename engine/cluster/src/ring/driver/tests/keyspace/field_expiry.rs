@@ -1,10 +1,8 @@
 //! Hash field expiry: in every layout, in builds and in the AOF, and background removal of expired fields.
 
-use trilith_redis::command::testing::format_reply;
 use trilith_store::random::Random;
 
 use crate::restore;
-use crate::ring::driver::tests::execution::builds::expand;
 use crate::ring::driver::tests::execution::builds_model::restore_command;
 use crate::ring::driver::tests::*;
 
@@ -20,10 +18,8 @@ fn random_command(model: &mut Model, rng: &mut Random, now_ms: u64) -> (String, 
     let from = rng.below(FIELDS);
     let to = (from + [1, 3, 150][rng.index(3)]).min(FIELDS);
     let deadline_ms = now_ms + rng.below(8) * CLOCK_STEP_MS + CLOCK_STEP_MS / 2;
-    let (fields, pairs) = (
-        expand(from..to, "a-long-field#"),
-        expand(from..to, "a-long-field# 1"),
-    );
+    let fields = expand(from..to, "a-long-field#");
+    let pairs = expand(from..to, "a-long-field# 1");
     let (count, present) = (to - from, model.range(from..to).count() as u64);
     match rng.below(9) {
         0 => {
@@ -32,24 +28,20 @@ fn random_command(model: &mut Model, rng: &mut Random, now_ms: u64) -> (String, 
         }
         1 | 2 => {
             model.extend((from..to).map(|field| (field, (1, Some(deadline_ms)))));
-            (
-                format!("HSETEX h PXAT {deadline_ms} FIELDS {count} {pairs}"),
-                Some(1),
-            )
+            let line = format!("HSETEX h PXAT {deadline_ms} FIELDS {count} {pairs}");
+            (line, Some(1))
         }
         3 | 4 => {
-            model
-                .range_mut(from..to)
-                .for_each(|(_, field)| field.1 = Some(deadline_ms));
-            (
-                format!("HPEXPIREAT h {deadline_ms} FIELDS {count} {fields}"),
-                None,
-            )
+            for (_, field) in model.range_mut(from..to) {
+                field.1 = Some(deadline_ms);
+            }
+            let line = format!("HPEXPIREAT h {deadline_ms} FIELDS {count} {fields}");
+            (line, None)
         }
         5 => {
-            model
-                .range_mut(from..to)
-                .for_each(|(_, field)| field.1 = None);
+            for (_, field) in model.range_mut(from..to) {
+                field.1 = None;
+            }
             (format!("HPERSIST h FIELDS {count} {fields}"), None)
         }
         6 => {
@@ -58,10 +50,8 @@ fn random_command(model: &mut Model, rng: &mut Random, now_ms: u64) -> (String, 
         }
         7 => {
             model.entry(from).or_default().0 += 1;
-            (
-                format!("HINCRBY h a-long-field{from} 1"),
-                Some(model[&from].0),
-            )
+            let line = format!("HINCRBY h a-long-field{from} 1");
+            (line, Some(model[&from].0))
         }
         _ => ("COPY h other; DEL h; RENAME other h".into(), None),
     }
@@ -74,19 +64,13 @@ fn assert_matches(model: &Model, mut run: impl FnMut(&str) -> String) {
         format!("[{}]", Vec::from_iter((0..FIELDS).map(item)).join(" "))
     };
     let value = |field| format!("${}", model.get(&field).map_or(-1, |found| found.0 as i64));
-    let deadline = |field| {
-        format!(
-            ":{}",
-            model
-                .get(&field)
-                .map_or(-2, |found| found.1.map_or(-1, u64::cast_signed))
-        )
+    let deadline = |field| match model.get(&field) {
+        Some((_, deadline_ms)) => format!(":{}", deadline_ms.map_or(-1, u64::cast_signed)),
+        None => ":-2".to_owned(),
     };
     assert_eq!(run(&format!("HMGET h {fields}")), list(&value));
-    assert_eq!(
-        run(&format!("HPEXPIRETIME h FIELDS {FIELDS} {fields}")),
-        list(&deadline)
-    );
+    let deadlines = run(&format!("HPEXPIRETIME h FIELDS {FIELDS} {fields}"));
+    assert_eq!(deadlines, list(&deadline));
     assert_eq!(run("HLEN h"), format!(":{}", model.len()));
     for (line, len) in [
         ("HKEYS h", model.len()),
@@ -109,7 +93,7 @@ fn assert_matches(model: &Model, mut run: impl FnMut(&str) -> String) {
 #[test]
 fn packed_and_large_hashes_and_their_aof_agree_with_a_model() {
     for seed in [1, 2] {
-        let mut cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+        let mut cluster = Cluster::single_standalone_node();
         cluster.has_aof = true;
         cluster.restart(0);
         if seed == 2 {
@@ -133,14 +117,11 @@ fn packed_and_large_hashes_and_their_aof_agree_with_a_model() {
             cluster.step_clocks([0], CLOCK_STEP_MS as i64);
             model.retain(|_, field| field.1.is_none_or(|deadline_ms| deadline_ms > now_ms));
             cluster.sleep_ms(60);
-            assert_matches(&model, |line| format_reply(&cluster.query(0, line)));
+            assert_matches(&model, |line| cluster.query_text(0, line));
         }
         cluster.sleep_ms(2_000);
-        let mut loaded = restore::testing::load_newest(
-            cluster.machines[0]
-                .storage
-                .survivor(CrashMode::ProcessKilled),
-        );
+        let storage = &cluster.machines[0].storage;
+        let mut loaded = restore::testing::load_newest(storage.survivor(CrashMode::ProcessKilled));
         assert_matches(&model, |line| loaded.run(line));
         cluster.query(0, "DEL h");
         assert_eq!(cluster.count_chunked_values(0), 0);
@@ -149,15 +130,10 @@ fn packed_and_large_hashes_and_their_aof_agree_with_a_model() {
 
 #[test]
 fn every_replica_removes_expired_fields_and_then_their_key_after_a_restart() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     let in_db3 = |line: &str| command(line).in_database(3);
-    cluster.execute(
-        0,
-        in_db3(&format!(
-            "HSETEX large EX 20 FIELDS 1500 {}",
-            expand(0..1500, "# v")
-        )),
-    );
+    let large = format!("HSETEX large EX 20 FIELDS 1500 {}", expand(0..1500, "# v"));
+    cluster.execute(0, in_db3(&large));
     for key in 0..300 {
         cluster.execute(0, in_db3(&format!("HSETEX {key} EX 20 FIELDS 1 f v")));
     }
@@ -180,10 +156,10 @@ fn removing_a_hash_or_its_field_deadline_clears_the_expiry_index() {
         "HSET h f w",
         "PEXPIRE h 1",
     ] {
-        let mut cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+        let mut cluster = Cluster::single_standalone_node();
         cluster.execute(0, command("SET stays v").in_database(1));
         cluster.query(0, "HSETEX h EX 99999 FIELDS 1 f v");
-        cluster.runtime.block_on(cluster.node(0).compact()).unwrap();
+        cluster.block_on(cluster.node(0).compact()).unwrap();
         cluster.query(0, removal);
         cluster.restart(0);
         assert_eq!(cluster.count_chunked_values(0), 0, "{removal}");
@@ -192,19 +168,16 @@ fn removing_a_hash_or_its_field_deadline_clears_the_expiry_index() {
 
 #[test]
 fn a_backward_clock_step_does_not_resurrect_expired_fields() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
-    cluster
-        .nodes()
-        .for_each(|node| node.set_active_expiry(false));
-    cluster.query(
-        0,
-        &format!("HSETEX h EX 60 FIELDS 1200 {}", expand(0..1200, "# v")),
-    );
+    let cluster = Cluster::standalone(3);
+    cluster.set_active_expiry(false);
+    let pairs = expand(0..1200, "# v");
+    cluster.query(0, &format!("HSETEX h EX 60 FIELDS 1200 {pairs}"));
     cluster.query(0, "HSETEX h EX 7200 FIELDS 1 stays v");
     for delta_ms in [3_600_000, -3_600_000] {
         cluster.step_clocks(0..3, delta_ms);
         cluster.sleep_ms(1_000);
-        assert_eq!(format_reply(&cluster.query(1, "HKEYS h")), "[$stays]");
+        assert_eq!(cluster.query_text(1, "HKEYS h"), "[$stays]");
     }
-    assert!(format_reply(&cluster.query(1, "HTTL h FIELDS 1 stays")).starts_with("[:719"));
+    let ttl = cluster.query_text(1, "HTTL h FIELDS 1 stays");
+    assert!(ttl.starts_with("[:719"));
 }

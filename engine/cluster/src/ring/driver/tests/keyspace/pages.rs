@@ -1,21 +1,13 @@
 //! Paged replies, including nested replies and replies from other nodes.
 
-use trilith_redis::command::testing::format_reply;
 use trilith_redis::command::{Encoder, Protocol, ReplyStream};
 
-use crate::ring::driver::tests::execution::builds::expand;
 use crate::ring::driver::tests::*;
 
 impl Cluster {
     fn run_paged(&self, index: usize, text: &str) -> Reply {
-        let consistency = Consistency {
-            accepts_streaming: true,
-            ..Consistency::default()
-        };
-        let reply = self
-            .runtime
-            .block_on(self.node(index).execute(vec![request(text)], consistency))
-            .remove(0);
+        let future = self.node(index).execute(vec![request(text)], streaming());
+        let reply = self.block_on(future).remove(0);
         assert!(reply.has_long(), "{text}");
         reply
     }
@@ -24,8 +16,7 @@ impl Cluster {
     fn stream_reply(&self, reply: &Reply) -> trilith_store::Result<Vec<u8>> {
         let (mut stream, mut bytes) = (ReplyStream::new(reply.clone()), Vec::new());
         while !stream.is_done() {
-            self.runtime
-                .block_on(stream.write_some(&mut Encoder::new(&mut bytes, Protocol::Resp2)))?;
+            self.block_on(stream.write_some(&mut Encoder::new(&mut bytes, Protocol::Resp2)))?;
         }
         Ok(bytes)
     }
@@ -35,17 +26,10 @@ impl Cluster {
 fn populated_cluster() -> (Cluster, usize) {
     let (cluster, value) = (Cluster::new(2, (1, 1, 1)), "v".repeat(10_000));
     for _ in 0..6 {
-        cluster.query(
-            0,
-            &format!("RPUSH {{k}}list {}", expand(0..100, &format!("#{value}"))),
-        );
-        cluster.execute(
-            0,
-            request(&format!(
-                "{} SETRANGE {{k}} 5000000 x",
-                expand(0..100, &format!("XADD {{k}}stream * f {value};"))
-            )),
-        );
+        let elements = expand(0..100, &format!("#{value}"));
+        cluster.query(0, &format!("RPUSH {{k}}list {elements}"));
+        let adds = expand(0..100, &format!("XADD {{k}}stream * f {value};"));
+        cluster.execute(0, request(&format!("{adds} SETRANGE {{k}} 5000000 x")));
     }
     let leader = cluster.leader_of(range_of_key("k"));
     (cluster, leader)
@@ -63,13 +47,8 @@ fn paged_replies_equal_whole_ones_on_every_node() {
         let mut whole = Vec::new();
         cluster.execute(0, request(text)).encode(&mut whole);
         for index in 0..2 {
-            assert!(
-                cluster
-                    .stream_reply(&cluster.run_paged(index, text))
-                    .unwrap()
-                    == whole,
-                "{text}"
-            );
+            let reply = cluster.run_paged(index, text);
+            assert!(cluster.stream_reply(&reply).unwrap() == whole, "{text}");
         }
     }
 }
@@ -88,17 +67,10 @@ fn a_slow_client_gets_its_reply_unless_the_serving_node_restarts() {
 #[test]
 fn large_pops_return_the_removed_elements_in_pages() {
     let (cluster, _) = populated_cluster();
+    let pair = format!("# #{}", "m".repeat(10_000));
     for round in 0..12 {
-        cluster.query(
-            0,
-            &format!(
-                "ZADD {{k}}z {}",
-                expand(
-                    100 * round..100 * round + 100,
-                    &format!("# #{}", "m".repeat(10_000))
-                )
-            ),
-        );
+        let pairs = expand(100 * round..100 * round + 100, &pair);
+        cluster.query(0, &format!("ZADD {{k}}z {pairs}"));
     }
     for (index, pop, read) in [
         (0, "LPOP {k}list 550", "LRANGE {k}list 0 549"),
@@ -108,37 +80,25 @@ fn large_pops_return_the_removed_elements_in_pages() {
         let (expected, reply) = (cluster.query(0, read), cluster.run_paged(index, pop));
         // The sweep frees the elements before they are sent.
         cluster.sleep_ms(2_000);
-        assert!(
-            cluster.stream_reply(&reply).unwrap() == cluster.stream_reply(&expected).unwrap(),
-            "{pop}"
-        );
+        let bytes = |reply| cluster.stream_reply(reply).unwrap();
+        assert!(bytes(&reply) == bytes(&expected), "{pop}");
     }
-    assert_eq!(
-        format_reply(&cluster.execute(0, request("LLEN {k}list; ZCARD {k}z"))),
-        "[:50 :100]"
-    );
+    let sizes = cluster.query_text(0, "LLEN {k}list; ZCARD {k}z");
+    assert_eq!(sizes, "[:50 :100]");
 }
 
 #[test]
 fn a_large_spop_returns_exactly_the_members_that_it_removes() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     cluster.use_tiny_limits();
     cluster.query(0, &format!("SADD s {}", expand(0..3000, "#")));
     let mut seen = std::collections::BTreeSet::new();
     for (index, total) in [(0, 1100), (1, 2200), (2, 3000)] {
-        let bytes = cluster
-            .stream_reply(&cluster.run_paged(index, "SPOP s 1100"))
-            .unwrap();
-        seen.extend(
-            str::from_utf8(&bytes)
-                .unwrap()
-                .lines()
-                .filter_map(|line| line.parse::<u64>().ok()),
-        );
-        assert_eq!(
-            (seen.len() as i64, cluster.query(0, "SCARD s")),
-            (total, Reply::Int(3000 - total))
-        );
+        let reply = cluster.run_paged(index, "SPOP s 1100");
+        let text = String::from_utf8(cluster.stream_reply(&reply).unwrap()).unwrap();
+        seen.extend(text.lines().filter_map(|line| line.parse::<u64>().ok()));
+        assert_eq!(seen.len() as i64, total);
+        assert_eq!(cluster.query(0, "SCARD s"), Reply::Int(3000 - total));
     }
     assert_eq!(cluster.count_chunked_values(0), 0);
 }
@@ -148,11 +108,8 @@ fn shutdown_waits_for_replies_that_other_nodes_are_streaming() {
     let (cluster, leader) = populated_cluster();
     let reply = cluster.run_paged(1 - leader, "LPOP {k}list 600");
     let node = cluster.node(leader).clone();
-    cluster
-        .runtime
-        .spawn(trilith_store::Work::Archive, async move {
-            node.close().await.unwrap()
-        });
+    let close = async move { node.close().await.unwrap() };
+    cluster.runtime.spawn(Work::Archive, close);
     cluster.sleep_ms(6_000);
     assert!(cluster.stream_reply(&reply).unwrap().len() > 6_000_000);
 }
@@ -165,14 +122,9 @@ fn pages_stay_small_among_elements_far_above_the_mean_size() {
         ("ZADD z # #@", ["ZRANGE z -60 -1", "ZREVRANGE z 0 59"]),
         ("XADD x # f #@", ["XRANGE x 1000 +", "XREVRANGE x + 1000"]),
     ] {
-        cluster.execute(
-            0,
-            request(&format!(
-                "{} GET l{{{}}}",
-                expand(1..1000, &add.replace('@', ";")),
-                add.split(' ').nth(1).unwrap()
-            )),
-        );
+        let adds = expand(1..1000, &add.replace('@', ";"));
+        let key = add.split(' ').nth(1).unwrap();
+        cluster.execute(0, request(&format!("{adds} GET l{{{key}}}")));
         for number in 1000..1060 {
             cluster.query(0, &expand(number..number + 1, &add.replace('@', &value)));
         }
@@ -183,13 +135,10 @@ fn pages_stay_small_among_elements_far_above_the_mean_size() {
             let Reply::Long(long) = cluster.run_paged(0, read) else {
                 panic!("{read}")
             };
-            let pages = Vec::from_iter(std::iter::from_fn(|| {
-                cluster.runtime.block_on(long.next()).unwrap()
-            }));
-            assert!(
-                pages.iter().all(|page| page.len() < 30) && pages.concat() == expected,
-                "{read}"
-            );
+            let next_page = || cluster.block_on(long.next()).unwrap();
+            let pages = Vec::from_iter(std::iter::from_fn(next_page));
+            assert!(pages.iter().all(|page| page.len() < 30), "{read}");
+            assert!(pages.concat() == expected, "{read}");
             expected.reverse();
         }
     }
@@ -201,9 +150,9 @@ fn small_replies_of_a_transaction_may_add_up_to_more_than_its_quota() {
     let reads = expand(0..700, "LRANGE {k}list 10 14; GETRANGE {k} 0 #;");
     let encoded = |lines: &str| {
         let mut bytes = Vec::new();
-        lines
-            .split("; ")
-            .for_each(|line| cluster.query(0, line).encode(&mut bytes));
+        for line in lines.split("; ") {
+            cluster.query(0, line).encode(&mut bytes);
+        }
         bytes
     };
     let first = encoded(reads.trim_end_matches(';'));
@@ -212,7 +161,7 @@ fn small_replies_of_a_transaction_may_add_up_to_more_than_its_quota() {
         "LRANGE {k}list 0 -1; GET {k}none; GET {k}list",
         "LSET {k}list 10 new; LINDEX {k}list 10; STRLEN {k}",
     ] {
-        let (old, replies) = (cluster.query(0, "LINDEX {k}list 10"), &mut Vec::new());
+        let (old, mut replies) = (cluster.query(0, "LINDEX {k}list 10"), Vec::new());
         let Reply::Bulk(old) = old else {
             panic!("{old:?}")
         };
@@ -223,12 +172,9 @@ fn small_replies_of_a_transaction_may_add_up_to_more_than_its_quota() {
         }
         let expected = [&b"*1403\r\n"[..], &first, &encoded(last)].concat();
         cluster.query(0, "LSET {k}list 10 later");
-        assert!(
-            replies
-                .iter()
-                .all(|reply| cluster.stream_reply(reply).unwrap() == expected),
-            "{last}"
-        );
+        for reply in &replies {
+            assert!(cluster.stream_reply(reply).unwrap() == expected, "{last}");
+        }
         reset();
     }
 }
@@ -239,20 +185,14 @@ fn a_pop_succeeds_after_the_writes_before_it_have_made_it_large() {
     let push = command(&format!("RPUSH l {}", expand(0..10, &"v".repeat(100_000))));
     let mut batch = vec![push; 40];
     batch.extend(["LPOP l 399", "LLEN l"].map(command));
-    let consistency = Consistency {
-        accepts_streaming: true,
-        ..Consistency::default()
-    };
-    let replies = cluster
-        .runtime
-        .block_on(cluster.node(0).execute(batch, consistency));
+    let replies = cluster.block_on(cluster.node(0).execute(batch, streaming()));
     assert!(cluster.stream_reply(&replies[40]).unwrap().len() > 39_900_000);
     assert_eq!(replies[41], Reply::Int(1));
 }
 
 /// Starts a standalone cluster with the key `pad`. Also returns enough reads of that key to exceed the quota.
 fn cluster_with_pad_key() -> (Cluster, String) {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     cluster.query(0, &format!("SET pad {}", "v".repeat(60_000)));
     (cluster, expand(0..600, "GET pad;"))
 }
@@ -260,16 +200,10 @@ fn cluster_with_pad_key() -> (Cluster, String) {
 #[test]
 fn an_oversized_deferred_read_reports_that_its_transaction_took_effect() {
     let (cluster, reads) = cluster_with_pad_key();
-    let reply = cluster.run_paged(
-        0,
-        &format!("{reads} INCR n; MGET {}", expand(0..600, "pad")),
-    );
-    assert!(
-        cluster
-            .stream_reply(&reply)
-            .unwrap()
-            .ends_with(b"has taken effect; read less at a time\r\n")
-    );
+    let text = format!("{reads} INCR n; MGET {}", expand(0..600, "pad"));
+    let reply = cluster.run_paged(0, &text);
+    let bytes = cluster.stream_reply(&reply).unwrap();
+    assert!(bytes.ends_with(b"has taken effect; read less at a time\r\n"));
     assert_eq!(cluster.query(0, "GET n"), bulk("1"));
 }
 
@@ -284,7 +218,7 @@ fn pages_of_deferred_reads_are_limited_by_bytes_read() {
         let [.., Reply::Long(long), Reply::Int(1)] = &replies[..] else {
             panic!("not deferred")
         };
-        let pages = std::iter::from_fn(|| cluster.runtime.block_on(long.next()).unwrap());
+        let pages = std::iter::from_fn(|| cluster.block_on(long.next()).unwrap());
         assert!(pages.map(|page| page.len()).max().unwrap() < 50);
     }
 }

@@ -13,17 +13,12 @@ fn scan_all(cluster: &Cluster, max_calls: usize, on_page: impl Fn(&[String])) ->
     };
     let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
     for _ in 0..max_calls {
-        let Reply::Array(reply) = cluster.query(0, &format!("SCAN {cursor}")) else {
-            panic!("not a scan");
-        };
-        let [next, Reply::Array(page)] = &reply[..] else {
-            panic!("{reply:?}");
-        };
+        let (next, page) = cluster.scan_page(0, &format!("SCAN {cursor}"));
         let page: Vec<String> = page.iter().map(text).collect();
         assert!(page.iter().map(String::len).sum::<usize>() < 3 << 20);
         on_page(&page);
         found.extend(page);
-        cursor = text(next);
+        cursor = next;
         if cursor == "0" {
             return found;
         }
@@ -34,10 +29,8 @@ fn scan_all(cluster: &Cluster, max_calls: usize, on_page: impl Fn(&[String])) ->
 fn populated_cluster(keys: &BTreeSet<String>) -> Cluster {
     let cluster = Cluster::single_node(BALANCED, 3);
     for key in keys {
-        assert_eq!(
-            cluster.query_with_retry(0, &format!("SET {key} x")),
-            Reply::OK
-        );
+        let reply = cluster.query_with_retry(0, &format!("SET {key} x"));
+        assert_eq!(reply, Reply::OK);
     }
     cluster
 }
@@ -79,20 +72,12 @@ fn a_new_leader_applies_its_log_before_it_scans() {
     // The followers have the entry, but have not yet received its commit index.
     cluster.kill(old_leader);
     while !cluster.nodes().any(|node| node.leads(range)) {
-        (cluster.runtime).block_on(cluster.runtime.sleep(Duration::from_micros(250)));
+        cluster.block_on(cluster.runtime.sleep(Duration::from_micros(250)));
     }
     let new_leader = cluster.leader_of(range);
-    let weak = Consistency {
-        weak: true,
-        ..Consistency::default()
-    };
-    assert_eq!(
-        cluster.run_with(new_leader, &["DBSIZE"], weak),
-        [Reply::Int(0)]
-    );
+    let stale = cluster.run_with(new_leader, &["DBSIZE"], weak_reads());
+    assert_eq!(stale, [Reply::Int(0)]);
     let page = Reply::Array(vec![bulk("0"), Reply::Array(vec![bulk("k")])]);
-    assert_eq!(
-        cluster.run(new_leader, &["SCAN 0", "DBSIZE"]),
-        [page, Reply::Int(1)]
-    );
+    let replies = cluster.run(new_leader, &["SCAN 0", "DBSIZE"]);
+    assert_eq!(replies, [page, Reply::Int(1)]);
 }

@@ -6,7 +6,7 @@ use trilith_store::ErrorKind;
 
 /// Takes a backup of a key's range on a node, and returns the key's value in it.
 fn value_in_backup(cluster: &Cluster, index: usize, key: &str) -> Option<Vec<u8>> {
-    cluster.runtime.block_on(async {
+    cluster.block_on(async {
         let mut backup = cluster.node(index).backup(range_of_key(key)).await.unwrap();
         loop {
             let part = backup.next(100).await.unwrap();
@@ -21,7 +21,7 @@ fn value_in_backup(cluster: &Cluster, index: usize, key: &str) -> Option<Vec<u8>
 }
 
 fn backup_error(cluster: &Cluster, index: usize, range: u32) -> Option<ErrorKind> {
-    let backup = cluster.runtime.block_on(cluster.node(index).backup(range));
+    let backup = cluster.block_on(cluster.node(index).backup(range));
     backup.err().map(|error| error.kind())
 }
 
@@ -31,15 +31,10 @@ fn a_backup_from_any_replica_has_all_acknowledged_writes() {
     for n in 0..60 {
         let key = format!("key{}", n % 20);
         let value = n.to_string();
-        assert_eq!(
-            cluster.query(n % 3, &format!("SET {key} {value}")),
-            Reply::OK
-        );
-        let index = (n / 20 + n) % 3;
-        assert_eq!(
-            value_in_backup(&cluster, index, &key),
-            Some(value.into_bytes())
-        );
+        let set = format!("SET {key} {value}");
+        assert_eq!(cluster.query(n % 3, &set), Reply::OK);
+        let backed_up = value_in_backup(&cluster, (n / 20 + n) % 3, &key);
+        assert_eq!(backed_up, Some(value.into_bytes()));
     }
     assert_eq!(backup_error(&cluster, 0, META), Some(ErrorKind::Invalid));
 }
@@ -53,10 +48,8 @@ fn a_single_node_backup_keeps_its_ranges_owned() {
     for n in 0..50 {
         let value = n.to_string();
         assert_eq!(cluster.query(0, &format!("SET key {value}")), Reply::OK);
-        assert_eq!(
-            value_in_backup(&cluster, 0, "key"),
-            Some(value.into_bytes())
-        );
+        let backed_up = value_in_backup(&cluster, 0, "key");
+        assert_eq!(backed_up, Some(value.into_bytes()));
         assert!(is_owned(&cluster));
     }
 }
@@ -67,39 +60,35 @@ fn a_possibly_stale_replica_rejects_backups() {
     assert_eq!(cluster.query(0, "SET key 1"), Reply::OK);
     cluster.kill(1);
     cluster.kill(2);
-    assert_eq!(
-        backup_error(&cluster, 0, range_of_key("key")),
-        Some(ErrorKind::Failed)
-    );
+    let error = backup_error(&cluster, 0, range_of_key("key"));
+    assert_eq!(error, Some(ErrorKind::Failed));
 }
 
 #[test]
 fn a_node_without_a_replica_rejects_backups() {
     let cluster = Cluster::new(4, BALANCED);
     let range = range_of_key("key");
-    let non_holder = (0..4).find(|&index| cluster.range(index, range).is_none());
-    let non_holder = non_holder.expect("only three of the four nodes have a replica");
-    assert_eq!(
-        backup_error(&cluster, non_holder, range),
-        Some(ErrorKind::Invalid)
-    );
+    let index = (0..4).find(|&index| cluster.range(index, range).is_none());
+    let index = index.expect("only three of the four nodes have a replica");
+    let error = backup_error(&cluster, index, range);
+    assert_eq!(error, Some(ErrorKind::Invalid));
 }
 
 #[test]
 fn only_a_single_node_pins_all_ranges_atomically() {
     let cluster = Cluster::single_node(BALANCED, 3);
     assert_eq!(cluster.query(0, "SET apple 1"), Reply::OK);
-    let pinned = cluster.runtime.block_on(cluster.node(0).backup_all());
+    let pinned = cluster.block_on(cluster.node(0).backup_all());
     let pinned = pinned.unwrap().unwrap();
     assert_eq!(cluster.query(0, "RENAME apple banana"), Reply::OK);
     for (key, count) in [("banana", 0), ("apple", 1)] {
         let mut range = pinned.range(range_of_key(key)).unwrap();
-        let part = cluster.runtime.block_on(range.next(100)).unwrap();
+        let part = cluster.block_on(range.next(100)).unwrap();
         assert_eq!(part.len(), count, "{key}");
     }
     assert!(pinned.range(META).is_err());
 
     let cluster = Cluster::new(2, BALANCED);
-    let pinned = cluster.runtime.block_on(cluster.node(0).backup_all());
+    let pinned = cluster.block_on(cluster.node(0).backup_all());
     assert!(pinned.unwrap().is_none());
 }

@@ -1,7 +1,7 @@
 //! Catch-up of lagging replicas when the data exceeds memory.
 
 use crate::ring::driver::tests::*;
-use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
+use trilith_store::storage::faulty::Plan;
 
 /// Writes about 4 kB of incompressible data to each key in `keys`.
 pub(super) fn fill(cluster: &Cluster, node: usize, keys: std::ops::Range<u64>) {
@@ -11,13 +11,8 @@ pub(super) fn fill(cluster: &Cluster, node: usize, keys: std::ops::Range<u64>) {
             let value: String = (0..240).map(|_| format!("{:016x}", rng.next())).collect();
             command(&format!("SET key{key} {value}"))
         };
-        let batch = (first..first + 10).map(set).collect();
-        let replies =
-            (cluster.runtime).block_on(cluster.node(node).execute(batch, Consistency::default()));
-        assert!(
-            replies.iter().all(|reply| *reply == Reply::OK),
-            "{replies:?}"
-        );
+        let replies = cluster.execute_batch(node, (first..first + 10).map(set).collect());
+        assert_eq!(replies, [Reply::OK; 10]);
     }
 }
 
@@ -33,7 +28,7 @@ fn snapshot_count(cluster: &Cluster) -> u64 {
 
 #[test]
 fn a_restarted_follower_catches_up_from_the_log_on_disk() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     cluster.sleep_ms(500);
     fill(&cluster, leader, 0..500);
@@ -45,9 +40,8 @@ fn a_restarted_follower_catches_up_from_the_log_on_disk() {
     cluster.restart(follower);
     for _ in 0..200 {
         cluster.sleep_ms(1);
-        let unapplied = cluster
-            .range(follower, 0)
-            .map(|range| range.last - range.applied);
+        let status = cluster.range(follower, 0);
+        let unapplied = status.map(|range| range.last - range.applied);
         assert!(
             unapplied < Some(400),
             "{unapplied:?} entries wait in memory"
@@ -70,9 +64,7 @@ fn a_follower_that_catches_up_wakes_its_client_before_the_leader_has_applied_the
     let (id, queues) = (cluster.node(follower).id(), &cluster.network.queues);
     queues.lock().remove(&id);
     // The leader logs and commits, but applies nothing while it waits for a key on disk.
-    let disk = &cluster.machines[leader].storage;
-    disk.set_cold_reads(true);
-    disk.set_plan(Plan::new().always(When::kind(OpKind::Read), Fault::Hold));
+    cluster.stall_reads(leader);
     let writes = vec![command("APPEND key500 x"), command("RPUSH k job")];
     cluster.client(leader, vec![writes]);
     for _ in 0..40 {
@@ -84,6 +76,7 @@ fn a_follower_that_catches_up_wakes_its_client_before_the_leader_has_applied_the
     cluster.sleep_ms(300);
     assert_eq!(cluster.node(leader).store().dbsize(), 2500);
 
+    let disk = &cluster.machines[leader].storage;
     disk.set_plan(Plan::new());
     disk.release_all();
     cluster.sleep_ms(500);
@@ -92,10 +85,9 @@ fn a_follower_that_catches_up_wakes_its_client_before_the_leader_has_applied_the
 
 #[test]
 fn a_new_node_resumes_its_snapshot_transfer_after_a_crash() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 1, BALANCED);
+    let mut cluster = Cluster::standalone(1);
     fill(&cluster, 0, 0..5000);
-    let contacts = vec![cluster.node(0).id()];
-    cluster.add(StartMode::Join { contacts });
+    cluster.join();
     let sent_bytes = |cluster: &Cluster| cluster.node(0).view().progress.sent_bytes;
     while sent_bytes(&cluster) < 10 << 20 {
         cluster.sleep_ms(10);
@@ -113,10 +105,9 @@ fn a_new_node_resumes_its_snapshot_transfer_after_a_crash() {
 
 #[test]
 fn a_node_awaiting_a_snapshot_forwards_reads_and_gets_no_second_snapshot_while_down() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 1, BALANCED);
+    let mut cluster = Cluster::standalone(1);
     fill(&cluster, 0, 0..5000);
-    let contacts = vec![cluster.node(0).id()];
-    cluster.add(StartMode::Join { contacts });
+    cluster.join();
     while cluster.node(0).view().progress.sent_bytes == 0 {
         cluster.sleep_ms(10);
     }
@@ -150,15 +141,12 @@ fn a_follower_that_receives_a_snapshot_forwards_reads_even_if_they_may_be_stale(
 
 #[test]
 fn a_new_node_does_not_vote_without_its_snapshot_however_short_the_log() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 1, BALANCED);
+    let mut cluster = Cluster::standalone(1);
     for key in 0..20 {
         let set = format!("SET key{key} {}", "x".repeat(1 << 20));
         assert_eq!(cluster.query(0, &set), Reply::OK);
     }
-    for _ in 0..2 {
-        let contacts = vec![cluster.node(0).id()];
-        cluster.add(StartMode::Join { contacts });
-    }
+    (0..2).for_each(|_| cluster.join());
     while cluster.range(0, 0).unwrap().voters.len() < 3 {
         cluster.sleep_ms(10);
     }

@@ -2,7 +2,6 @@
 
 use crate::ring::driver::tests::*;
 use crate::ring::effect::Input;
-use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
 
 fn preferred_leaders(map: &ClusterMap) -> Vec<NodeId> {
     map.table.rows().map(|row| row[0]).collect()
@@ -18,12 +17,10 @@ fn each_of_three_nodes_replicates_all_ranges_and_serves_any_key() {
     for index in 0..3 {
         let ranges = cluster.node(index).ranges();
         assert_eq!(ranges.len(), 257);
-        assert!(ranges.iter().all(|range| range.voters.len() == 3));
-        assert!(
-            ranges
-                .iter()
-                .all(|range| (range.n, range.w, range.r) == (3, 2, 2))
-        );
+        for range in &ranges {
+            assert_eq!(range.voters.len(), 3);
+            assert_eq!((range.n, range.w, range.r), (3, 2, 2));
+        }
     }
     for n in 0..30 {
         assert_eq!(cluster.query(n % 3, &format!("SET key{n} {n}")), Reply::OK);
@@ -36,10 +33,8 @@ fn each_of_three_nodes_replicates_all_ranges_and_serves_any_key() {
         // `EXPLAIN` executes the read.
         for index in 0..3 {
             let explained = cluster.query(index, &format!("EXPLAIN GET key{key}"));
-            assert!(
-                format!("{explained:?}").contains("\"found, 3 bytes"),
-                "{explained:?}"
-            );
+            let explained = format!("{explained:?}");
+            assert!(explained.contains("\"found, 3 bytes"), "{explained}");
         }
     }
     // Each node counts the keys of the ranges that it leads, and every range has a leader.
@@ -86,15 +81,8 @@ fn writes_continue_after_a_leader_crash_and_the_old_leader_catches_up() {
         let view = cluster.node(others[0]).view();
         view.unreachable.contains(&victim_id) && !view.routes.contains(&victim_id)
     });
-    let contacts = vec![cluster.node(others[0]).id()];
-    let machine = &mut cluster.machines[victim];
-    machine.storage = machine
-        .storage
-        .restart(trilith_store::storage::faulty::CrashMode::ProcessKilled);
-    cluster.boot(victim, StartMode::Join { contacts });
-    cluster.wait_until("the placement has converged again", |cluster| {
-        cluster.has_converged(3)
-    });
+    cluster.rejoin(victim, others[0]);
+    cluster.await_convergence(3);
     assert_eq!(cluster.query(victim, "GET k"), bulk("2"));
     cluster.wait_until("all nodes are reachable", |cluster| {
         cluster
@@ -125,15 +113,11 @@ fn a_node_without_a_replica_forwards_requests() {
     let forwards: u64 = cluster.nodes().map(|node| node.stats().forwards).sum();
     assert!(forwards > 80, "{forwards}");
     // Replies keep the order of the batch, whichever nodes hold the keys.
-    let sets: Vec<String> = (0..40).map(|n| format!("INCR n{n}")).collect();
-    let lines: Vec<&str> = sets.iter().map(String::as_str).collect();
-    assert_eq!(cluster.run(3, &lines), vec![Reply::Int(1); 40]);
-    let weak = Consistency {
-        weak: true,
-        ..Consistency::default()
-    };
+    let increments: Vec<String> = (0..40).map(|n| format!("INCR n{n}")).collect();
+    assert_eq!(cluster.run(3, &increments), vec![Reply::Int(1); 40]);
     cluster.sleep_ms(200);
-    assert_eq!(cluster.run_with(4, &["GET key1"], weak), [bulk("4")]);
+    let replies = cluster.run_with(4, &["GET key1"], weak_reads());
+    assert_eq!(replies, [bulk("4")]);
 }
 
 #[test]
@@ -144,21 +128,13 @@ fn a_graceful_shutdown_transfers_leadership_first() {
     let old_leader = cluster.leader_of(range_of_key("k"));
     let other = (old_leader + 1) % 3;
     let before = cluster.runtime.monotonic();
-    cluster
-        .runtime
-        .block_on(cluster.node(old_leader).step_down());
+    cluster.block_on(cluster.node(old_leader).step_down());
     let elapsed = cluster.runtime.monotonic() - before;
     assert!(elapsed < Duration::from_millis(900), "{elapsed:?}");
     let ranges = cluster.node(old_leader).ranges();
     assert!(ranges.iter().all(|range| range.role != "master"));
-    cluster
-        .runtime
-        .block_on(cluster.node(old_leader).close())
-        .unwrap();
-    assert!(matches!(
-        cluster.query(old_leader, "GET k"),
-        Reply::Error(_)
-    ));
+    cluster.block_on(cluster.node(old_leader).close()).unwrap();
+    cluster.error_of(old_leader, "GET k");
     let before = cluster.runtime.monotonic();
     assert_eq!(cluster.query(other, "SET k 2"), Reply::OK);
     let elapsed = cluster.runtime.monotonic() - before;
@@ -170,27 +146,21 @@ fn a_graceful_shutdown_transfers_leadership_first() {
 #[test]
 fn a_briefly_paused_leader_keeps_its_leadership() {
     let cluster = three_nodes();
-    let led_ranges = |index: usize| {
-        let ranges = cluster.node(index).ranges().into_iter();
-        let led_ranges = ranges.filter(|range| range.role == "master");
-        led_ranges
-            .map(|range| (range.range, range.term))
-            .collect::<Vec<_>>()
+    let led_ranges = || {
+        let ranges = cluster.node(0).ranges().into_iter();
+        let led = ranges.filter(|range| range.role == "master");
+        Vec::from_iter(led.map(|range| (range.range, range.term)))
     };
-    let before = led_ranges(0);
+    let before = led_ranges();
     let process = &cluster.machines[0].process;
     process.pause();
     cluster.sleep_ms(400);
     process.resume();
     cluster.sleep_ms(2_000);
-    let after = led_ranges(0);
-    let retained = before.iter().filter(|range| after.contains(range)).count();
+    let after = led_ranges();
+    let kept = before.iter().filter(|range| after.contains(range)).count();
     // By the end of the pause, the election timeouts of some followers have just expired.
-    assert!(
-        retained > before.len() / 2,
-        "{retained} of {}",
-        before.len()
-    );
+    assert!(kept > before.len() / 2, "{kept} of {}", before.len());
 }
 
 #[test]
@@ -208,15 +178,11 @@ fn draining_a_node_removes_all_its_replicas() {
     cluster.propose(Proposal::Remove(drained));
     cluster.kill(3);
     cluster.wait_until("the node is removed from every cluster map", |cluster| {
-        cluster
-            .nodes()
-            .all(|node| node.view().map.as_ref().unwrap().members.len() == 3)
+        (0..3).all(|index| cluster.map(index).members.len() == 3)
     });
     for n in 0..20 {
-        assert_eq!(
-            cluster.query(n % 3, &format!("GET key{n}")),
-            bulk(&n.to_string())
-        );
+        let reply = cluster.query(n % 3, &format!("GET key{n}"));
+        assert_eq!(reply, bulk(&n.to_string()));
     }
 }
 
@@ -262,26 +228,14 @@ fn writes_continue_during_a_scrub() {
     let range = range_of_key("k");
     let leader = cluster.leader_of(range);
     assert_eq!(cluster.query(leader, "SET k 1"), Reply::OK);
-    for node in cluster.nodes() {
-        cluster.runtime.block_on(node.store().db().flush()).unwrap();
-    }
-    for machine in &cluster.machines {
-        let stalled_reads = Plan::new().always(When::kind(OpKind::Read), Fault::Hold);
-        machine.storage.set_plan(stalled_reads);
-        machine.storage.set_cold_reads(true);
-    }
+    (0..3).for_each(|index| cluster.flush(index));
+    (0..3).for_each(|index| cluster.stall_reads(index));
     cluster.node(leader).parts.shards.input(range, Input::Scrub);
     cluster.sleep_ms(200);
-    let storage = &cluster.machines[leader].storage;
-    assert!(
-        !storage.held().is_empty(),
-        "the scrub should be waiting for a read"
-    );
+    let is_reading = || !cluster.machines[leader].storage.held().is_empty();
+    assert!(is_reading(), "the scrub should be waiting for a read");
     assert_eq!(cluster.query(leader, "SET k 2"), Reply::OK);
-    assert!(
-        !storage.held().is_empty(),
-        "the scrub should still be waiting"
-    );
+    assert!(is_reading(), "the scrub should still be waiting");
 }
 
 #[test]

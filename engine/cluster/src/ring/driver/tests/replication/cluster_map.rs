@@ -3,7 +3,6 @@
 use crate::ring::META;
 use crate::ring::driver::tests::*;
 use crate::ring::meta::UserChange;
-use trilith_store::storage::faulty::CrashMode;
 
 fn add_user(name: &str) -> Proposal {
     Proposal::Users(vec![UserChange {
@@ -13,42 +12,28 @@ fn add_user(name: &str) -> Proposal {
     }])
 }
 
-fn map_of(cluster: &Cluster, index: usize) -> ClusterMap {
-    cluster.node(index).view().map.clone().unwrap()
-}
-
-/// Restarts a killed node on its existing disk.
-pub(crate) fn reboot(cluster: &mut Cluster, index: usize) {
-    let machine = &mut cluster.machines[index];
-    machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
-    cluster.boot(index, StartMode::Join { contacts: vec![] });
-}
-
 #[test]
 fn a_node_restarted_without_peers_uses_the_newest_map_it_had_received() {
     let mut cluster = Cluster::new(3, BALANCED);
-    let before = map_of(&cluster, 2);
+    let before = cluster.map(2);
     // Node 2 only receives the new map in a message: if its log has the entry, the entry is not yet marked committed.
     cluster.propose(add_user("default"));
-    let newest = map_of(&cluster, 0);
+    let newest = cluster.map(0);
     assert!(newest.version > before.version);
     (0..3).for_each(|index| cluster.kill(index));
-    reboot(&mut cluster, 2);
+    cluster.restart(2);
     for map in [&newest, &before] {
         cluster.node(2).restore_map(map);
-        assert_eq!(map_of(&cluster, 2), newest);
+        assert_eq!(cluster.map(2), newest);
     }
     let confirmed = cluster.node(2).confirm_map();
-    assert!(
-        !cluster.runtime.block_on(confirmed),
-        "no other node is running"
-    );
-    reboot(&mut cluster, 0);
-    reboot(&mut cluster, 1);
+    assert!(!cluster.block_on(confirmed), "no other node is running");
+    cluster.restart(0);
+    cluster.restart(1);
     for index in 0..3 {
         let confirmed = cluster.node(index).confirm_map();
-        assert!(cluster.runtime.block_on(confirmed));
-        assert_eq!(map_of(&cluster, index), newest);
+        assert!(cluster.block_on(confirmed));
+        assert_eq!(cluster.map(index), newest);
     }
 }
 
@@ -59,25 +44,23 @@ fn a_recovered_meta_range_continues_from_the_newest_map_and_its_changes_take_eff
     // No packet reaches node 2 while the cluster map changes.
     cluster.network.queues.lock().remove(&id);
     cluster.propose(add_user("default"));
-    let newest = map_of(&cluster, 0);
+    let newest = cluster.map(0);
     let dead = cluster.node(0).id();
     cluster.kill(0);
     cluster.kill(1);
     cluster.network.queues.lock().insert(id, Vec::new());
-    assert!(map_of(&cluster, 2).version < newest.version);
+    assert!(cluster.map(2).version < newest.version);
     // Supply the newest map, as a node without the meta range or the file beside the store would.
     cluster.node(2).restore_map(&newest);
     cluster.sleep_ms(3_000);
-    let recovery = cluster.node(2).recover(META);
-    cluster.runtime.block_on(recovery).unwrap();
+    cluster.block_on(cluster.node(2).recover(META)).unwrap();
     for proposal in [add_user("alex"), Proposal::Remove(dead)] {
-        let future = cluster.node(2).propose(proposal);
-        cluster.runtime.block_on(future).unwrap();
+        cluster.block_on(cluster.node(2).propose(proposal)).unwrap();
     }
-    let map = map_of(&cluster, 2);
+    let map = cluster.map(2);
     assert!(map.users.contains_key("default") && map.users.contains_key("alex"));
     assert!(!map.members.contains_key(&dead));
     // An older map from a returning node does not undo the changes.
     cluster.node(2).restore_map(&newest);
-    assert_eq!(map_of(&cluster, 2), map);
+    assert_eq!(cluster.map(2), map);
 }

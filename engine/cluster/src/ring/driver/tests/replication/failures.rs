@@ -2,7 +2,12 @@
 
 use crate::ring::driver::tests::*;
 use trilith_store::ErrorKind;
-use trilith_store::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
+use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
+
+fn failing_writes() -> Plan {
+    let writes = When::kind(OpKind::SettleWritten).or_kind(OpKind::SettleSynced);
+    Plan::new().always(writes, Fault::Fail)
+}
 
 #[test]
 fn a_write_with_too_few_replicas_is_rejected_before_it_is_logged() {
@@ -26,9 +31,8 @@ fn a_flush_that_some_ranges_reject_has_an_unknown_outcome() {
     let mut cluster = Cluster::new(4, (3, 3, 1));
     cluster.kill(3);
     cluster.sleep_ms(3_000);
-    let reply = cluster.query(0, "FLUSHALL");
-    let is_unknown = matches!(&reply, Reply::Error(text) if text.starts_with("UNKNOWN"));
-    assert!(is_unknown, "{reply:?}");
+    let error = cluster.error_of(0, "FLUSHALL");
+    assert!(error.starts_with("UNKNOWN"), "{error}");
 }
 
 #[test]
@@ -46,12 +50,6 @@ fn a_write_never_sent_to_a_dead_leader_is_retried_on_the_new_leader() {
 #[test]
 fn a_request_that_waited_for_an_election_does_not_get_noreplicas() {
     let mut cluster = Cluster::new(3, BALANCED);
-    let rejoin = |cluster: &mut Cluster, victim: usize, contact: usize| {
-        let machine = &mut cluster.machines[victim];
-        machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
-        let contacts = vec![cluster.node(contact).id()];
-        cluster.boot(victim, StartMode::Join { contacts });
-    };
     for n in 0..15 {
         let leader = cluster.leader_of(range_of_key("k"));
         let (survivor, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -64,10 +62,10 @@ fn a_request_that_waited_for_an_election_does_not_get_noreplicas() {
             *shared_reply.lock() = replies.await.pop();
         });
         cluster.sleep_ms(1_100 + n);
-        rejoin(&mut cluster, other, survivor);
+        cluster.rejoin(other, survivor);
         cluster.wait_until("the write has a reply", |_| reply.lock().is_some());
         assert_eq!(*reply.lock(), Some(Reply::OK), "after {n} others");
-        rejoin(&mut cluster, leader, survivor);
+        cluster.rejoin(leader, survivor);
         cluster.sleep_ms(3_000);
     }
 }
@@ -85,10 +83,7 @@ fn a_node_reports_its_lost_writes() {
     cluster.kill(leader);
     assert_eq!(cluster.query(other, "SET k 3"), Reply::OK);
 
-    let machine = &mut cluster.machines[leader];
-    machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
-    let contacts = vec![cluster.node(other).id()];
-    cluster.boot(leader, StartMode::Join { contacts });
+    cluster.rejoin(leader, other);
     cluster.wait_until("the old leader detects its lost write", |cluster| {
         cluster.node(leader).stats().lost_writes > 0
     });
@@ -103,29 +98,21 @@ fn without_a_majority_a_request_times_out_with_tryagain() {
     cluster.kill(2);
     cluster.sleep_ms(3_000);
     let before = cluster.runtime.monotonic();
-    let Reply::Error(text) = cluster.query(0, "SET k 2") else {
-        panic!("the write was accepted");
-    };
+    let text = cluster.error_of(0, "SET k 2");
     assert!(
         text.starts_with("TRYAGAIN") || text.starts_with("NOREPLICAS"),
         "{text}"
     );
-    let Reply::Error(text) = cluster.query(0, "GET k") else {
-        panic!("the read was served");
-    };
+    let text = cluster.error_of(0, "GET k");
     assert!(text.starts_with("TRYAGAIN"), "{text}");
     let elapsed = cluster.runtime.monotonic() - before;
     assert!(elapsed < Duration::from_secs(12), "{elapsed:?}");
     // An operator can still recover the range.
-    let node = cluster.node(0).clone();
-    cluster
-        .runtime
-        .block_on(node.recover(range_of_key("k")))
-        .unwrap();
+    let recover = || cluster.block_on(cluster.node(0).recover(range_of_key("k")));
+    recover().unwrap();
     assert_eq!(cluster.query(0, "SET k 3"), Reply::OK);
     assert_eq!(cluster.query(0, "GET k"), bulk("3"));
-    let second_recovery = cluster.runtime.block_on(node.recover(range_of_key("k")));
-    assert_eq!(second_recovery.unwrap_err().kind(), ErrorKind::Invalid);
+    assert_eq!(recover().unwrap_err().kind(), ErrorKind::Invalid);
 }
 
 #[test]
@@ -133,22 +120,14 @@ fn a_node_whose_disk_fails_stops_and_reports_the_cause() {
     let cluster = Cluster::single_node(BALANCED, 2);
     assert_eq!(cluster.query(0, "SET k 1"), Reply::OK);
     assert!(cluster.node(0).failure().is_none());
-    let fault_plan = Plan::new().always(
-        When::kind(OpKind::SettleWritten).or_kind(OpKind::SettleSynced),
-        Fault::Fail,
-    );
-    cluster.machines[0].storage.set_plan(fault_plan);
-    let Reply::Error(text) = cluster.query(0, "SET k 2") else {
-        panic!("the write was accepted");
-    };
+    cluster.machines[0].storage.set_plan(failing_writes());
+    let text = cluster.error_of(0, "SET k 2");
     assert!(text.starts_with("UNKNOWN"), "{text}");
     cluster.wait_until("the node gives up repairing its WAL", |cluster| {
         cluster.node(0).failure().is_some()
     });
     for line in ["GET k", "SET k 3"] {
-        let Reply::Error(text) = cluster.query(0, line) else {
-            panic!("{line} was accepted");
-        };
+        let text = cluster.error_of(0, line);
         assert!(text.starts_with("CLUSTERDOWN"), "{text}");
         assert!(text.contains("nothing was written"), "{text}");
     }
@@ -157,11 +136,7 @@ fn a_node_whose_disk_fails_stops_and_reports_the_cause() {
 #[test]
 fn a_stopped_node_redirects_its_clients() {
     let cluster = Cluster::new(3, BALANCED);
-    let fault_plan = Plan::new().always(
-        When::kind(OpKind::SettleWritten).or_kind(OpKind::SettleSynced),
-        Fault::Fail,
-    );
-    cluster.machines[1].storage.set_plan(fault_plan);
+    cluster.machines[1].storage.set_plan(failing_writes());
     cluster.wait_until("the node stops", |cluster| {
         let _reply = cluster.query(0, "INCR k");
         let _reply = cluster.query(0, "INCR other");
@@ -170,10 +145,7 @@ fn a_stopped_node_redirects_its_clients() {
     let stopped = cluster.node(1).id();
     cluster.wait_until(
         "no node, including itself, routes to the stopped node",
-        |cluster| {
-            let routes = |index| cluster.node(index).view().routes.clone();
-            (0..3).all(|index| !routes(index).contains(&stopped))
-        },
+        |_| (0..3).all(|index| !cluster.node(index).view().routes.contains(&stopped)),
     );
     assert!(cluster.node(1).view().unreachable.contains(&stopped));
 }
@@ -185,20 +157,15 @@ fn a_write_quorum_above_the_replica_count_is_rejected() {
         w: 2,
         ..Consistency::default()
     };
-    let reply = cluster
-        .run_with(0, &["SET k 1"], consistency)
-        .pop()
-        .unwrap();
-    assert!(matches!(reply, Reply::Error(text) if text.starts_with("ERR")));
+    let replies = cluster.run_with(0, &["SET k 1"], consistency);
+    assert!(matches!(&replies[..], [Reply::Error(text)] if text.starts_with("ERR")));
 }
 
 #[test]
 fn a_rejected_proposal_reports_the_reason() {
     let cluster = Cluster::single_node(BALANCED, 1);
     let node = cluster.node(0);
-    let result = cluster
-        .runtime
-        .block_on(node.propose(Proposal::Drain(node.id())));
+    let result = cluster.block_on(node.propose(Proposal::Drain(node.id())));
     let error = result.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);
     assert!(error.to_string().contains("last active member"), "{error}");

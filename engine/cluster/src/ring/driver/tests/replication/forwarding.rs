@@ -8,18 +8,14 @@ use crate::ring::mux::CallOrigin;
 const REQUESTS_PER_CLIENT: usize = 60;
 
 /// Starts two clients that increment `n` through one node: one pipelines commands, the other scripts.
-fn start_clients(cluster: &Cluster, index: usize) -> [Arc<Mutex<Vec<Reply>>>; 2] {
+fn start_clients(cluster: &Cluster, index: usize) -> [Replies; 2] {
     [command("INCR n"), cluster.script(index, "INCR n")]
         .map(|increment| cluster.client(index, vec![vec![increment; 3]; REQUESTS_PER_CLIENT / 3]))
 }
 
 /// Whether every increment was acknowledged in its client's order, and took effect exactly once.
-fn ran_exactly_once(cluster: &Cluster, index: usize, clients: &[Arc<Mutex<Vec<Reply>>>]) -> bool {
-    cluster.wait_until("all clients are done", |_| {
-        clients
-            .iter()
-            .all(|replies| replies.lock().len() == REQUESTS_PER_CLIENT)
-    });
+fn ran_exactly_once(cluster: &Cluster, index: usize, clients: &[Replies]) -> bool {
+    cluster.await_replies(clients, REQUESTS_PER_CLIENT);
     let mut all = Vec::new();
     for replies in clients {
         let number = |reply: &Reply| match reply {
@@ -37,7 +33,7 @@ fn ran_exactly_once(cluster: &Cluster, index: usize, clients: &[Arc<Mutex<Vec<Re
 
 /// Kills the leader at each millisecond of a round trip. Returns whether all requests ran exactly once.
 fn survives_failovers(mutation: Option<Mutation>) -> bool {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     cluster.restart_with_mutation(mutation);
     (5..17).all(|delay_ms| {
         let (leader, follower) = cluster.leader_and_follower();
@@ -59,7 +55,7 @@ fn a_failover_neither_fails_nor_repeats_a_forwarded_request() {
 
 #[test]
 fn requests_to_a_paused_leader_are_retried_on_its_successor() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     for delay_ms in 5..11 {
         let (leader, follower) = cluster.leader_and_follower();
         let clients = start_clients(&cluster, follower);
@@ -75,15 +71,13 @@ fn requests_to_a_paused_leader_are_retried_on_its_successor() {
 
 #[test]
 fn requests_do_not_time_out_while_their_own_node_is_paused() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     for (delay_ms, is_leader) in (5..9).flat_map(|delay_ms| [(delay_ms, true), (delay_ms, false)]) {
         let (leader, follower) = cluster.leader_and_follower();
         let index = if is_leader { leader } else { follower };
         let clients = start_clients(&cluster, index);
-        let reads = cluster.client(
-            index,
-            vec![vec![command("GET absent")]; REQUESTS_PER_CLIENT],
-        );
+        let gets = vec![vec![command("GET absent")]; REQUESTS_PER_CLIENT];
+        let reads = cluster.client(index, gets);
         cluster.sleep_ms(delay_ms);
         cluster.machines[index].process.pause();
         // Drop the packets in flight: a request that succeeds on its first attempt never checks its deadline.
@@ -101,7 +95,7 @@ fn requests_do_not_time_out_while_their_own_node_is_paused() {
 
 #[test]
 fn a_lost_or_delayed_request_or_response_runs_exactly_once() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     for (delay_ms, to) in (5..11).flat_map(|delay_ms| [(delay_ms, leader), (delay_ms, follower)]) {
         let clients = start_clients(&cluster, follower);
@@ -112,9 +106,9 @@ fn a_lost_or_delayed_request_or_response_runs_exactly_once() {
         let delayed = cluster.network.take(to);
         process.resume();
         cluster.sleep_ms(2_500);
-        delayed
-            .into_iter()
-            .for_each(|packet| cluster.network.send(packet));
+        for packet in delayed {
+            cluster.network.send(packet);
+        }
         cluster.sleep_ms(100);
         assert!(ran_exactly_once(&cluster, follower, &clients));
     }
@@ -122,12 +116,8 @@ fn a_lost_or_delayed_request_or_response_runs_exactly_once() {
 
 #[test]
 fn a_pipeline_of_reads_and_writes_at_a_follower_is_one_request_and_keeps_its_order() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
-    let pipeline = || {
-        (0..10)
-            .flat_map(|_| [command("INCR n"), command("GET n")])
-            .collect()
-    };
+    let mut cluster = Cluster::standalone(3);
+    let pipeline = || Vec::from_iter((0..10).flat_map(|_| ["INCR n", "GET n"].map(command)));
     for delay_ms in (3..12).chain([100]) {
         let (leader, follower) = cluster.leader_and_follower();
         let appends = cluster.node(leader).stats().appends;
@@ -151,12 +141,9 @@ fn large_replies_to_forwarded_reads_are_returned_in_small_batches() {
     let cluster = Cluster::new(2, (1, 1, 1));
     let leader = cluster.leader_of(range_of_key("large"));
     cluster.query(leader, "SETRANGE large 199999 x");
-    let node = cluster.node(1 - leader);
-    let mut batch: crate::ring::driver::CommandBatch =
-        (0..100).map(|_| command("GET large")).collect();
+    let mut batch: CommandBatch = (0..100).map(|_| command("GET large")).collect();
     while !batch.is_empty() {
-        let replies =
-            (cluster.runtime).block_on(node.execute_some(&mut batch, Consistency::default(), &()));
+        let replies = cluster.execute_some(1 - leader, &mut batch);
         assert!(replies.len() < 25, "{}", replies.len());
         assert!(replies.iter().all(|reply| matches!(reply, Reply::Bulk(_))));
     }
@@ -169,23 +156,18 @@ fn a_request_for_a_removed_replica_is_redirected_immediately() {
     let non_replica = (0..4).find(|&index| cluster.range(index, range).is_none());
     let driver = &cluster.node(non_replica.unwrap()).parts;
     let close_gate = |request| Input::CloseGate { request };
-    let outcome =
-        cluster
-            .runtime
-            .block_on(driver.shards.request(range, Outcome::Unknown, close_gate));
-    assert!(
-        matches!(outcome, Outcome::NotLeader(Some(_))),
-        "{outcome:?}"
-    );
+    let outcome = cluster.block_on(driver.shards.request(range, Outcome::Unknown, close_gate));
+    let is_redirected = matches!(outcome, Outcome::NotLeader(Some(_)));
+    assert!(is_redirected, "{outcome:?}");
 }
 
 /// A leader may be re-elected while it builds a job's large value. By then, the origin node has resent the job.
 #[test]
 fn a_job_from_an_earlier_term_has_no_effect() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     let driver = &cluster.node(leader).parts;
-    let current_term = driver.shards.term_as_leader(0).unwrap();
+    let (executor, current_term) = (&driver.executor, driver.shards.term_as_leader(0).unwrap());
     for increment in [command("INCR n"), cluster.script(follower, "INCR n")] {
         for (is_slow, is_valid) in [(false, false), (false, true), (true, false), (true, true)] {
             let origin = CallOrigin {
@@ -193,24 +175,12 @@ fn a_job_from_an_earlier_term_has_no_effect() {
                 request: 1,
                 term: current_term - u64::from(!is_valid),
             };
-            let job = ExportedJob::new(
-                std::slice::from_ref(&increment),
-                Consistency::default(),
-                is_slow,
-                true,
-            );
-            let result = cluster.runtime.block_on(driver.executor.serve_job(
-                0,
-                job.unwrap(),
-                Some(origin),
-                Default::default(),
-            ));
-            assert_eq!(result.is_ok(), is_valid);
-            assert_eq!(
-                cluster.query(leader, "DEL n"),
-                Reply::Int(is_valid.into()),
-                "slow: {is_slow}"
-            );
+            let commands = std::slice::from_ref(&increment);
+            let job = ExportedJob::new(commands, Consistency::default(), is_slow, true).unwrap();
+            let served = executor.serve_job(0, job, Some(origin), Default::default());
+            assert_eq!(cluster.block_on(served).is_ok(), is_valid);
+            let deleted = cluster.query(leader, "DEL n");
+            assert_eq!(deleted, Reply::Int(is_valid.into()), "slow: {is_slow}");
         }
     }
 }

@@ -13,7 +13,6 @@ const PIPELINES: [&str; 5] = [
     "INCR n|EVAL INCR {n}scripts; INCR n|INCR other; INCR n|GET n",
 ];
 
-/// The results that the clients have received.
 #[derive(Default)]
 struct ClientResults {
     /// The values of `n` after each increment.
@@ -25,13 +24,13 @@ struct ClientResults {
 }
 
 impl ClientResults {
-    /// Records a reply. `last_seen` is the newest value of `n` that the client has observed.
-    fn record(&mut self, text: &str, reply: &Reply, last_seen: &mut i64) {
+    /// Records a reply. `seen` is the newest value of `n` that the client has observed.
+    fn record(&mut self, text: &str, reply: &Reply, seen: &mut i64) {
         let value = match reply {
             Reply::Bulk(value) => {
                 let value = str::from_utf8(value).unwrap().parse().unwrap();
-                assert!(value >= *last_seen, "read {value} after {last_seen}");
-                *last_seen = value;
+                assert!(value >= *seen, "read {value} after {seen}");
+                *seen = value;
                 return;
             }
             Reply::Error(error) if error.starts_with("CROSSSLOT") && text.contains("other") => {
@@ -42,29 +41,22 @@ impl ClientResults {
             Reply::Array(replies) if let [_, Reply::Int(value)] = replies[..] => value,
             _ => panic!("{text}: {reply:?}"),
         };
-        assert!(
-            value > *last_seen,
-            "{text} returned {value} after {last_seen}"
-        );
-        *last_seen = value;
+        assert!(value > *seen, "{text} returned {value} after {seen}");
+        *seen = value;
         self.values.push(value);
         self.scripts += i64::from(text.starts_with("EVAL"));
         self.transactions += i64::from(text.contains("other"));
     }
 }
 
-fn start_clients(
-    cluster: &Cluster,
-    results: &Arc<Mutex<ClientResults>>,
-    should_stop: &Arc<AtomicBool>,
-) {
+fn start_clients(cluster: &Cluster, results: &Arc<Mutex<ClientResults>>, stop: &Arc<AtomicBool>) {
     for pipeline in PIPELINES {
         let commands = Vec::from_iter(pipeline.split('|').map(|text| cluster.parse(0, text)));
         let (node, runtime) = (cluster.node(0).clone(), cluster.runtime.clone());
-        let (results, should_stop) = (Arc::clone(results), Arc::clone(should_stop));
+        let (results, stop) = (Arc::clone(results), Arc::clone(stop));
         cluster.runtime.spawn(Work::Ring, async move {
             let mut last_seen = 0;
-            while !should_stop.load(Relaxed) {
+            while !stop.load(Relaxed) {
                 results.lock().in_progress += 1;
                 let replies = node.execute(commands.clone(), Consistency::default()).await;
                 results.lock().in_progress -= 1;
@@ -86,13 +78,12 @@ fn join_under_load(mode: Mode, delay_ms: u64) {
     }));
     cluster.sleep_ms(500);
     cluster.add_disk_latency(0);
-    let (results, should_stop) = (Arc::default(), Arc::default());
-    start_clients(&cluster, &results, &should_stop);
+    let (results, stop) = (Arc::default(), Arc::default());
+    start_clients(&cluster, &results, &stop);
     cluster.sleep_ms(10 + delay_ms);
     assert!(results.lock().scripts > 0 && results.lock().transactions > 0);
 
-    let contacts = vec![cluster.node(0).id()];
-    cluster.add(StartMode::Join { contacts });
+    cluster.join();
     let range = mode.range_of(b"n");
     let is_replicated = || cluster.range(1, range).is_some();
     let mut had_requests_in_flight = false;
@@ -105,7 +96,7 @@ fn join_under_load(mode: Mode, delay_ms: u64) {
     cluster.wait_until("scripts run after the join", |_| {
         results.lock().scripts > before + 10
     });
-    should_stop.store(true, Relaxed);
+    stop.store(true, Relaxed);
     cluster.wait_until(
         "the clients have stopped and the placement has converged",
         |cluster| results.lock().in_progress == 0 && cluster.has_converged(2),

@@ -6,15 +6,13 @@ use crate::ring::driver::tests::*;
 #[test]
 fn a_large_entry_is_not_resent_while_it_may_be_in_flight() {
     const BYTES: usize = 12 << 20;
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     let sent_bytes = || cluster.network.sent_bytes(cluster.node(follower).id());
     let before = sent_bytes();
     cluster.machines[follower].process.pause();
-    assert_eq!(
-        cluster.query(leader, &format!("SET large {}", "x".repeat(BYTES))),
-        Reply::OK
-    );
+    let set = format!("SET large {}", "x".repeat(BYTES));
+    assert_eq!(cluster.query(leader, &set), Reply::OK);
     cluster.sleep_ms(1_000);
     cluster.machines[follower].process.resume();
     cluster.sleep_ms(1_000);
@@ -25,7 +23,7 @@ fn a_large_entry_is_not_resent_while_it_may_be_in_flight() {
 /// a slow link. Returns the cluster, the leader and the follower.
 fn with_large_snapshot_part_in_flight() -> (Cluster, usize, usize) {
     const BYTES: usize = 16 << 20;
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     cluster.wal_retention = 0;
     (0..3).for_each(|node| cluster.restart(node));
     cluster.sleep_ms(5_000);
@@ -67,7 +65,7 @@ fn a_leader_steps_down_if_a_large_part_of_a_snapshot_never_arrives() {
 
 /// Starts a cluster and replicates a large write. Returns the cluster, the leader and a follower.
 fn after_a_large_write() -> (Cluster, usize, usize) {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     let set = format!("SET large {}", "x".repeat(16 << 20));
     assert_eq!(cluster.query(follower, &set), Reply::OK);
@@ -101,7 +99,7 @@ fn a_leader_that_hangs_after_a_large_write_gets_no_timeout_extension() {
 
 #[test]
 fn a_leader_that_hangs_before_a_large_write_gets_no_timeout_extension() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     cluster.machines[leader].process.pause();
     cluster.sleep_ms(250);

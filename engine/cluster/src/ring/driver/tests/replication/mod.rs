@@ -3,7 +3,7 @@
 mod backup;
 mod catch_up;
 mod cluster;
-pub(crate) mod cluster_map;
+mod cluster_map;
 mod failures;
 mod forwarding;
 mod joins;

@@ -2,12 +2,11 @@
 
 use crate::ring::RangeId;
 use crate::ring::driver::tests::*;
-use trilith_store::storage::faulty::CrashMode;
 
 fn lagging_ranges(cluster: &Cluster, index: usize) -> Vec<RangeId> {
     let node = cluster.node(index);
     let ranges = node.ranges().iter().map(|status| status.range).collect();
-    cluster.runtime.block_on(node.parts.admin.lagging(ranges))
+    cluster.block_on(node.parts.admin.lagging(ranges))
 }
 
 #[test]
@@ -15,10 +14,7 @@ fn a_restarted_replica_lags_until_it_has_applied_what_it_missed() {
     let mut cluster = Cluster::new(3, BALANCED);
     cluster.kill(2);
     assert_eq!(cluster.query_with_retry(0, "SET k missed"), Reply::OK);
-    let contacts = vec![cluster.node(0).id()];
-    let machine = &mut cluster.machines[2];
-    machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
-    cluster.boot(2, StartMode::Join { contacts });
+    cluster.rejoin(2, 0);
     // No packet reaches the node yet.
     let id = cluster.node(2).id();
     cluster.network.queues.lock().remove(&id);
@@ -27,9 +23,6 @@ fn a_restarted_replica_lags_until_it_has_applied_what_it_missed() {
     cluster.wait_until("the node has caught up", |cluster| {
         lagging_ranges(cluster, 2).is_empty()
     });
-    let weak = Consistency {
-        weak: true,
-        ..Consistency::default()
-    };
-    assert_eq!(cluster.run_with(2, &["GET k"], weak), [bulk("missed")]);
+    let replies = cluster.run_with(2, &["GET k"], weak_reads());
+    assert_eq!(replies, [bulk("missed")]);
 }

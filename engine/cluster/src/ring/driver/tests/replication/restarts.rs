@@ -4,12 +4,10 @@ use crate::ring::driver::tests::*;
 
 #[test]
 fn leadership_is_not_transferred_back_to_a_node_that_has_stepped_down() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     cluster.sleep_ms(3_000);
     let old_leader = cluster.leader_of(0);
-    cluster
-        .runtime
-        .block_on(cluster.node(old_leader).step_down());
+    cluster.block_on(cluster.node(old_leader).step_down());
     let successor = cluster.leader_of(0);
     for _ in 0..100 {
         let start = cluster.runtime.monotonic();
@@ -22,7 +20,7 @@ fn leadership_is_not_transferred_back_to_a_node_that_has_stepped_down() {
 
 #[test]
 fn a_write_does_not_wait_for_a_leader_that_hangs_after_its_handover() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let mut cluster = Cluster::standalone(3);
     for delay_ms in 0..12 {
         cluster.sleep_ms(3_000);
         let old_leader = cluster.leader_of(0);
@@ -45,17 +43,16 @@ fn a_write_does_not_wait_for_a_leader_that_hangs_after_its_handover() {
 
 #[test]
 fn stepping_down_waits_for_the_reply_to_a_slow_forwarded_write() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     cluster.sleep_ms(3_000);
     let old_leader = cluster.leader_of(0);
     let is_done = Arc::new(Mutex::new(false));
     let (node, flag) = (cluster.node(old_leader).clone(), Arc::clone(&is_done));
-    cluster.machines[old_leader]
-        .process
-        .spawn(Work::Ring, async move {
-            node.step_down().await;
-            *flag.lock() = true;
-        });
+    let process = &cluster.machines[old_leader].process;
+    process.spawn(Work::Ring, async move {
+        node.step_down().await;
+        *flag.lock() = true;
+    });
     cluster.sleep_ms(50);
     let successor = cluster.leader_of(0);
     assert_ne!(successor, old_leader);

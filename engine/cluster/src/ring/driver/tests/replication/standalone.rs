@@ -2,17 +2,12 @@
 
 use crate::ring::driver::tests::*;
 use trilith_redis::command::{Event, KeyspaceListener};
-use trilith_store::storage::faulty::CrashMode;
 
 const NODES: usize = 4;
 
-fn standalone() -> Cluster {
-    Cluster::in_mode(Mode::Standalone, NODES, (3, 2, 2))
-}
-
 #[test]
 fn every_member_has_a_replica_and_those_beyond_n_are_learners() {
-    let cluster = standalone();
+    let cluster = Cluster::standalone(NODES);
     let range = cluster.range(cluster.leader_of(0), 0).unwrap();
     assert_eq!((range.voters.len(), range.learners.len()), (3, 1));
     for node in 0..NODES {
@@ -22,7 +17,7 @@ fn every_member_has_a_replica_and_those_beyond_n_are_learners() {
 
 #[test]
 fn every_node_accepts_cross_slot_commands() {
-    let cluster = standalone();
+    let cluster = Cluster::standalone(NODES);
     for node in 0..NODES {
         let run = |line| cluster.query(node, line);
         assert_eq!(run("MSETNX weight:a 2 weight:b 1"), Reply::Int(1));
@@ -34,10 +29,8 @@ fn every_node_accepts_cross_slot_commands() {
         let other = (node + 1) % NODES;
         assert_eq!(cluster.query(other, "LRANGE sorted 0 -1"), sorted);
         assert_eq!(cluster.query(other, "DBSIZE"), Reply::Int(4));
-        assert_eq!(
-            cluster.query(other, "KEYS s*"),
-            Reply::Array(vec![bulk("sorted")])
-        );
+        let keys = cluster.query(other, "KEYS s*");
+        assert_eq!(keys, Reply::Array(vec![bulk("sorted")]));
         assert_eq!(run("FLUSHDB"), Reply::OK);
         assert_eq!(cluster.query(other, "RANDOMKEY"), Reply::Null);
     }
@@ -45,25 +38,22 @@ fn every_node_accepts_cross_slot_commands() {
 
 #[test]
 fn a_store_keeps_its_mode_regardless_of_the_options() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 1, (3, 2, 2));
+    let mut cluster = Cluster::standalone(1);
     assert_eq!(cluster.query(0, "SET foo 1"), Reply::OK);
-    cluster.runtime.block_on(cluster.node(0).close()).unwrap();
+    cluster.block_on(cluster.node(0).close()).unwrap();
     cluster.kill(0);
-    let machine = &mut cluster.machines[0];
-    machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
     cluster.mode = Mode::Cluster;
     let quorum = Quorum::SINGLE;
-    cluster.boot(0, StartMode::Bootstrap { quorum });
+    cluster.reboot(0, CrashMode::ProcessKilled, StartMode::Bootstrap { quorum });
     assert_eq!(cluster.node(0).mode(), Mode::Standalone);
     assert_eq!(cluster.query(0, "GET foo"), bulk("1"));
 }
 
 #[test]
 fn a_node_does_not_join_a_cluster_of_the_other_mode() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 1, (3, 2, 2));
+    let mut cluster = Cluster::standalone(1);
     cluster.mode = Mode::Cluster;
-    let contacts = vec![cluster.node(0).id()];
-    cluster.add(StartMode::Join { contacts });
+    cluster.join();
     cluster.sleep_ms(10_000);
     assert!(cluster.node(1).view().map.is_none());
     assert!(cluster.node(1).ranges().is_empty());
@@ -73,7 +63,7 @@ fn a_node_does_not_join_a_cluster_of_the_other_mode() {
 fn scan_round_robin(cluster: &Cluster, nodes: &[usize], mut cursor: String) -> Vec<Reply> {
     let mut found = Vec::new();
     for &node in nodes.iter().cycle().take(100) {
-        let (next, page) = scan_page(cluster, node, &cursor);
+        let (next, page) = cluster.scan_page(node, &format!("SCAN {cursor}"));
         found.extend(page);
         cursor = next;
         if cursor == "0" {
@@ -83,43 +73,29 @@ fn scan_round_robin(cluster: &Cluster, nodes: &[usize], mut cursor: String) -> V
     panic!("the scan does not end");
 }
 
-fn scan_page(cluster: &Cluster, node: usize, cursor: &str) -> (String, Vec<Reply>) {
-    match cluster.query(node, &format!("SCAN {cursor}")) {
-        Reply::Array(reply) => match &reply[..] {
-            [Reply::Bulk(next), Reply::Array(page)] => {
-                (String::from_utf8(next.to_vec()).unwrap(), page.clone())
-            }
-            other => panic!("{other:?}"),
-        },
-        other => panic!("{other:?}"),
-    }
-}
-
 fn fill(cluster: &Cluster, keys: &[String]) -> Vec<Reply> {
     for keys in keys.chunks(500) {
         let sets: Vec<String> = keys.iter().map(|key| format!("SET {key} x")).collect();
-        let replies = cluster.run(0, &sets.iter().map(String::as_str).collect::<Vec<_>>());
+        let replies = cluster.run(0, &sets);
         assert!(replies.iter().all(|reply| *reply == Reply::OK));
     }
     keys.iter().map(|key| bulk(key)).collect()
 }
 
 fn numbered_keys(count: usize) -> Vec<String> {
-    (0..count)
-        .map(|number| format!("key:{number:04}"))
-        .collect()
+    (0..count).map(|n| format!("key:{n:04}")).collect()
 }
 
 #[test]
 fn a_scan_that_alternates_between_nodes_returns_each_key_once() {
-    let cluster = standalone();
+    let cluster = Cluster::standalone(NODES);
     let keys = fill(&cluster, &numbered_keys(95));
     assert_eq!(scan_round_robin(&cluster, &[1, 2, 3, 0], "0".into()), keys);
 }
 
 #[test]
 fn in_cluster_mode_a_scan_stays_with_the_keys_of_its_first_node() {
-    let cluster = Cluster::new(3, (3, 2, 2));
+    let cluster = Cluster::new(3, BALANCED);
     fill(&cluster, &numbered_keys(200));
     let direct = scan_round_robin(&cluster, &[1], "0".into());
     assert_eq!(scan_round_robin(&cluster, &[1, 2, 0], "0".into()), direct);
@@ -127,16 +103,16 @@ fn in_cluster_mode_a_scan_stays_with_the_keys_of_its_first_node() {
 
 #[test]
 fn a_scan_restarts_when_the_issuer_of_its_cursor_has_died() {
-    let mut cluster = standalone();
+    let mut cluster = Cluster::standalone(NODES);
     let keys = fill(&cluster, &numbered_keys(95));
-    let (cursor, _) = scan_page(&cluster, 1, "0");
+    let (cursor, _) = cluster.scan_page(1, "SCAN 0");
     cluster.kill(1);
     assert_eq!(scan_round_robin(&cluster, &[2, 3], cursor), keys);
 }
 
 #[test]
 fn a_drained_node_serves_all_keys() {
-    let cluster = standalone();
+    let cluster = Cluster::standalone(NODES);
     let keys = fill(&cluster, &numbered_keys(25));
     cluster.propose(Proposal::Drain(cluster.node(1).id()));
     cluster.wait_until("the drained node has no replica", |cluster| {
@@ -149,7 +125,7 @@ fn a_drained_node_serves_all_keys() {
 
 #[test]
 fn randomkey_reaches_all_parts_of_a_large_range() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 1, (3, 2, 2));
+    let cluster = Cluster::standalone(1);
     let mut names = numbered_keys(3_000);
     names.extend(["key:".to_owned(), "zebra".to_owned()]);
     let keys = fill(&cluster, &names);
@@ -157,17 +133,15 @@ fn randomkey_reaches_all_parts_of_a_large_range() {
     for reply in cluster.run(0, &["RANDOMKEY"; 1_000]) {
         sampled[keys.iter().position(|key| *key == reply).unwrap()] = true;
     }
-    assert!(
-        sampled[..3_000]
-            .chunks(100)
-            .all(|part| part.contains(&true))
-    );
+    for part in sampled[..3_000].chunks(100) {
+        assert!(part.contains(&true));
+    }
     assert_eq!(sampled[3_000..], [true, true]);
 }
 
 #[test]
 fn blocked_clients_on_all_nodes_are_served_fairly() {
-    let cluster = standalone();
+    let cluster = Cluster::standalone(NODES);
     let leader = cluster.leader_of(0);
     let block = |node| cluster.start_blocked_client(node, "BLPOP jobs 0");
     let mut workers: Vec<_> = (0..NODES).map(block).collect();
@@ -185,7 +159,7 @@ fn blocked_clients_on_all_nodes_are_served_fairly() {
 
 #[test]
 fn a_learner_keeps_up_whatever_the_rebalancing_rate() {
-    let cluster = standalone();
+    let cluster = Cluster::standalone(NODES);
     cluster.propose(Proposal::MoveSettings(MoveSettings {
         bytes_per_second: 1_000,
         ..MoveSettings::default()
@@ -220,15 +194,13 @@ impl std::fmt::Debug for EventCounter {
 
 #[test]
 fn a_restarted_follower_publishes_no_events_during_replay_or_catch_up() {
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, (3, 2, 2));
+    let mut cluster = Cluster::standalone(3);
     let follower = (1..3).find(|&node| node != cluster.leader_of(0)).unwrap();
     fill(&cluster, &numbered_keys(10));
     cluster.sleep_ms(2_000);
     cluster.kill(follower);
-    let machine = &mut cluster.machines[follower];
-    machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
     fill(&cluster, &numbered_keys(20));
-    cluster.boot(follower, StartMode::Join { contacts: vec![] });
+    cluster.restart(follower);
     let counter = Arc::new(EventCounter(cluster.node(follower).clone(), Mutex::new(0)));
     cluster.node(follower).add_listener(counter.clone());
     cluster.wait_until("the follower has caught up", |cluster| {
@@ -242,11 +214,8 @@ fn a_restarted_follower_publishes_no_events_during_replay_or_catch_up() {
 #[test]
 fn an_empty_cluster_of_three_forms_within_two_seconds_in_either_mode() {
     for mode in Mode::ALL {
-        let mut cluster = Cluster::single_node_in(mode, (3, 2, 2), 2);
-        for _ in 0..2 {
-            let contacts = vec![cluster.node(0).id()];
-            cluster.add(StartMode::Join { contacts });
-        }
+        let mut cluster = Cluster::single_node_in(mode, BALANCED, 2);
+        (0..2).for_each(|_| cluster.join());
         cluster.sleep_ms(2_000);
         assert!(cluster.has_converged(3), "{mode}");
     }

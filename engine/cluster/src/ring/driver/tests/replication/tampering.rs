@@ -9,7 +9,7 @@ use crate::ring::mux::PeerMessage;
 
 #[test]
 fn a_forwarded_request_that_arrives_twice_takes_effect_once() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     let sent = Arc::<Mutex<Vec<Packet>>>::default();
     let copies = Arc::clone(&sent);
@@ -18,9 +18,9 @@ fn a_forwarded_request_that_arrives_twice_takes_effect_once() {
         copy.messages
             .retain(|message| message.forwarded().is_some());
         packet.messages.extend(copy.messages.clone());
-        copies
-            .lock()
-            .extend((!copy.messages.is_empty()).then_some(copy));
+        if !copy.messages.is_empty() {
+            copies.lock().push(copy);
+        }
     });
     assert_eq!(cluster.query(follower, "INCR n"), Reply::Int(1));
     assert_eq!(cluster.eval(follower, "INCR n"), Reply::Int(2));
@@ -28,24 +28,20 @@ fn a_forwarded_request_that_arrives_twice_takes_effect_once() {
     // Deliver the requests once more, after their responses.
     let duplicates = sent.lock().clone();
     assert_eq!(duplicates.len(), 2);
-    (cluster.runtime).block_on(cluster.node(leader).receive(duplicates));
+    cluster.block_on(cluster.node(leader).receive(duplicates));
     cluster.sleep_ms(100);
     assert_eq!(cluster.query(leader, "GET n"), bulk("2"));
 }
 
 #[test]
 fn a_forwarded_job_without_commands_is_rejected() {
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let cluster = Cluster::standalone(3);
     let (leader, _) = cluster.leader_and_follower();
     for is_slow in [false, true] {
         let job = ExportedJob::new(&[], Consistency::default(), is_slow, true).unwrap();
-        let future =
-            cluster
-                .node(leader)
-                .parts
-                .executor
-                .serve_job(0, job, None, Default::default());
-        assert!(cluster.runtime.block_on(future).is_err());
+        let executor = &cluster.node(leader).parts.executor;
+        let future = executor.serve_job(0, job, None, Default::default());
+        assert!(cluster.block_on(future).is_err());
     }
     assert_eq!(cluster.eval(leader, "INCR n"), Reply::Int(1));
 }
@@ -54,42 +50,39 @@ fn a_forwarded_job_without_commands_is_rejected() {
 struct StalledPipeline {
     cluster: Cluster,
     learner: usize,
-    replies: Arc<Mutex<Vec<Reply>>>,
+    replies: Replies,
     /// When set, the learner's next report is changed to request a snapshot.
     request_snapshot: Arc<AtomicBool>,
 }
 
 impl StalledPipeline {
     fn new() -> Self {
-        let cluster = Cluster::in_mode(Mode::Standalone, 4, BALANCED);
+        let cluster = Cluster::standalone(4);
         cluster.sleep_ms(500);
         let id = cluster.range(cluster.leader_of(0), 0).unwrap().learners[0];
         let learner = cluster.nodes().position(|node| node.id() == id).unwrap();
-        let (responses, request_snapshot) = (Arc::<AtomicUsize>::default(), Arc::default());
-        let (tap_responses, tap_request_snapshot): (_, Arc<AtomicBool>) =
-            (responses.clone(), Arc::clone(&request_snapshot));
+        let responses = Arc::<AtomicUsize>::default();
+        let request_snapshot = Arc::<AtomicBool>::default();
+        let (count, request) = (Arc::clone(&responses), Arc::clone(&request_snapshot));
         cluster.network.set_tap(move |packet| {
-            for peer_message in &mut packet.messages {
-                match peer_message {
+            for message in &mut packet.messages {
+                match message {
                     PeerMessage::Response { .. } if packet.to == id => {
-                        tap_responses.fetch_add(1, Relaxed);
+                        count.fetch_add(1, Relaxed);
                     }
-                    PeerMessage::Replica(message) if message.range == 0 => {
-                        match &mut message.body {
-                            Body::Append(append) if packet.to == id => append.entries.clear(),
-                            Body::Report(report)
-                                if packet.from == id
-                                    && tap_request_snapshot.swap(false, Relaxed) =>
-                            {
-                                report.mismatch = Some(LogMismatch {
-                                    prev_index: 0,
-                                    match_hint: 0,
-                                    needs_snapshot: true,
-                                });
-                            }
-                            _ => {}
+                    PeerMessage::Replica(inner) if inner.range == 0 => match &mut inner.body {
+                        Body::Append(append) if packet.to == id => append.entries.clear(),
+                        Body::Report(report)
+                            if packet.from == id && request.swap(false, Relaxed) =>
+                        {
+                            report.mismatch = Some(LogMismatch {
+                                prev_index: 0,
+                                match_hint: 0,
+                                needs_snapshot: true,
+                            });
                         }
-                    }
+                        _ => {}
+                    },
                     _ => {}
                 }
             }

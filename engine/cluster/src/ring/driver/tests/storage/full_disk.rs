@@ -1,9 +1,8 @@
 //! Temporarily full disks: writes are rejected, reads continue, and the node recovers once there is free space.
 
-use crate::ring::driver::tests::execution::atomic::exec;
 use crate::ring::driver::tests::*;
 use trilith_store::Object;
-use trilith_store::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
+use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
 
 impl Cluster {
     fn fill_disk(&self, index: usize) {
@@ -24,6 +23,12 @@ impl Cluster {
         });
     }
 
+    fn await_writable(&self) {
+        self.wait_until("writes are accepted again", |cluster| {
+            cluster.query(0, "SET probe 1") == Reply::OK
+        });
+    }
+
     /// Makes SSTable creation fail with a full disk. The WAL still works, as with preallocated space.
     fn fill_disk_except_wal(&self, index: usize) {
         let tables =
@@ -34,11 +39,8 @@ impl Cluster {
 
     /// Writes several memtables' worth to one range in one batch, and returns the last reply.
     fn flood(&self, via: usize, key: &str) -> Reply {
-        let lines: Vec<String> = (0..800)
-            .map(|n| format!("SETRANGE {{{key}}}{n} 3000 x"))
-            .collect();
-        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-        self.run(via, &lines).pop().unwrap()
+        let lines = (0..800).map(|n| format!("SETRANGE {{{key}}}{n} 3000 x"));
+        self.run(via, &Vec::from_iter(lines)).pop().unwrap()
     }
 
     /// Checks that a single node replies immediately to every kind of request. `key0` is in the range of a stalled write.
@@ -47,7 +49,7 @@ impl Cluster {
         assert_eq!(self.query(0, "EXISTS key0 key1"), Reply::Int(2));
         let values = Reply::Array(vec![bulk("a0"), bulk("a1")]);
         assert_eq!(self.query(0, "MGET key0 key1"), values);
-        assert_eq!(exec(self, &["GET key0", "GET key1"]), values);
+        assert_eq!(self.execute(0, request("GET key0; GET key1")), values);
         for line in [
             "STRLEN key0",
             "DBSIZE",
@@ -65,23 +67,13 @@ impl Cluster {
             "FLUSHALL",
         ] {
             let error = self.error_of(0, line);
-            assert!(
-                error.starts_with("READONLY out of disk space"),
-                "{line}: {error}"
-            );
+            let is_rejection = error.starts_with("READONLY out of disk space");
+            assert!(is_rejection, "{line}: {error}");
         }
-        assert!(exec(self, &["SET key0 b", "GET key1"]).is_error());
+        assert!(self.execute(0, request("SET key0 b; GET key1")).is_error());
         let backup = self.node(0).store().backup(range_of_key("key0"));
-        self.runtime.block_on(backup).unwrap();
+        self.block_on(backup).unwrap();
         assert!(self.runtime.monotonic() - before < Duration::from_millis(100));
-    }
-
-    /// Runs a command that must fail, and returns its error message.
-    fn error_of(&self, index: usize, line: &str) -> String {
-        match self.query(index, line) {
-            Reply::Error(text) => text.to_string(),
-            reply => panic!("{line}: {reply:?}"),
-        }
     }
 
     fn count_led_ranges(&self, index: usize) -> usize {
@@ -130,19 +122,13 @@ fn a_single_node_with_a_full_disk_rejects_writes_and_serves_reads() {
     read_all(&cluster, 0, "a");
     assert!(cluster.node(0).failure().is_none());
     cluster.free_disk_space(0);
-    cluster.wait_until("writes are accepted again", |cluster| {
-        cluster.query(0, "SET probe 1") == Reply::OK
-    });
+    cluster.await_writable();
     assert!(cluster.node(0).transient_error().is_none());
     write_all(&cluster, 0, "c");
     // The write whose outcome was unknown was in the log, so it has taken effect.
     assert_eq!(cluster.query(0, "GET doubtful"), bulk("1"));
     cluster.sleep_ms(2_500);
-    cluster.kill(0);
-    let machine = &mut cluster.machines[0];
-    machine.storage = machine.storage.restart(CrashMode::PowerLoss);
-    let quorum = Quorum::new(3, 2, 2).unwrap();
-    cluster.boot(0, StartMode::Bootstrap { quorum });
+    cluster.restart_single_node(CrashMode::PowerLoss);
     cluster.wait_until("the node serves its data after the restart", |cluster| {
         cluster.query(0, "GET key0") == bulk("c0")
     });
@@ -153,8 +139,8 @@ fn a_single_node_with_a_full_disk_rejects_writes_and_serves_reads() {
 fn a_single_node_recovers_from_a_failed_fsync() {
     let cluster = Cluster::single_node(BALANCED, 2);
     write_all(&cluster, 0, "a");
-    let fault_plan = Plan::new().once(When::kind(OpKind::SettleSynced), Fault::Fail);
-    cluster.machines[0].storage.set_plan(fault_plan);
+    let plan = Plan::new().once(When::kind(OpKind::SettleSynced), Fault::Fail);
+    cluster.machines[0].storage.set_plan(plan);
     cluster.sleep_ms(5_000);
     write_all(&cluster, 0, "b");
     read_all(&cluster, 0, "b");
@@ -182,12 +168,7 @@ fn a_node_with_a_full_disk_gives_up_leadership_and_recovers_automatically() {
         }
     }
     let follower = cluster.range(1, range_of_key("key0")).unwrap();
-    let leader = cluster
-        .range(
-            cluster.leader_of(range_of_key("key0")),
-            range_of_key("key0"),
-        )
-        .unwrap();
+    let leader = cluster.range_at_leader(range_of_key("key0"));
     assert!(
         follower.last < leader.last,
         "the full node should not append: {follower:?}"
@@ -195,16 +176,12 @@ fn a_node_with_a_full_disk_gives_up_leadership_and_recovers_automatically() {
     // The leaders stop sending entries that the full node cannot store.
     let before = cluster.network.sent_bytes(cluster.node(1).id());
     cluster.sleep_ms(10_000);
-    let sent_bytes = cluster.network.sent_bytes(cluster.node(1).id()) - before;
-    assert!(
-        sent_bytes < 64 * 257 * 200 * 2,
-        "{sent_bytes} bytes in ten seconds"
-    );
+    let sent = cluster.network.sent_bytes(cluster.node(1).id()) - before;
+    assert!(sent < 64 * 257 * 200 * 2, "{sent} bytes in ten seconds");
     cluster.free_disk_space(1);
-    cluster.wait_until(
-        "the node has caught up and leads its ranges again",
-        |cluster| cluster.count_led_ranges(1) == led_before && cluster.has_converged(3),
-    );
+    cluster.wait_until("the node has caught up and leads its ranges again", |_| {
+        cluster.count_led_ranges(1) == led_before && cluster.has_converged(3)
+    });
     write_all(&cluster, 1, "c");
     for via in 0..3 {
         read_all(&cluster, via, "c");
@@ -241,9 +218,7 @@ fn reads_continue_when_all_disks_are_full() {
     for via in 0..3 {
         read_all(&cluster, via, "c");
     }
-    cluster.wait_until("the placement has converged again", |cluster| {
-        cluster.has_converged(3)
-    });
+    cluster.await_convergence(3);
 }
 
 #[test]
@@ -265,9 +240,7 @@ fn writes_are_rejected_when_two_of_three_disks_are_full() {
         (0..KEYS).all(|n| cluster.query(0, &format!("SET key{n} c{n}")) == Reply::OK)
     });
     cluster.free_disk_space(1);
-    cluster.wait_until("the placement has converged again", |cluster| {
-        cluster.has_converged(3)
-    });
+    cluster.await_convergence(3);
     for via in 0..3 {
         read_all(&cluster, via, "c");
     }
@@ -301,27 +274,21 @@ fn a_node_whose_disk_stays_full_catches_up_by_snapshot() {
             cluster.query(0, &line) == Reply::OK
         });
     }
-    let before = cluster.node(0).stats().snapshots + cluster.node(1).stats().snapshots;
+    let snapshots = || cluster.node(0).stats().snapshots + cluster.node(1).stats().snapshots;
+    let before = snapshots();
     cluster.free_disk_space(2);
-    let leader = cluster
-        .range(
-            cluster.leader_of(range_of_key("key0")),
-            range_of_key("key0"),
-        )
-        .unwrap();
+    let leader = cluster.range_at_leader(range_of_key("key0"));
     cluster.wait_until("the node has caught up", |cluster| {
         let replica = cluster.range(2, range_of_key("key0"));
         replica.is_some_and(|replica| replica.applied >= leader.applied)
     });
-    let after = cluster.node(0).stats().snapshots + cluster.node(1).stats().snapshots;
+    let after = snapshots();
     assert!(
         after > before,
         "caught up without a snapshot: {before}, {after}"
     );
-    assert_eq!(
-        cluster.query(2, "GET key0"),
-        bulk(&format!("{long_value}19"))
-    );
+    let value = cluster.query(2, "GET key0");
+    assert_eq!(value, bulk(&format!("{long_value}19")));
 }
 
 #[test]
@@ -341,15 +308,11 @@ fn a_write_stalled_on_failing_flushes_blocks_no_other_request() {
     cluster.sleep_ms(200);
     cluster.fill_disk_except_wal(0);
     let last = cluster.flood(0, "key0");
-    assert!(
-        matches!(&last, Reply::Error(text) if text.starts_with("UNKNOWN")),
-        "{last:?}"
-    );
+    let is_unknown = matches!(&last, Reply::Error(text) if text.starts_with("UNKNOWN"));
+    assert!(is_unknown, "{last:?}");
     cluster.assert_reads_and_rejects_writes();
     cluster.machines[0].storage.set_plan(Plan::new());
-    cluster.wait_until("writes are accepted again", |cluster| {
-        cluster.query(0, "SET probe 1") == Reply::OK
-    });
+    cluster.await_writable();
     assert_eq!(cluster.query(0, "STRLEN {key0}799"), Reply::Int(3001));
     read_all(&cluster, 0, "a");
 }
@@ -361,17 +324,13 @@ fn a_follower_that_cannot_store_or_apply_serves_reads_and_blocked_clients() {
     let follower = (leader + 1) % 3;
     let check = |value: &str| {
         let before = cluster.runtime.monotonic();
-        assert_eq!(
-            cluster.query(leader, &format!("SET {{queue}}k {value}")),
-            Reply::OK
-        );
+        let set = format!("SET {{queue}}k {value}");
+        assert_eq!(cluster.query(leader, &set), Reply::OK);
         assert_eq!(cluster.query(follower, "GET {queue}k"), bulk(value));
         assert!(cluster.runtime.monotonic() - before < Duration::from_secs(1));
         let blocked = cluster.start_blocked_client(follower, "BLPOP queue 0");
-        assert_eq!(
-            cluster.query(leader, &format!("RPUSH queue {value}")),
-            Reply::Int(1)
-        );
+        let push = format!("RPUSH queue {value}");
+        assert_eq!(cluster.query(leader, &push), Reply::Int(1));
         cluster.sleep_ms(500);
         assert!(blocked.status().contains(value), "{}", blocked.status());
     };
@@ -385,10 +344,8 @@ fn a_follower_that_cannot_store_or_apply_serves_reads_and_blocked_clients() {
     assert_eq!(cluster.flood(leader, "queue"), Reply::Int(3001));
     cluster.sleep_ms(200);
     let before = cluster.runtime.monotonic();
-    assert_eq!(
-        cluster.query(follower, "STRLEN {queue}799"),
-        Reply::Int(3001)
-    );
+    let len = cluster.query(follower, "STRLEN {queue}799");
+    assert_eq!(len, Reply::Int(3001));
     assert!(cluster.runtime.monotonic() - before < Duration::from_secs(1));
     check("unapplied");
 }
@@ -399,18 +356,14 @@ fn writes_rewritten_by_a_wal_repair_are_applied_before_the_next_transaction() {
     cluster.query(0, "SET first 1");
     cluster.fill_disk(0);
     // These writes fill several memtables, so applying them has to pause.
-    let lines: Vec<_> = (0..40)
-        .map(|n| format!("SETRANGE key{n} 300000 x"))
-        .collect();
-    cluster.run(0, &lines.iter().map(String::as_str).collect::<Vec<_>>());
+    let lines = (0..40).map(|n| format!("SETRANGE key{n} 300000 x"));
+    cluster.run(0, &Vec::from_iter(lines));
     cluster.free_disk_space(0);
     cluster.wait_until("the disk error has cleared", |cluster| {
         cluster.node(0).transient_error().is_none()
     });
     cluster.sleep_ms(2_000);
-    assert_eq!(
-        cluster.query(0, "MSETNX key39 late other late"),
-        Reply::Int(0)
-    );
+    let reply = cluster.query(0, "MSETNX key39 late other late");
+    assert_eq!(reply, Reply::Int(0));
     assert_eq!(cluster.query(0, "DBSIZE"), Reply::Int(41));
 }

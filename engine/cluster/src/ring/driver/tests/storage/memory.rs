@@ -1,9 +1,6 @@
 //! Entries that are larger than a node's memory budget, and the quota that keeps them rare.
 
-use crate::ring::driver::CommandBatch;
-use crate::ring::driver::tests::replication::cluster_map::reboot;
 use crate::ring::driver::tests::*;
-use trilith_redis::command::Transaction;
 
 const KEYS: usize = 30_000;
 
@@ -11,9 +8,7 @@ const KEYS: usize = 30_000;
 fn set_all(cluster: &Cluster, value: &str) {
     let value = value.repeat(100);
     let sets = (0..KEYS).map(|key| command(&format!("SET {{a}}{key} {value}")));
-    let exec = Command::Exec(Transaction::new(Vec::new(), sets.collect()).into());
-    let future = cluster.node(0).execute(vec![exec], Consistency::default());
-    let replies = cluster.runtime.block_on(future);
+    let replies = cluster.execute_batch(0, vec![transaction(sets.collect())]);
     assert!(replies == [Reply::Array(vec![Reply::OK; KEYS])]);
 }
 
@@ -40,8 +35,7 @@ fn an_entry_beyond_the_memory_budget_is_applied_and_replayed() {
 
     let restart_with = |cluster: &mut Cluster, memory_bytes| {
         cluster.memory_bytes = memory_bytes;
-        cluster.kill(0);
-        reboot(cluster, 0);
+        cluster.restart(0);
     };
     restart_with(&mut cluster, 64 << 20);
     assert_all(&cluster, "b");
@@ -54,15 +48,10 @@ fn an_entry_beyond_the_memory_budget_is_applied_and_replayed() {
 fn the_smallest_member_sets_the_quota_of_writes() {
     let mut cluster = Cluster::new(3, BALANCED);
     cluster.memory_bytes = 128 << 20;
-    cluster.kill(0);
-    reboot(&mut cluster, 0);
-    cluster.wait_until("all ranges are in place", |cluster| {
-        cluster.has_converged(3)
-    });
+    cluster.restart(0);
+    cluster.await_convergence(3);
     cluster.query(0, "SETRANGE large 40000000 x");
-    let Reply::Error(error) = cluster.query(0, "GETDEL large") else {
-        panic!("the write was accepted");
-    };
+    let error = cluster.error_of(0, "GETDEL large");
     assert!(error.contains("more than 32768 KiB"), "{error}");
 }
 
@@ -78,10 +67,7 @@ fn a_batch_of_large_reads_is_split_without_repeating_a_write() {
         let mut batch = CommandBatch::from_iter(batch);
         let mut parts = Vec::new();
         while !batch.is_empty() {
-            let future = cluster
-                .node(0)
-                .execute_some(&mut batch, Consistency::default(), &());
-            parts.push(cluster.runtime.block_on(future));
+            parts.push(cluster.execute_some(0, &mut batch));
         }
         assert!(parts.len() > 4, "{nodes} nodes: {} parts", parts.len());
         let replies = parts.concat();
@@ -96,10 +82,7 @@ fn reply_part_sizes(cluster: &Cluster, lines: impl Iterator<Item = String>) -> V
     let mut batch: CommandBatch = lines.map(|line| command(&line)).collect();
     let mut parts = Vec::new();
     while !batch.is_empty() {
-        let future = cluster
-            .node(0)
-            .execute_some(&mut batch, Consistency::default(), &());
-        let replies = cluster.runtime.block_on(future);
+        let replies = cluster.execute_some(0, &mut batch);
         assert!(!replies.iter().any(Reply::is_error));
         parts.push(replies.len());
     }
@@ -138,13 +121,8 @@ fn a_page_of_a_scan_is_bounded_by_the_length_of_its_keys() {
     }
     let (mut cursor, mut pages) = ("0".to_owned(), Vec::new());
     while pages.is_empty() || cursor != "0" {
-        let Reply::Array(page) = cluster.query(0, &format!("SCAN {cursor} COUNT 100000")) else {
-            panic!("no page");
-        };
-        let [Reply::Bulk(next), Reply::Array(keys)] = &page[..] else {
-            panic!("no page");
-        };
-        cursor = String::from_utf8_lossy(next).into();
+        let (next, keys) = cluster.scan_page(0, &format!("SCAN {cursor} COUNT 100000"));
+        cursor = next;
         pages.push(keys.len());
     }
     assert_eq!(pages, [280, 120]);
@@ -156,10 +134,7 @@ fn an_mset_across_slots_that_exceeds_the_quota_writes_nothing() {
     let pairs: String = (0..220_000).map(|key| format!(" {{t}}{key} v")).collect();
     let batch = [format!("MSET other v{pairs}"), "DBSIZE".to_owned()];
     let batch = batch.map(|line| command(&line).in_database(1));
-    let future = cluster
-        .node(0)
-        .execute(batch.into(), Consistency::default());
-    let replies = cluster.runtime.block_on(future);
+    let replies = cluster.execute_batch(0, batch.into());
     assert!(matches!(&replies[0], Reply::Error(text) if text.contains("of memory")));
     assert_eq!(replies[1], Reply::Int(0));
 }
@@ -170,49 +145,34 @@ fn xdel_is_not_charged_for_each_new_first_entry() {
     for id in 1..=80 {
         cluster.query(0, &format!("XADD x {id} f {value}"));
     }
-    let ids = crate::ring::driver::tests::execution::builds::expand(1..80, "#");
+    let ids = expand(1..80, "#");
     assert_eq!(cluster.query(0, &format!("XDEL x {ids}")), Reply::Int(79));
 }
 
 #[test]
 fn a_few_hundred_long_members_are_copied_and_popped() {
-    let (cluster, value) = (
-        Cluster::single_node_in(Mode::Standalone, BALANCED, 1),
-        "v".repeat(100_000),
-    );
+    let (cluster, value) = (Cluster::single_standalone_node(), "v".repeat(100_000));
     for number in 0..200 {
         cluster.query(0, &format!("ZADD z {number} {number}{value}"));
     }
     for number in 0..105 {
         cluster.query(0, &format!("SADD s {number}{value}"));
     }
-    cluster.query(
-        0,
-        &format!(
-            "ZADD z {}",
-            crate::ring::driver::tests::execution::builds::expand(200..9_000, "# #")
-        ),
-    );
-    let consistency = Consistency {
-        accepts_streaming: true,
-        ..Consistency::default()
-    };
+    cluster.query(0, &format!("ZADD z {}", expand(200..9_000, "# #")));
     for (line, check, len) in [
         ("ZRANGESTORE part z 0 99", "ZCARD part", 100),
         ("SORT z BY none LIMIT 0 99 STORE list", "LLEN list", 99),
         ("ZPOPMIN z 190", "ZCARD z", 8_810),
         ("SPOP s 100", "SCARD s", 5),
     ] {
-        cluster
-            .runtime
-            .block_on(cluster.node(0).execute(vec![command(line)], consistency));
+        cluster.run_with(0, &[line], streaming());
         assert_eq!(cluster.query(0, check), Reply::Int(len), "{line}");
     }
 }
 
 #[test]
 fn huge_members_in_a_shared_leaf_are_removed_without_being_read() {
-    let cluster = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
+    let cluster = Cluster::single_standalone_node();
     let value = "v".repeat(4_000_000);
     for number in 0..12 {
         cluster.query(0, &format!("ZADD z {number} {number}{value}"));

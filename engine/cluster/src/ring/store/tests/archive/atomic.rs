@@ -4,7 +4,7 @@ use futures_lite::future::block_on;
 
 use super::lists::LoadedKeyspace;
 use super::*;
-use crate::restore::{self, AofDir, Recovery, ScanDepth};
+use crate::restore::{self, AofDir, ScanDepth};
 use trilith_redis::archive::aof::{Manifest, names};
 use trilith_redis::command::Transaction;
 
@@ -12,10 +12,8 @@ use trilith_redis::command::Transaction;
 type State = Vec<Reply>;
 
 fn reads() -> impl Iterator<Item = Command> {
-    let keys = RANGES
-        .into_iter()
-        .flat_map(|range| [0, 1].map(|n| key(range, n)));
-    keys.map(Command::Get)
+    let keys = RANGES.map(|range| [0, 1].map(|n| key(range, n)));
+    keys.into_iter().flatten().map(Command::Get)
 }
 
 fn state_of(mut loaded: LoadedKeyspace) -> State {
@@ -24,13 +22,7 @@ fn state_of(mut loaded: LoadedKeyspace) -> State {
 
 /// Returns the state that `--recover-from-archive` loads.
 fn recovered(storage: &FaultyStorage) -> State {
-    let mut loaded = LoadedKeyspace::default();
-    block_on(async {
-        let recovery = Recovery::inspect(storage.clone(), |_| {}).await?.unwrap();
-        recovery.load(Default::default(), &mut loaded, |_| {}).await
-    })
-    .unwrap();
-    state_of(loaded)
+    state_of(LoadedKeyspace::from(storage.clone()))
 }
 
 /// Returns the state that `restore` loads.
@@ -73,19 +65,13 @@ impl History {
         for (nth, range) in RANGES.into_iter().enumerate() {
             let mut commands = Vec::from_iter(flushes.then_some(Command::FlushDb));
             commands.extend([0, 1].map(|n| set(range, n, value)));
-            store.last_index[nth] += 1;
             let transaction = Command::Exec(Transaction::new(Vec::new(), commands).into());
-            let mut entry = store.entry(nth, &transaction);
+            let mut entry = store.next_entry(nth, &transaction);
             entry.entry.time_ms += nth as u64 * spacing_ms;
             entry.continues = true;
             entries.push(entry);
         }
-        let process = &store.process;
-        let appended = (process.store)
-            .ranges()
-            .append_local(entries.into_iter(), &Submission::default());
-        let finished = process.block_on(process.store.ranges().finish(appended.unwrap()));
-        finished.unwrap();
+        store.commit(entries);
         let value = Reply::Bulk(value.to_vec().into());
         self.states.push(vec![value; 6]);
     }
@@ -196,7 +182,7 @@ fn a_store_opens_only_when_its_last_transaction_is_replayed_completely() {
     };
     let process = history.store.process;
     let process = process.restart_with(CrashMode::ProcessKilled, options);
-    let contents = contents(&process.unwrap());
+    let contents = contents(&process);
     let written = contents.values().filter(|(found, _)| *found == value);
     assert_eq!(written.count(), 6);
 }

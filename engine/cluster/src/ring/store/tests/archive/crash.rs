@@ -4,11 +4,9 @@
 //! The archive alone must yield a state that the store had at most a second before the crash. Once the store is reopened,
 //! the archive must match it.
 
-use std::cell::RefCell;
-
 use super::*;
-use trilith_store::random::Random;
-use trilith_store::storage::faulty::{Fault, Moment, When};
+use trilith_store::Error;
+use trilith_store::storage::faulty::Moment;
 
 /// A record of the workload's changes and their times.
 #[derive(Default)]
@@ -35,40 +33,20 @@ impl History {
 
 struct Workload<'a> {
     storage: &'a FaultyStorage,
-    store: &'a RangeStore<FaultyStorage, TestRuntime>,
+    store: &'a Store,
     runtime: &'a TestRuntime,
     history: &'a RefCell<History>,
     last_index: [u64; 3],
     writes: u64,
 }
 
-type Store = RangeStore<FaultyStorage, TestRuntime>;
-
 impl Workload<'_> {
-    fn archiver(&self) -> &trilith_redis::archiver::Archiver<FaultyStorage, TestRuntime> {
+    fn archiver(&self) -> &Archiver<FaultyStorage, TestRuntime> {
         self.store.archiver()
     }
 
     fn next_entry(&mut self, nth: usize, command: &Command) -> LocalEntry {
-        self.last_index[nth] += 1;
-        let index = self.last_index[nth];
-        let entry = Entry {
-            term: 1,
-            index,
-            time_ms: self.runtime.wall_ms(),
-            seed: index,
-            content: Content::Command(command_payload(command)),
-        };
-        LocalEntry::new(RANGES[nth], entry)
-    }
-
-    async fn append_local(&self, entries: Vec<LocalEntry>) -> Result<()> {
-        let replies = Submission::default();
-        let ticket = self
-            .store
-            .ranges()
-            .append_local(entries.into_iter(), &replies)?;
-        self.store.ranges().finish(ticket).await
+        next_entry(&mut self.last_index, nth, command, self.runtime)
     }
 
     fn begin_change(&self, change: impl FnOnce(&mut Model)) {
@@ -78,11 +56,14 @@ impl Workload<'_> {
         history.states.push(next);
     }
 
-    fn end_change(&self) {
-        self.history
-            .borrow_mut()
-            .completed_at
-            .push(self.runtime.monotonic());
+    /// Logs and applies the entries of the change that has begun.
+    async fn commit(&self, entries: Vec<LocalEntry>) -> Result<()> {
+        let (ranges, replies) = (self.store.ranges(), Submission::default());
+        let ticket = ranges.append_local(entries.into_iter(), &replies)?;
+        ranges.finish(ticket).await?;
+        let now = self.runtime.monotonic();
+        self.history.borrow_mut().completed_at.push(now);
+        Ok(())
     }
 
     /// Sets a key to a unique value.
@@ -94,9 +75,7 @@ impl Workload<'_> {
         self.begin_change(|model| {
             model.insert(key(RANGES[nth], n).to_vec(), (value, 0));
         });
-        self.append_local(vec![entry]).await?;
-        self.end_change();
-        Ok(())
+        self.commit(vec![entry]).await
     }
 
     async fn del(&mut self, nth: usize, n: u64) -> Result<()> {
@@ -105,19 +84,13 @@ impl Workload<'_> {
         self.begin_change(|model| {
             model.remove(&key[..]);
         });
-        self.append_local(vec![entry]).await?;
-        self.end_change();
-        Ok(())
+        self.commit(vec![entry]).await
     }
 
     async fn flush_all(&mut self) -> Result<()> {
-        let entries = (0..3)
-            .map(|nth| self.next_entry(nth, &Command::FlushAll))
-            .collect();
+        let entries = [0, 1, 2].map(|nth| self.next_entry(nth, &Command::FlushAll));
         self.begin_change(Model::clear);
-        self.append_local(entries).await?;
-        self.end_change();
-        Ok(())
+        self.commit(entries.into()).await
     }
 
     async fn wait_until(&self, condition: impl Fn(&ArchiveStats) -> bool) -> Result<()> {
@@ -127,10 +100,8 @@ impl Workload<'_> {
             }
             self.sleep(Duration::from_millis(10)).await?;
         }
-        panic!(
-            "timed out waiting for the archive: {:?}",
-            self.archiver().stats()
-        );
+        let stats = self.archiver().stats();
+        panic!("timed out waiting for the archive: {stats:?}");
     }
 
     /// Sleeps, but not beyond the crash.
@@ -139,11 +110,7 @@ impl Workload<'_> {
         while self.runtime.monotonic() < end {
             if self.storage.is_crashed() {
                 let detail = "the storage has crashed";
-                return Err(trilith_store::Error::new(
-                    ErrorKind::Lost,
-                    "sleeping",
-                    detail,
-                ));
+                return Err(Error::new(ErrorKind::Lost, "sleeping", detail));
             }
             self.runtime.sleep(Duration::from_millis(5)).await;
         }
@@ -231,13 +198,10 @@ fn run(storage: &FaultyStorage, sync: Sync, history: &RefCell<History>) -> Resul
 /// Checks that the archive's files alone yield a state that the store had shortly before the crash.
 fn check_files(storage: &FaultyStorage, history: &History, loses_power: bool, is_torn: bool) {
     let archive = files::read_torn(storage);
+    let position_of = |model: &Model| history.states.iter().rposition(|state| state == model);
     if let Some(saved) = history.saved {
-        let dump = files::snapshot(storage, &Object::Archive("dump.rdb".into()));
-        let position = history.states.iter().rposition(|state| *state == dump);
-        assert!(
-            position.is_some_and(|position| position >= saved),
-            "the snapshot is stale"
-        );
+        let position = position_of(&files::dump(storage));
+        assert!(position >= Some(saved), "the snapshot is stale");
     }
     if !history.has_base {
         return;
@@ -247,24 +211,13 @@ fn check_files(storage: &FaultyStorage, history: &History, loses_power: bool, is
     if loses_power && is_torn {
         return;
     }
-    let position = history
-        .states
-        .iter()
-        .rposition(|state| *state == archive.model);
-    let Some(position) = position else {
-        panic!(
-            "the archive matches no state of the store: {:?}",
-            archive.commands.last()
-        );
+    let Some(position) = position_of(&archive.model) else {
+        let last = archive.commands.last();
+        panic!("the archive matches no state of the store: {last:?}");
     };
-    let a_second_ago = history
-        .ended_at
-        .saturating_sub(Duration::from_millis(1_100));
-    let min_position = history
-        .completed_at
-        .iter()
-        .filter(|&&at| at < a_second_ago)
-        .count();
+    let a_second_ago = (history.ended_at).saturating_sub(Duration::from_millis(1_100));
+    let completed_at = history.completed_at.iter();
+    let min_position = completed_at.filter(|&&at| at < a_second_ago).count();
     assert!(
         position >= min_position,
         "state {position} of {min_position} that were complete a second before the crash"
@@ -275,7 +228,7 @@ fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bo
     check_files(storage, history, loses_power, is_torn);
     let process = Process::start_with(storage, archive_options(sync)).unwrap();
     replay(&process);
-    process.block_on(process.runtime.sleep(Duration::from_millis(2_200)));
+    process.sleep_ms(2_200);
     let stats = process.store.archiver().stats();
     assert_eq!(stats.aof.gap_s, None, "{stats:?}");
     assert!(stats.aof.write_error.is_none(), "{stats:?}");
@@ -283,16 +236,10 @@ fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bo
     assert_eq!(archive.model, contents(&process));
     assert!(!archive.has_gap);
     if history.has_base && !loses_power {
-        assert_eq!(
-            stats.aof.rewrites.successes, 0,
-            "the AOF should have been resumed"
-        );
+        let rewrites = stats.aof.rewrites.successes;
+        assert_eq!(rewrites, 0, "the AOF should have been resumed");
     }
-    let mut sets: Vec<_> = archive
-        .commands
-        .iter()
-        .filter(|args| args[0] == b"SET")
-        .collect();
+    let mut sets = Vec::from_iter(archive.commands.iter().filter(|args| args[0] == b"SET"));
     let total = sets.len();
     sets.sort();
     sets.dedup();

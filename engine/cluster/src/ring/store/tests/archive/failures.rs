@@ -1,21 +1,21 @@
 //! Archive files that cannot be written or read. The store continues, reports the error, and rewrites them when it can.
 
 use super::*;
-use trilith_redis::archive::aof::{AnnotationKind, Item, Kind, Reader, names};
-use trilith_store::Storage;
+use trilith_redis::archive::aof::{AnnotationKind, File, Item, Kind, Manifest, Reader, names};
 use trilith_store::storage::Reader as _;
-use trilith_store::storage::faulty::{Fault, Op, OpKind, When};
+use trilith_store::storage::faulty::Op;
+use trilith_store::{Storage, Work};
 
 pub(super) fn is_archive_op(op: &Op) -> bool {
-    op.objects
-        .iter()
-        .any(|object| matches!(object, Object::Archive(_)))
+    (op.objects.iter()).any(|object| matches!(object, Object::Archive(_)))
 }
 
 pub(super) fn is_incr_file_op(op: &Op) -> bool {
-    op.objects
-        .iter()
-        .any(|object| object.to_string().ends_with(".incr.aof"))
+    (op.objects.iter()).any(|object| object.to_string().ends_with(".incr.aof"))
+}
+
+pub(super) fn touches(name: &'static str) -> impl Fn(&Op) -> bool {
+    move |op| (op.objects.iter()).any(|object| object.to_string().contains(name))
 }
 
 /// Waits until the archive has recovered, and asserts that it is complete.
@@ -31,39 +31,26 @@ fn the_store_continues_while_the_archive_is_full_and_the_archive_recovers() {
     let mut store = ArchivedStore::new();
     store.set(0, 1, b"before");
     store.await_sync();
-    let last = store
-        .files()
-        .manifest
-        .incrementals
-        .last()
-        .unwrap()
-        .name
-        .clone();
+    let last = store.files().manifest.incrementals.pop().unwrap().name;
     let full = Plan::new().always(When::any().matching(is_archive_op), Fault::Full);
-    store.process.storage.set_plan(full);
+    store.set_plan(full);
     store.set(0, 2, b"without room");
     store.wait_until(|stats| stats.aof.write_error.is_some());
-    for n in 0..50 {
-        store.set(n as usize % 3, n, &[7; 900]);
-    }
+    store.set_many(50, &[7; 900]);
     // Flushes are not blocked either.
     store.process.flush();
     assert_eq!(store.stats().aof.waiting_bytes, 0);
     assert!(store.stats().aof.rewrites.failures > 0);
-    store.process.storage.set_plan(Plan::new());
+    store.set_plan(Plan::new());
     check_recovered(&store);
     let last_file = Object::Archive(format!("{}/{last}", names::DIRECTORY).into());
     assert!(
         ends_with_gap(&store.process.storage, &last_file),
         "the old chain must end with a gap annotation"
     );
-    let manifest = store.files().manifest;
-    assert!(
-        manifest
-            .history
-            .iter()
-            .any(|file| file.name == last && file.kind == Kind::History)
-    );
+    let history = store.files().manifest.history;
+    let is_last = |file: &File| file.name == last && file.kind == Kind::History;
+    assert!(history.iter().any(is_last));
     let store = store.restart(CrashMode::PowerLoss);
     store.await_sync();
     assert_eq!(store.files().model, contents(&store.process));
@@ -97,21 +84,16 @@ fn a_failed_sync_abandons_the_file_and_starts_a_new_chain() {
     store.await_sync();
     let base = store.files().manifest.base.unwrap();
     let failing = When::kind(OpKind::SettleSynced).matching(is_incr_file_op);
-    store
-        .process
-        .storage
-        .set_plan(Plan::new().once(failing, Fault::Fail));
+    store.set_plan(Plan::new().once(failing, Fault::Fail));
     store.set(0, 2, b"not synced");
     store.wait_until(|stats| stats.aof.rewrites.successes == 2);
     store.set(1, 3, b"meanwhile");
     check_recovered(&store);
     let chains = store.files().manifest.chains().unwrap();
     // No chain continues from the old base.
-    assert!(
-        chains
-            .iter()
-            .all(|chain| chain.base.as_ref().unwrap().name != base.name)
-    );
+    for chain in &chains {
+        assert_ne!(chain.base.as_ref().unwrap().name, base.name);
+    }
 }
 
 #[test]
@@ -121,28 +103,19 @@ fn no_failed_archive_operation_affects_the_store() {
         loop {
             let mut store = ArchivedStore::new();
             let failing = When::any().matching(is_archive_op).after(nth);
-            store
-                .process
-                .storage
-                .set_plan(Plan::new().once(failing, fault.clone()));
+            store.set_plan(Plan::new().once(failing, fault.clone()));
             for n in 0..12 {
                 store.set(n as usize % 3, n, &[n as u8; 1200]);
             }
             store.sleep(Duration::from_millis(1_200));
-            let _busy = store.process.store.archiver().rewrite_aof();
+            let _busy = store.archiver().rewrite_aof();
             store.set(1, 2, b"beside");
             store.process.flush();
             store.clear(2);
             store.wait_until(|stats| stats.aof.rewrites.running_ms.is_none());
-            let _failed = store
-                .process
-                .block_on(store.process.store.archiver().save());
-            let has_failed = store
-                .process
-                .storage
-                .log()
-                .iter()
-                .any(|op| op.failed.is_some());
+            let _failed = store.save();
+            let log = store.process.storage.log();
+            let has_failed = log.iter().any(|op| op.failed.is_some());
             eprintln!("{fault:?}, {nth}: {:?}", store.stats().aof.write_error);
             check_recovered(&store);
             let store = store.restart(CrashMode::PowerLoss);
@@ -167,27 +140,21 @@ fn the_archive_recovers_after_the_whole_disk_was_full() {
     store.process.storage.set_full(true);
     store.sleep(Duration::from_secs(5));
     let replies = Submission::default();
-    store.last_index[0] += 1;
-    let entry = store.entry(0, &set(RANGES[0], 50, b"waits"));
-    let _ticket = store
-        .process
-        .store
-        .ranges()
-        .append_local([entry].into_iter(), &replies)
-        .unwrap();
+    let entry = store.next_entry(0, &set(RANGES[0], 50, b"waits"));
+    let ranges = store.process.store.ranges();
+    let _ticket = ranges.append_local([entry].into_iter(), &replies).unwrap();
     store.sleep(Duration::from_secs(5));
     store.process.storage.set_full(false);
     store.sleep(Duration::from_secs(5));
-    store
-        .model
-        .insert(key(RANGES[0], 50).to_vec(), (b"waits".to_vec(), 0));
+    let key = key(RANGES[0], 50).to_vec();
+    store.model.insert(key, (b"waits".to_vec(), 0));
     store.set(1, 1, b"after");
     check_recovered(&store);
 }
 
 #[test]
 fn an_unreadable_aof_is_set_aside_and_rewritten() {
-    type Corruption = fn(&FaultyStorage, &trilith_redis::archive::aof::Manifest);
+    type Corruption = fn(&FaultyStorage, &Manifest);
     let corruptions: [Corruption; 4] = [
         |storage, _| {
             storage.tamper(&names::manifest(), |bytes| bytes.truncate(7));
@@ -208,9 +175,7 @@ fn an_unreadable_aof_is_set_aside_and_rewritten() {
     ];
     for (number, corrupt) in corruptions.into_iter().enumerate() {
         let mut store = ArchivedStore::new();
-        for n in 0..9 {
-            store.set(n as usize % 3, n, b"v");
-        }
+        store.set_many(9, b"v");
         store.process.flush();
         store.process.block_on(store.process.store.close()).unwrap();
         let manifest = store.files().manifest;
@@ -238,11 +203,8 @@ fn the_aof_is_truncated_at_corruption_in_mid_file() {
     let object = names::in_directory(&store.files().manifest.incrementals[0].name);
     // Flip a bit in a value, which only a checksum can detect.
     let text = store.process.storage.bytes_of(&object).unwrap();
-    let at = text
-        .windows(10)
-        .position(|window| window == b"some value")
-        .unwrap();
-    store.process.storage.flip(&object, at as u64, 1);
+    let at = text.windows(10).position(|window| window == b"some value");
+    store.process.storage.flip(&object, at.unwrap() as u64, 1);
     let store = store.restart(CrashMode::ProcessKilled);
     store.check();
     assert!(!store.files().has_gap);
@@ -252,76 +214,42 @@ fn the_aof_is_truncated_at_corruption_in_mid_file() {
 fn a_failed_snapshot_keeps_the_previous_one() {
     let mut store = ArchivedStore::new();
     store.set(0, 1, b"v");
-    store
-        .process
-        .block_on(store.process.store.archiver().save())
-        .unwrap()
-        .unwrap();
+    store.save().unwrap().unwrap();
     let before = store.model.clone();
     store.set(0, 2, b"v");
-    let is_dump = |op: &Op| {
-        op.objects
-            .iter()
-            .any(|object| object.to_string().contains("dump.rdb"))
-    };
-    let full = Plan::new().always(When::any().matching(is_dump), Fault::Full);
-    store.process.storage.set_plan(full);
-    let failed = store
-        .process
-        .block_on(store.process.store.archiver().save())
-        .unwrap();
-    assert_eq!(failed.unwrap_err().kind(), ErrorKind::Full);
+    store.set_plan(Plan::new().always(When::any().matching(touches("dump.rdb")), Fault::Full));
+    assert_eq!(store.save().unwrap().unwrap_err().kind(), ErrorKind::Full);
     assert!(store.stats().rdb.saves.error.is_some());
     assert_eq!(store.stats().rdb.changes, 1);
-    let saved = |store: &ArchivedStore| {
-        files::snapshot(
-            &store.process.storage.survivor(CrashMode::ProcessKilled),
-            &Object::Archive("dump.rdb".into()),
-        )
-    };
-    assert_eq!(saved(&store), before);
-    store.process.storage.set_plan(Plan::new());
+    let saved = || files::dump(&store.process.storage.survivor(CrashMode::ProcessKilled));
+    assert_eq!(saved(), before);
+    store.set_plan(Plan::new());
     // The snapshot is retried automatically.
     store.wait_until(|stats| stats.rdb.saves.error.is_none());
-    assert_eq!(saved(&store), store.model);
+    assert_eq!(saved(), store.model);
 }
 
 #[test]
 fn a_snapshot_does_not_start_if_it_would_leave_no_space_for_writes() {
     let mut store = ArchivedStore::new();
-    let mut rng = trilith_store::random::Random::new(1);
+    let mut rng = Random::new(1);
     for n in 0..40 {
         let value: Vec<u8> = (0..4000).map(|_| rng.next() as u8).collect();
         store.set(0, n, &value);
     }
     store.process.flush();
-    let used: u64 = store
-        .process
-        .storage
-        .objects()
-        .iter()
-        .map(|(_, bytes)| bytes)
-        .sum();
+    let objects = store.process.storage.objects();
+    let used: u64 = objects.iter().map(|(_, bytes)| bytes).sum();
     store.process.storage.set_capacity(Some(used + (300 << 10)));
-    let failed = store
-        .process
-        .block_on(store.process.store.archiver().save())
-        .unwrap();
-    assert_eq!(failed.unwrap_err().kind(), ErrorKind::Full);
+    assert_eq!(store.save().unwrap().unwrap_err().kind(), ErrorKind::Full);
     store.set(0, 50, b"there is room for this");
     store.process.storage.set_capacity(None);
-    store
-        .process
-        .block_on(store.process.store.archiver().save())
-        .unwrap()
-        .unwrap();
+    store.save().unwrap().unwrap();
     store.check();
 }
 
 #[test]
 fn a_shutdown_while_the_aof_is_created_keeps_its_writes() {
-    use trilith_store::Work;
-
     for seed in 0..8 {
         let (storage, runtime) = (FaultyStorage::new(), TestRuntime::new(seed));
         runtime.starve(Work::Ring);
@@ -332,29 +260,20 @@ fn a_shutdown_while_the_aof_is_created_keeps_its_writes() {
         runtime.starve(Work::Archive);
         runtime.unstarve(Work::Ring);
         runtime.block_on(runtime.sleep(Duration::from_millis(10)));
-        runtime
-            .block_on(store.create_replicas(&RANGES, initial_member(), &single_voter()))
-            .unwrap();
         let process = Process {
             storage,
             runtime: runtime.clone(),
             store,
             recovered,
         };
-        let mut store = ArchivedStore {
-            process,
-            model: Model::default(),
-            last_index: [0; 3],
-        };
+        process.create_replicas(&RANGES, &single_voter()).unwrap();
+        let mut store = ArchivedStore::unwritten(process);
         store.set(0, 1, b"v");
         runtime.clone().spawn(Work::Ring, async move {
             runtime.sleep(Duration::from_secs(1)).await;
             runtime.unstarve(Work::Archive);
         });
-        store
-            .process
-            .block_on(store.process.store.db().close())
-            .unwrap();
+        store.process.block_on(store.process.store.close()).unwrap();
         assert_eq!(store.files().model, store.model);
     }
 }

@@ -12,7 +12,6 @@ use trilith_store::{FaultyStorage, Object, Storage};
 /// The value and deadline of each key.
 pub type Model = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
-/// The parsed contents of an AOF.
 #[derive(Debug, Default)]
 pub struct AofContents {
     /// The state that results from loading the files.
@@ -21,7 +20,6 @@ pub struct AofContents {
     pub commands: Vec<Vec<Vec<u8>>>,
     /// The timestamp annotations, in seconds and in file order.
     pub times: Vec<u64>,
-    /// Whether the files contain a gap annotation.
     pub has_gap: bool,
     /// Whether the manifest is missing.
     pub is_missing: bool,
@@ -62,8 +60,12 @@ fn read_files(storage: &FaultyStorage, may_be_torn: bool) -> AofContents {
     contents
 }
 
-/// Reads the keys of an RDB snapshot.
-pub fn snapshot(storage: &FaultyStorage, object: &Object) -> Model {
+/// Reads the keys of `dump.rdb`.
+pub fn dump(storage: &FaultyStorage) -> Model {
+    snapshot(storage, &Object::Archive("dump.rdb".into()))
+}
+
+fn snapshot(storage: &FaultyStorage, object: &Object) -> Model {
     block_on(async {
         let reader = storage.open(object.clone()).await.unwrap();
         let mut reader = rdb::Reader::open(reader, object.clone()).await.unwrap();

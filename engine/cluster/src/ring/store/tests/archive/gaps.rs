@@ -1,21 +1,18 @@
 //! A range that is destroyed or installed leaves a gap in the AOF, which the next base closes.
 
+use super::super::replace::stage_snapshot;
 use super::*;
 
 fn destroy(store: &mut ArchivedStore, range: u32) {
     let process = &store.process;
     process.block_on(process.store.destroy(range)).unwrap();
-    store
-        .model
-        .retain(|key, _| u32::from(range_of_slot(slot_of(key))) != range);
+    store.model.retain(|key, _| range_of_key(key) != range);
 }
 
 #[test]
 fn a_destroyed_range_leaves_a_gap_until_the_aof_is_rewritten() {
     let mut store = ArchivedStore::new();
-    for n in 0..20 {
-        store.set(n as usize % 3, n, b"v");
-    }
+    store.set_many(20, b"v");
     store.await_sync();
     destroy(&mut store, RANGES[1]);
     let durable = store.process.storage.survivor(CrashMode::PowerLoss);
@@ -59,27 +56,17 @@ fn the_rewrite_for_a_second_gap_waits_longer_the_larger_the_base() {
 #[test]
 fn an_installed_range_is_archived_with_the_next_base() {
     let mut store = ArchivedStore::new();
-    for n in 0..9 {
-        store.set(n as usize % 3, n, b"v");
-    }
+    store.set_many(9, b"v");
     let process = &store.process;
-    let snapshot = process
-        .block_on(process.store.open_snapshot(RANGES[0]))
-        .unwrap();
-    let (part, last) = process
-        .block_on(process.store.read_snapshot_part(&snapshot, 0, 1 << 20))
-        .unwrap();
+    let open = process.store.open_snapshot(RANGES[0]);
+    let snapshot = process.block_on(open).unwrap();
+    let read = process.store.read_snapshot_part(&snapshot, 0, 1 << 20);
+    let (part, last) = process.block_on(read).unwrap();
     assert!(last);
     // A snapshot's keys have no range prefix, so it can be installed into another range.
     store.clear(0);
     let process = &store.process;
-    process
-        .block_on(
-            process
-                .store
-                .store_snapshot_part(RANGES[1], (5, 0), part, true),
-        )
-        .unwrap();
+    stage_snapshot(process, RANGES[1], 5, &[part]);
     let head = SnapshotHead {
         id: 5,
         at: LogId { term: 8, index: 50 },
@@ -87,13 +74,7 @@ fn an_installed_range_is_archived_with_the_next_base() {
         configuration: single_voter(),
         configured_at: 0,
     };
-    process
-        .block_on(
-            process
-                .store
-                .install_snapshot(RANGES[1], &head, state(9, None)),
-        )
-        .unwrap();
+    process.install(RANGES[1], &head, state(9, None)).unwrap();
     store.wait_until(|stats| stats.aof.gap_s.is_none());
     store.await_sync();
     assert_eq!(store.files().model, contents(&store.process));

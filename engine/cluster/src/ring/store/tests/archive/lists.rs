@@ -5,12 +5,11 @@ use crate::restore::{Recovery, Sink};
 use trilith_redis::archive::aof::names;
 use trilith_redis::command::testing::split_args;
 use trilith_redis::command::{MemoryKeyspace, Parsed, Transaction, parse};
-use trilith_store::random::Random;
 
 /// Parses a command line for `database`, replacing `KEY` with a key of the `nth` range.
-pub(super) fn parse_command(nth: usize, database: u8, parse_command: &str) -> Command {
+pub(super) fn parse_command(nth: usize, database: u8, line: &str) -> Command {
     let key = String::from_utf8(key(RANGES[nth], 0).to_vec()).unwrap();
-    match parse(&mut split_args(&parse_command.replace("KEY", &key))) {
+    match parse(&mut split_args(&line.replace("KEY", &key))) {
         Ok(Parsed::Store(command)) => command.in_database(database),
         other => panic!("{other:?}"),
     }
@@ -28,10 +27,8 @@ impl From<FaultyStorage> for LoadedKeyspace {
         let mut recovered = Self::default();
         futures_lite::future::block_on(async {
             let recovery = Recovery::inspect(storage, |_| {}).await.unwrap().unwrap();
-            recovery
-                .load(Default::default(), &mut recovered, |_| {})
-                .await
-                .unwrap();
+            let load = recovery.load(Default::default(), &mut recovered, |_| {});
+            load.await.unwrap();
         });
         recovered
     }
@@ -67,10 +64,8 @@ impl Expected {
         let mut recovered = LoadedKeyspace::from(storage);
         for (nth, expected) in self.0.iter_mut().enumerate() {
             for read in [0, 1].map(|database| parse_command(nth, database, "LRANGE KEY 0 -1")) {
-                assert!(
-                    recovered.0.run(&read, 0) == expected.run(&read, 0),
-                    "{read:?}"
-                );
+                let reply = recovered.0.run(&read, 0);
+                assert!(reply == expected.run(&read, 0), "{read:?}");
             }
         }
     }
@@ -101,11 +96,7 @@ fn recovery_from_a_snapshot_does_not_repeat_its_pushes() {
         (ArchivedStore::new(), Expected::default(), Random::new(2));
     for _ in 0..20 {
         (0..5).for_each(|_| expected.write(&mut store, &mut rng));
-        store
-            .process
-            .block_on(store.process.store.archiver().save())
-            .unwrap()
-            .unwrap();
+        store.save().unwrap().unwrap();
         (0..5).for_each(|_| expected.write(&mut store, &mut rng));
         store.await_sync();
         let storage = store.process.storage.survivor(CrashMode::ProcessKilled);

@@ -2,9 +2,8 @@
 
 use super::*;
 use crate::ring::store::SweepCursor;
-use trilith_redis::archive::aof::{Kind, names};
-use trilith_redis::archive::{JobConflict, JobStart};
-use trilith_store::storage::faulty::{Fault, OpKind, When};
+use trilith_redis::archive::JobStart;
+use trilith_redis::archive::aof::Kind;
 
 #[test]
 fn the_archive_matches_the_store() {
@@ -26,10 +25,8 @@ fn the_archive_matches_the_store() {
 #[test]
 fn values_of_any_length_and_any_bytes_are_archived() {
     let mut store = ArchivedStore::new();
-    for (n, len) in [0, 1, 4095, 4096, 5000, 100_000, 400_000]
-        .into_iter()
-        .enumerate()
-    {
+    let lens = [0, 1, 4095, 4096, 5000, 100_000, 400_000];
+    for (n, len) in lens.into_iter().enumerate() {
         let value: Vec<u8> = (0..len).map(|n: usize| (n * 7 + n / 251) as u8).collect();
         store.set(n % 3, n as u64, &value);
     }
@@ -75,13 +72,8 @@ fn read_modify_write_commands_are_archived_by_their_effects() {
     let mut store = ArchivedStore::new();
     let counter = key(RANGES[0], 1);
     for by in [5, -2] {
-        store.run(
-            0,
-            &Command::IncrBy {
-                key: counter.clone(),
-                by,
-            },
-        );
+        let key = counter.clone();
+        store.run(0, &Command::IncrBy { key, by });
     }
     let appended = Command::call("append", [counter.clone(), "!".into()]);
     store.run(0, &appended);
@@ -99,27 +91,12 @@ fn expired_keys_are_deleted_in_the_archive() {
     store.set(0, 2, b"stays");
     store.sleep(Duration::from_millis(600));
     let now_ms = store.process.runtime.wall_ms();
-    let removals = store.process.block_on(store.process.store.next_removals(
-        RANGES[0],
-        &mut SweepCursor::default(),
-        now_ms,
-    ));
-    let (payload, _) = removals.unwrap();
-    store.last_index[0] += 1;
-    let mut expiry = store.entry(0, &Command::DbSize);
-    expiry.entry.content = Content::Command(payload[0].clone());
-    let replies = Submission::default();
-    let entries = [expiry].into_iter();
-    let ticket = store
-        .process
-        .store
-        .ranges()
-        .append_local(entries, &replies)
-        .unwrap();
-    store
-        .process
-        .block_on(store.process.store.ranges().finish(ticket))
-        .unwrap();
+    let (process, mut cursor) = (&store.process, SweepCursor::default());
+    let removals = process.store.next_removals(RANGES[0], &mut cursor, now_ms);
+    let (payloads, _) = process.block_on(removals).unwrap();
+    let mut expiry = store.next_entry(0, &Command::DbSize);
+    expiry.entry.content = Content::Command(payloads[0].clone());
+    store.commit(vec![expiry]);
     store.model.remove(&key(RANGES[0], 1)[..]);
     store.check();
     let deleted = [b"DEL".to_vec(), key(RANGES[0], 1).to_vec()];
@@ -129,26 +106,10 @@ fn expired_keys_are_deleted_in_the_archive() {
 #[test]
 fn clearing_all_keys_is_archived_as_one_flushall() {
     let mut store = ArchivedStore::new();
-    for n in 0..30 {
-        store.set(n as usize % 3, n, b"v");
-    }
+    store.set_many(30, b"v");
     // One batch of entries, as a client's FLUSHALL produces.
-    let replies = Submission::default();
-    let mut entries = Vec::new();
-    for nth in 0..3 {
-        store.last_index[nth] += 1;
-        entries.push(store.entry(nth, &Command::FlushAll));
-    }
-    let ticket = store
-        .process
-        .store
-        .ranges()
-        .append_local(entries.into_iter(), &replies)
-        .unwrap();
-    store
-        .process
-        .block_on(store.process.store.ranges().finish(ticket))
-        .unwrap();
+    let entries = [0, 1, 2].map(|nth| store.next_entry(nth, &Command::FlushAll));
+    store.commit(entries.into());
     store.model.clear();
     store.set(1, 5, b"after");
     store.check();
@@ -195,9 +156,7 @@ fn a_clear_is_archived_before_its_wal_is_released() {
 #[test]
 fn a_flush_syncs_the_archive() {
     let mut store = ArchivedStore::new();
-    for n in 0..20 {
-        store.set(n as usize % 3, n, b"flushed at once");
-    }
+    store.set_many(20, b"flushed at once");
     store.process.flush();
     let durable = store.process.storage.survivor(CrashMode::PowerLoss);
     assert_eq!(files::read(&durable).model, store.model);
@@ -218,11 +177,8 @@ fn wal_entries_missing_from_the_archive_are_added_on_open() {
     let store = store.restart(CrashMode::ProcessKilled);
     store.check();
     let files = store.files();
-    assert_eq!(
-        files.commands.len(),
-        20,
-        "each command must be archived exactly once"
-    );
+    let count = files.commands.len();
+    assert_eq!(count, 20, "each command must be archived exactly once");
     assert!(!files.has_gap);
     assert_eq!(store.stats().aof.rewrites.successes, 0);
 }
@@ -237,16 +193,11 @@ fn a_torn_tail_is_truncated_and_rewritten() {
     store.set(0, 77, b"torn");
     store.set(1, 78, b"torn as well");
     store.sleep(Duration::from_millis(1_100));
-    let object = {
-        let manifest = store.files().manifest;
-        names::in_directory(&manifest.incrementals.last().unwrap().name)
-    };
+    let object = store.last_incremental();
     let len = store.process.storage.bytes_of(&object).unwrap().len();
     for cut in [1, 6, 9, 20, 40] {
-        store
-            .process
-            .storage
-            .tamper(&object, |bytes| bytes.truncate(len - cut));
+        let storage = &store.process.storage;
+        storage.tamper(&object, |bytes| bytes.truncate(len - cut));
         store = store.restart(CrashMode::ProcessKilled);
         store.check();
         let files = store.files();
@@ -259,9 +210,7 @@ fn a_torn_tail_is_truncated_and_rewritten() {
 #[test]
 fn a_clean_shutdown_archives_everything() {
     let mut store = ArchivedStore::new();
-    for n in 0..10 {
-        store.set(n as usize % 3, n, b"v");
-    }
+    store.set_many(10, b"v");
     store.process.block_on(store.process.store.close()).unwrap();
     let durable = store.process.storage.survivor(CrashMode::PowerLoss);
     assert_eq!(files::read(&durable).model, store.model);
@@ -271,23 +220,14 @@ fn a_clean_shutdown_archives_everything() {
 fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
     let mut store = ArchivedStore::new();
     for round in 0..3 {
-        for n in 0..40 {
-            store.set(n as usize % 3, n, &[round; 100]);
-        }
+        store.set_many(40, &[round; 100]);
         store.rewrite();
         store.set(0, 100 + u64::from(round), b"behind the base");
     }
     store.check();
     let manifest = store.files().manifest;
-    let is_history = |file: &&trilith_redis::archive::aof::File| file.kind == Kind::History;
-    assert_eq!(
-        manifest
-            .files()
-            .filter(is_history)
-            .filter(|file| file.is_base())
-            .count(),
-        3
-    );
+    let history = manifest.files().filter(|file| file.kind == Kind::History);
+    assert_eq!(history.filter(|file| file.is_base()).count(), 3);
     let first = manifest.base.as_ref().unwrap().first_incremental.unwrap();
     for (seq, file) in (first..).zip(&manifest.incrementals) {
         assert_eq!(file.seq, seq);
@@ -300,15 +240,13 @@ fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
 #[test]
 fn a_rewrite_runs_concurrently_with_writes() {
     let mut store = ArchivedStore::new();
-    for n in 0..900 {
-        store.set(n as usize % 3, n, &[1; 200]);
-    }
+    store.set_many(900, &[1; 200]);
     // Delay every operation, so that they overlap. Creating the files is slow under any schedule.
     let (polls, seed) = (200..=200, 0);
     let plan = Plan::slow(7, 4).always(When::kind(OpKind::Create), Fault::Delay { polls, seed });
-    store.process.storage.set_plan(plan);
+    store.set_plan(plan);
     let before = store.stats().aof.rewrites.successes;
-    store.process.store.archiver().rewrite_aof().unwrap();
+    store.archiver().rewrite_aof().unwrap();
     let mut n = 0;
     while store.stats().aof.rewrites.successes == before {
         store.set(n as usize % 3, n % 920, format!("beside {n}").as_bytes());
@@ -324,35 +262,24 @@ fn history_is_removed_by_age_and_by_size() {
     options.archive.retain = Duration::from_secs(100);
     options.archive.retain_bytes = 20 << 10;
     let mut store = ArchivedStore::with_options(options);
-    let bytes = |store: &ArchivedStore| store.stats().aof.history_bytes;
     for round in 0..6 {
         for n in 0..40 {
             store.set(0, n, &[round; 100]);
         }
         store.rewrite();
         store.await_sync();
-        assert!(
-            bytes(&store) > 0 && bytes(&store) <= 20 << 10,
-            "{}",
-            bytes(&store)
-        );
+        let bytes = store.stats().aof.history_bytes;
+        assert!(bytes > 0 && bytes <= 20 << 10, "{bytes}");
     }
-    let file_count = |store: &ArchivedStore| {
+    let assert_all_files_listed = || {
         let objects = store.process.storage.objects().into_iter();
-        objects
-            .filter(|(object, _)| matches!(object, Object::Archive(_)))
-            .count()
+        let files = objects.filter(|(object, _)| matches!(object, Object::Archive(_)));
+        assert_eq!(files.count(), store.files().manifest.files().count() + 1);
     };
-    assert_eq!(
-        file_count(&store),
-        store.files().manifest.files().count() + 1
-    );
+    assert_all_files_listed();
     store.sleep(Duration::from_secs(102));
-    assert_eq!(bytes(&store), 0);
-    assert_eq!(
-        file_count(&store),
-        store.files().manifest.files().count() + 1
-    );
+    assert_eq!(store.stats().aof.history_bytes, 0);
+    assert_all_files_listed();
     store.check();
 }
 
@@ -379,40 +306,21 @@ fn a_snapshot_is_a_point_in_time_view() {
     }
     let model = store.model.clone();
     assert_eq!(store.stats().rdb.changes, 50);
-    store.process.storage.set_plan(Plan::slow(3, 4));
-    assert_eq!(
-        store.process.store.archiver().save_in_background(false),
-        Ok(JobStart::Now)
-    );
-    assert_eq!(
-        store.process.store.archiver().save_in_background(true),
-        Err(JobConflict::Saving)
-    );
-    assert_eq!(
-        store
-            .process
-            .block_on(store.process.store.archiver().save())
-            .unwrap_err(),
-        JobConflict::Saving
-    );
-    assert_eq!(
-        store.process.store.archiver().rewrite_aof(),
-        Ok(JobStart::Later)
-    );
-    // The snapshot captures the state at the time it acquires the right to apply.
+    store.set_plan(Plan::slow(3, 4));
+    let archiver = store.archiver();
+    assert_eq!(archiver.save_in_background(false), Ok(JobStart::Now));
+    assert_eq!(archiver.save_in_background(true), Err(JobConflict::Saving));
+    assert_eq!(store.save().unwrap_err(), JobConflict::Saving);
+    assert_eq!(archiver.rewrite_aof(), Ok(JobStart::Later));
+    // The snapshot captures the state at the time it acquires the apply lock.
     store.sleep(Duration::from_millis(1));
     store.set(0, 3, b"later");
     store.wait_until(|stats| stats.rdb.saves.successes == 1);
-    let saved = files::snapshot(&store.process.storage, &Object::Archive("dump.rdb".into()));
+    let saved = files::dump(&store.process.storage);
     assert!(saved == model || saved == store.model);
     store.wait_until(|stats| stats.aof.rewrites.successes == 2);
-    store
-        .process
-        .block_on(store.process.store.archiver().save())
-        .unwrap()
-        .unwrap();
-    let saved = files::snapshot(&store.process.storage, &Object::Archive("dump.rdb".into()));
-    assert_eq!(saved, store.model);
+    store.save().unwrap().unwrap();
+    assert_eq!(files::dump(&store.process.storage), store.model);
     assert_eq!(store.stats().rdb.changes, 0);
 }
 
@@ -423,13 +331,11 @@ fn a_requested_snapshot_waits_for_a_running_rewrite() {
         store.set(n as usize % 3, n, &[n as u8; 5000]);
     }
     store.wait_until(|stats| stats.aof.rewrites.successes == 1);
-    store.process.storage.set_plan(Plan::slow(3, 4));
-    let archiver = store.process.store.archiver();
-    assert_eq!(archiver.rewrite_aof(), Ok(JobStart::Now));
-    store.process.block_on(archiver.save()).unwrap().unwrap();
+    store.set_plan(Plan::slow(3, 4));
+    assert_eq!(store.archiver().rewrite_aof(), Ok(JobStart::Now));
+    store.save().unwrap().unwrap();
     assert_eq!(store.stats().aof.rewrites.successes, 2);
-    let saved = files::snapshot(&store.process.storage, &Object::Archive("dump.rdb".into()));
-    assert_eq!(saved, store.model);
+    assert_eq!(files::dump(&store.process.storage), store.model);
 }
 
 #[test]
@@ -437,11 +343,7 @@ fn unsaved_changes_are_detected_after_a_restart() {
     let mut store = ArchivedStore::new();
     store.set(0, 1, b"v");
     store.await_sync();
-    store
-        .process
-        .block_on(store.process.store.archiver().save())
-        .unwrap()
-        .unwrap();
+    store.save().unwrap().unwrap();
     let mut store = store.restart(CrashMode::ProcessKilled);
     assert_eq!(store.stats().rdb.changes, 0);
     store.set(0, 2, b"v");
@@ -453,22 +355,9 @@ fn unsaved_changes_are_detected_after_a_restart() {
 fn an_aof_enabled_later_starts_with_the_existing_data() {
     let mut aof_disabled = archive_options(Sync::EverySecond);
     aof_disabled.archive.aof = false;
-    let process = Process::start_with(&FaultyStorage::new(), aof_disabled.clone()).unwrap();
-    process
-        .block_on(
-            process
-                .store
-                .create_replicas(&RANGES, initial_member(), &single_voter()),
-        )
-        .unwrap();
-    let mut store = ArchivedStore {
-        process,
-        model: Model::default(),
-        last_index: [0; 3],
-    };
-    for n in 0..20 {
-        store.set(n as usize % 3, n, b"v");
-    }
+    let process = Process::bootstrap_with(&RANGES, &single_voter(), aof_disabled.clone());
+    let mut store = ArchivedStore::unwritten(process);
+    store.set_many(20, b"v");
     store.process.flush();
     store.set(0, 100, b"in the log");
     assert!(store.files().is_missing);
@@ -478,12 +367,8 @@ fn an_aof_enabled_later_starts_with_the_existing_data() {
     // Disable and enable the AOF again. A new base covers the writes in between.
     store.set(1, 50, b"v");
     store.await_sync();
-    let process = store
-        .process
-        .restart_with(CrashMode::ProcessKilled, aof_disabled)
-        .unwrap();
-    store.last_index = replay(&process);
-    store.process = process;
+    let process = (store.process).restart_with(CrashMode::ProcessKilled, aof_disabled);
+    let mut store = ArchivedStore::replayed(process, store.model);
     store.set(1, 51, b"without the AOF");
     store.process.flush();
     let store = store.restart(CrashMode::ProcessKilled);
@@ -509,22 +394,13 @@ fn fsync_always_syncs_the_aof_immediately() {
 #[test]
 fn a_rewrite_waits_for_wal_replay() {
     let mut store = ArchivedStore::new();
-    for n in 0..20 {
-        store.set(n as usize % 3, n, b"in the files, and in the log");
-    }
+    store.set_many(20, b"in the files, and in the log");
     store.await_sync();
-    let process = store
-        .process
-        .restart_with(CrashMode::ProcessKilled, archive_options(Sync::EverySecond))
-        .unwrap();
+    let (mode, options) = (CrashMode::ProcessKilled, archive_options(Sync::EverySecond));
+    let process = store.process.restart_with(mode, options);
     process.store.archiver().rewrite_aof().unwrap();
-    process.block_on(process.runtime.sleep(Duration::from_millis(500)));
-    let last_index = replay(&process);
-    let store = ArchivedStore {
-        process,
-        last_index,
-        ..store
-    };
+    process.sleep_ms(500);
+    let store = ArchivedStore::replayed(process, store.model);
     store.wait_until(|stats| stats.aof.rewrites.successes > 0);
     store.check();
 }

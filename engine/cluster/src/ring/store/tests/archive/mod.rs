@@ -13,16 +13,13 @@ mod replace;
 mod saves;
 mod stalls;
 
-use std::time::Duration;
-
 use files::{AofContents, Model};
 
 use super::*;
-use crate::ring::entry::{Content, Entry};
 use crate::ring::store::{LocalEntry, Submission};
-use trilith_redis::archive::{ArchiveOptions, ArchiveStats, Fsync};
-use trilith_redis::command::Deadline;
-use trilith_store::Runtime;
+use trilith_redis::archive::{ArchiveOptions, ArchiveStats, Fsync, JobConflict};
+use trilith_redis::archiver::Archiver;
+use trilith_redis::command::{InternalKeyKind, PipelineResult, internal_key_kind};
 
 /// The ranges that are written to.
 const RANGES: [RangeId; 3] = [3, 4, 200];
@@ -53,29 +50,47 @@ impl ArchivedStore {
     }
 
     fn with_options(options: Options) -> Self {
-        let process = Process::start_with(&FaultyStorage::new(), options).unwrap();
-        process
-            .block_on(
-                process
-                    .store
-                    .create_replicas(&RANGES, initial_member(), &single_voter()),
-            )
-            .unwrap();
-        let store = Self {
-            process,
-            model: Model::default(),
-            last_index: [0; 3],
-        };
+        let store = Self::unwritten(Process::bootstrap_with(&RANGES, &single_voter(), options));
         store.wait_until(|stats| stats.aof.base_bytes > 0);
         store
     }
 
+    /// Wraps a store to which nothing has been written.
+    fn unwritten(process: Process) -> Self {
+        Self {
+            process,
+            model: Model::default(),
+            last_index: [0; 3],
+        }
+    }
+
+    /// Replays the log of a reopened store, as a single node does.
+    fn replayed(process: Process, model: Model) -> Self {
+        Self {
+            last_index: replay(&process),
+            process,
+            model,
+        }
+    }
+
+    fn archiver(&self) -> &Archiver<FaultyStorage, TestRuntime> {
+        self.process.store.archiver()
+    }
+
     fn stats(&self) -> ArchiveStats {
-        self.process.store.archiver().stats()
+        self.archiver().stats()
+    }
+
+    fn save(&self) -> Result<Result<()>, JobConflict> {
+        self.process.block_on(self.archiver().save())
+    }
+
+    fn set_plan(&self, plan: Plan) {
+        self.process.storage.set_plan(plan);
     }
 
     fn sleep(&self, duration: Duration) {
-        self.process.block_on(self.process.runtime.sleep(duration));
+        self.process.sleep(duration);
     }
 
     /// Waits until the archive's statistics satisfy `condition`.
@@ -96,39 +111,34 @@ impl ArchivedStore {
 
     /// Logs and applies a command of the `nth` range on the local path.
     fn run(&mut self, nth: usize, command: &Command) -> Reply {
-        self.last_index[nth] += 1;
-        let replies = Submission::default();
-        let entry = self.entry(nth, command);
-        let ticket = self
-            .process
-            .store
-            .ranges()
-            .append_local([entry].into_iter(), &replies);
-        self.process
-            .block_on(self.process.store.ranges().finish(ticket.unwrap()))
-            .unwrap();
+        let entry = self.next_entry(nth, command);
+        let replies = self.commit(vec![entry]);
         match replies.take().requests.results.pop() {
-            Some(trilith_redis::command::PipelineResult::Reply(reply)) => reply,
+            Some(PipelineResult::Reply(reply)) => reply,
             other => panic!("{other:?}"),
         }
     }
 
-    fn entry(&self, nth: usize, command: &Command) -> LocalEntry {
-        let index = self.last_index[nth];
-        let entry = Entry {
-            term: 1,
-            index,
-            time_ms: self.process.runtime.wall_ms(),
-            seed: index,
-            content: Content::Command(command_payload(command)),
-        };
-        LocalEntry::new(RANGES[nth], entry)
+    fn commit(&self, entries: Vec<LocalEntry>) -> Submission<FaultyStorage, TestRuntime> {
+        let (ranges, replies) = (self.process.store.ranges(), Submission::default());
+        let ticket = ranges.append_local(entries.into_iter(), &replies).unwrap();
+        self.process.block_on(ranges.finish(ticket)).unwrap();
+        replies
+    }
+
+    fn next_entry(&mut self, nth: usize, command: &Command) -> LocalEntry {
+        next_entry(&mut self.last_index, nth, command, &self.process.runtime)
     }
 
     fn set(&mut self, nth: usize, n: u64, value: &[u8]) {
         self.run(nth, &set(RANGES[nth], n, value));
         let key = key(RANGES[nth], n).to_vec();
         self.model.insert(key, (value.to_vec(), 0));
+    }
+
+    /// Sets `count` keys, spread over all ranges.
+    fn set_many(&mut self, count: u64, value: &[u8]) {
+        (0..count).for_each(|n| self.set(n as usize % 3, n, value));
     }
 
     fn set_with_deadline(&mut self, nth: usize, n: u64, value: &[u8], deadline_ms: u64) {
@@ -147,9 +157,7 @@ impl ArchivedStore {
     /// Removes all keys of a range.
     fn clear(&mut self, nth: usize) {
         self.run(nth, &Command::FlushAll);
-        let range = RANGES[nth];
-        self.model
-            .retain(|key, _| u32::from(range_of_slot(slot_of(key))) != range);
+        self.model.retain(|key, _| range_of_key(key) != RANGES[nth]);
     }
 
     fn files(&self) -> AofContents {
@@ -169,35 +177,37 @@ impl ArchivedStore {
         self.wait_until(|stats| stats.aof.rewrites.successes > before);
     }
 
-    /// Crashes and reopens the store, and replays its log as a single node does.
     fn restart(self, mode: CrashMode) -> Self {
-        let process = self
-            .process
-            .restart_with(mode, archive_options(Sync::EverySecond))
-            .unwrap();
-        let last_index = replay(&process);
-        Self {
-            process,
-            model: self.model,
-            last_index,
-        }
+        let options = archive_options(Sync::EverySecond);
+        Self::replayed(self.process.restart_with(mode, options), self.model)
     }
+}
+
+/// Returns the next entry of the `nth` range, and advances that range's last index.
+fn next_entry(
+    last_index: &mut [u64; 3],
+    nth: usize,
+    command: &Command,
+    runtime: &TestRuntime,
+) -> LocalEntry {
+    last_index[nth] += 1;
+    let entry = Entry {
+        term: 1,
+        index: last_index[nth],
+        time_ms: runtime.wall_ms(),
+        seed: last_index[nth],
+        content: Content::Command(command_payload(command)),
+    };
+    LocalEntry::new(RANGES[nth], entry)
 }
 
 /// Applies the recovered entries. Returns the last index of each range.
 fn replay(process: &Process) -> [u64; 3] {
     RANGES.map(|range| {
-        let Some(recovered) = process
-            .recovered
-            .iter()
-            .find(|recovered| recovered.range == range)
-        else {
-            return 0;
-        };
-        process
-            .block_on(process.store.apply(range, &recovered.entries))
-            .unwrap();
-        recovered.applied.index + recovered.entries.len() as u64
+        process.find_range(range).map_or(0, |recovered| {
+            process.apply(range, &recovered.entries);
+            recovered.applied.index + recovered.entries.len() as u64
+        })
     })
 }
 
@@ -208,9 +218,7 @@ fn contents(process: &Process) -> Model {
         let mut model = Model::default();
         let mut scan = db.scan(trilith_store::Range::all()).unwrap();
         while let Some((key, value, deadline_ms)) = scan.next_until().await.unwrap() {
-            if trilith_redis::command::internal_key_kind(key)
-                == Some(trilith_redis::command::InternalKeyKind::Key)
-            {
+            if internal_key_kind(key) == Some(InternalKeyKind::Key) {
                 model.insert(key[3..].to_vec(), (value.to_vec(), deadline_ms));
             }
         }

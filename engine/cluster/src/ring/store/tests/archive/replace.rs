@@ -32,10 +32,8 @@ fn a_rewrite_during_an_install_does_not_mix_the_two_states() {
     };
     let head = snapshot_head(5, LogId { term: 8, index: 50 });
     let install = store.install_snapshot(RANGES[0], &head, state(9, None));
-    process
-        .block_on(zip(install, zip(rewrite, resume)))
-        .0
-        .unwrap();
+    let (installed, _) = process.block_on(zip(install, zip(rewrite, resume)));
+    installed.unwrap();
 
     archived.await_sync();
     archived.wait_until(|stats| stats.aof.gap_s.is_none());

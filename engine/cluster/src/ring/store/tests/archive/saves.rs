@@ -13,11 +13,8 @@ fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
     assert_eq!(store.stats().rdb.saves.successes, 0);
     store.set(0, 1, b"v");
     store.sleep(Duration::from_secs(2));
-    assert_eq!(
-        store.stats().rdb.saves.successes,
-        1,
-        "the interval had already elapsed"
-    );
+    let saves = store.stats().rdb.saves.successes;
+    assert_eq!(saves, 1, "the interval had already elapsed");
     store.set(0, 1, b"w");
     // Each store shortens the interval by up to a quarter, so that they do not all save at once.
     store.sleep(Duration::from_secs(220));
@@ -36,10 +33,8 @@ fn a_snapshot_is_written_at_the_first_save_point_reached() {
         changes,
     };
     let points = vec![point(3600, 1), point(60, 10)];
-    assert!(store.process.store.archiver().set_save_points(points, true));
-    let change = |store: &mut ArchivedStore, count: u64| {
-        (0..count).for_each(|n| store.set(0, n, b"v"));
-    };
+    assert!(store.archiver().set_save_points(points, true));
+    let change = |store: &mut ArchivedStore, count| (0..count).for_each(|n| store.set(0, n, b"v"));
     change(&mut store, 9);
     store.sleep(Duration::from_secs(100));
     assert_eq!(store.stats().rdb.saves.successes, 0, "too few changes");
@@ -54,13 +49,7 @@ fn a_snapshot_is_written_at_the_first_save_point_reached() {
     change(&mut store, 1);
     store.sleep(Duration::from_secs(3605));
     assert_eq!(store.stats().rdb.saves.successes, 3);
-    assert!(
-        store
-            .process
-            .store
-            .archiver()
-            .set_save_points(Vec::new(), false)
-    );
+    assert!(store.archiver().set_save_points(Vec::new(), false));
     change(&mut store, 100);
     store.sleep(Duration::from_secs(4000));
     assert_eq!(store.stats().rdb.saves.successes, 3);
@@ -71,10 +60,7 @@ fn recovery_has_the_writes_after_a_snapshot_whose_clock_was_ahead() {
     for restarts in [false, true] {
         let mut store = ArchivedStore::new();
         store.process.runtime.skew_wall(3_600_000);
-        let saved = store
-            .process
-            .block_on(store.process.store.archiver().save());
-        saved.unwrap().unwrap();
+        store.save().unwrap().unwrap();
         store.process.runtime.skew_wall(-3_600_000);
         if restarts {
             store = store.restart(CrashMode::ProcessKilled);
@@ -88,9 +74,7 @@ fn recovery_has_the_writes_after_a_snapshot_whose_clock_was_ahead() {
         assert!(disk.tamper(&first, Vec::clear));
         store.process.block_on(disk.load()).unwrap();
         let recovery = store.process.block_on(Recovery::inspect(disk, |_| {}));
-        assert!(
-            recovery.unwrap().unwrap().is_complete(),
-            "restarts: {restarts}"
-        );
+        let recovery = recovery.unwrap().unwrap();
+        assert!(recovery.is_complete(), "restarts: {restarts}");
     }
 }

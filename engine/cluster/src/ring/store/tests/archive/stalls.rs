@@ -1,11 +1,11 @@
 //! Operations on the archive that hang: the store continues, the gap is recorded, and a new base closes it.
 
 use super::super::replace::{snapshot_head, snapshot_parts, stage_snapshot};
-use super::failures::{check_recovered, ends_with_gap, is_archive_op, is_incr_file_op};
+use super::failures::{check_recovered, ends_with_gap, is_archive_op, is_incr_file_op, touches};
 use super::*;
 use crate::restore::{AofDir, ScanDepth};
 use trilith_redis::archive::aof::names;
-use trilith_store::storage::faulty::{Fault, Op, OpKind, When};
+use trilith_store::storage::faulty::Op;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The stall timeout, plus the second until the AOF's next write.
@@ -22,8 +22,8 @@ fn hang_plan(when: When) -> Plan {
     Plan::new().always(when, Fault::Hold)
 }
 
-fn touches(name: &'static str) -> impl Fn(&Op) -> bool {
-    move |op| (op.objects.iter()).any(|object| object.to_string().contains(name))
+fn can_time_out(op: &Op) -> bool {
+    is_archive_op(op) && op.kind != OpKind::Append
 }
 
 impl ArchivedStore {
@@ -36,11 +36,11 @@ impl ArchivedStore {
     }
 
     fn hang(&self, when: When) {
-        self.process.storage.set_plan(hang_plan(when));
+        self.set_plan(hang_plan(when));
     }
 
     fn resume_io(&self) {
-        self.process.storage.set_plan(Plan::new());
+        self.set_plan(Plan::new());
         self.process.storage.release_all();
     }
 
@@ -65,17 +65,14 @@ impl ArchivedStore {
     /// Whether a restore accepts each of these seconds.
     fn covers<const N: usize>(&self, seconds: [u64; N]) -> [bool; N] {
         let storage = self.process.storage.survivor(CrashMode::ProcessKilled);
-        let log = self
-            .process
-            .block_on(AofDir::open(storage, names::manifest()));
-        let summary = self
-            .process
-            .block_on(log.unwrap().scan(ScanDepth::Full, None, |_| {}));
+        let process = &self.process;
+        let log = process.block_on(AofDir::open(storage, names::manifest()));
+        let summary = process.block_on(log.unwrap().scan(ScanDepth::Full, None, |_| {}));
         let covered = summary.unwrap().covered();
         seconds.map(|second| covered.iter().any(|span| span.contains(second)))
     }
 
-    fn last_increment(&self) -> Object {
+    pub(super) fn last_incremental(&self) -> Object {
         names::in_directory(&self.files().manifest.incrementals.last().unwrap().name)
     }
 }
@@ -84,7 +81,7 @@ impl ArchivedStore {
 fn writes_continue_during_a_stall_and_a_new_base_closes_the_gap() {
     for kind in [OpKind::SettleWritten, OpKind::SettleSynced] {
         let mut store = ArchivedStore::with_stall_timeout();
-        let last = store.last_increment();
+        let last = store.last_incremental();
         store.sleep(Duration::from_secs(20));
         store.hang(When::kind(kind).matching(is_archive_op));
         let first_s = store.now_s();
@@ -114,17 +111,17 @@ fn a_slow_archive_applies_backpressure_and_gets_no_gap() {
     for fsync in [400, 3_000, 4_900].map(Duration::from_millis) {
         let mut store = ArchivedStore::with_stall_timeout();
         store.hang(When::kind(OpKind::SettleSynced).matching(is_archive_op));
-        let Process {
-            storage, runtime, ..
-        } = &store.process;
-        let (storage, clock) = (storage.clone(), runtime.clone());
-        runtime.spawn(trilith_store::Work::Upkeep, async move {
-            loop {
-                clock.sleep(fsync).await;
-                storage.release_all();
-            }
-        });
-        store.process.store.archiver().rewrite_aof().unwrap();
+        let process = &store.process;
+        let (storage, clock) = (process.storage.clone(), process.runtime.clone());
+        process
+            .runtime
+            .spawn(trilith_store::Work::Upkeep, async move {
+                loop {
+                    clock.sleep(fsync).await;
+                    storage.release_all();
+                }
+            });
+        store.archiver().rewrite_aof().unwrap();
         let elapsed: Duration = (0..8).map(|_| store.fill()).sum();
         assert!(elapsed >= 8 * fsync, "{elapsed:?}");
         store.wait_until(|stats| stats.aof.rewrites.successes == 2);
@@ -161,12 +158,7 @@ fn shutdown_waits_for_a_hung_disk_no_longer_than_the_timeout() {
         store.process.get(RANGES[0], 1);
         store.hang(When::any().matching(is_archive_op));
         store.set(1, 2, b"only in the WAL");
-        store
-            .process
-            .store
-            .archiver()
-            .save_in_background(false)
-            .unwrap();
+        store.archiver().save_in_background(false).unwrap();
         store.sleep(hung_for);
         let start = store.now();
         store.process.block_on(store.process.store.close()).unwrap();
@@ -186,7 +178,7 @@ fn after_a_crash_during_a_stall_the_gap_starts_where_the_file_ends() {
     store.fill();
     store.sleep(Duration::from_secs(20));
     store.fill();
-    let last = store.last_increment();
+    let last = store.last_incremental();
     let store = store.restart(CrashMode::PowerLoss);
     check_recovered(&store);
     assert!(ends_with_gap(&store.process.storage, &last));
@@ -199,17 +191,14 @@ fn any_operation_may_hang_and_complete_late() {
         let mut options = stall_options();
         options.archive.retain_bytes = 0;
         let mut store = ArchivedStore::with_options(options);
-        let can_time_out = |op: &Op| is_archive_op(op) && op.kind != OpKind::Append;
         let once = Plan::new().once(When::any().matching(can_time_out).after(nth), Fault::Hold);
-        store.process.storage.set_plan(once);
+        store.set_plan(once);
         let start = store.now();
         store.set(0, 1, b"v");
-        let _busy = store.process.store.archiver().rewrite_aof();
+        let _busy = store.archiver().rewrite_aof();
         store.clear(0);
         store.fill();
-        let _failed = store
-            .process
-            .block_on(store.process.store.archiver().save());
+        let _failed = store.save();
         assert!(store.now() - start < MAX_DELAY, "{nth}");
         store.sleep(2 * MAX_DELAY);
         if store.process.storage.held().is_empty() {
@@ -229,7 +218,7 @@ fn a_manifest_that_is_renamed_late_never_lists_a_file_that_is_replaced_or_remove
         let mut store = ArchivedStore::with_stall_timeout();
         store.set(0, 0, b"v");
         store.hang(When::any().matching(touches("base.rdb")));
-        store.process.store.archiver().rewrite_aof().unwrap();
+        store.archiver().rewrite_aof().unwrap();
         store.sleep(Duration::from_secs(1));
         // This command would be loaded twice if a later base replaced the listed one.
         store.run(0, &super::lists::parse_command(0, 0, "APPEND KEY +"));
@@ -241,11 +230,7 @@ fn a_manifest_that_is_renamed_late_never_lists_a_file_that_is_replaced_or_remove
         store.wait_until(|stats| stats.is_stalled);
         store.process.flush();
         store.resume_io();
-        store.hang(
-            When::any()
-                .matching(|op| is_archive_op(op) && op.kind != OpKind::Append)
-                .after(crash_at),
-        );
+        store.hang(When::any().matching(can_time_out).after(crash_at));
         store.sleep(Duration::from_secs(20));
         let is_last = store.process.storage.held().is_empty();
         assert_eq!(files::read_torn(&store.process.storage).model, store.model);
@@ -260,10 +245,9 @@ fn a_manifest_that_is_renamed_late_never_lists_a_file_that_is_replaced_or_remove
 fn a_stalled_snapshot_or_base_fails_and_causes_no_gap() {
     let mut store = ArchivedStore::with_stall_timeout();
     store.hang(When::any().matching(touches(".rdb")));
-    let archiver = store.process.store.archiver();
-    archiver.rewrite_aof().unwrap();
+    store.archiver().rewrite_aof().unwrap();
     let start = store.now();
-    assert!(store.process.block_on(archiver.save()).unwrap().is_err());
+    assert!(store.save().unwrap().is_err());
     assert!(store.now() - start < MAX_DELAY);
     let stats = store.stats();
     assert!(stats.is_stalled && stats.aof.rewrites.running_ms.is_none());
@@ -278,17 +262,15 @@ fn a_stalled_snapshot_or_base_fails_and_causes_no_gap() {
 #[test]
 fn a_stall_at_startup_keeps_the_old_files_and_ends_them_with_a_gap() {
     let store = ArchivedStore::with_stall_timeout();
-    let (last, base) = (store.last_increment(), store.files().manifest.base.unwrap());
+    let (last, base) = (
+        store.last_incremental(),
+        store.files().manifest.base.unwrap(),
+    );
     store.process.runtime.kill_all();
     let storage = store.process.storage.restart(CrashMode::ProcessKilled);
     storage.set_plan(hang_plan(When::kind(OpKind::Open).matching(is_archive_op)));
     let process = Process::start_with(&storage, stall_options()).unwrap();
-    let last_index = replay(&process);
-    let mut store = ArchivedStore {
-        process,
-        last_index,
-        model: store.model,
-    };
+    let mut store = ArchivedStore::replayed(process, store.model);
     store.fill();
     assert!(store.now() < MAX_DELAY && store.stats().is_stalled);
     store.resume_io();
@@ -306,8 +288,7 @@ fn a_stall_does_not_block_a_snapshot_install() {
     stage_snapshot(process, RANGES[0], 5, &parts);
     store.hang(When::any().matching(is_archive_op));
     let (head, start) = (snapshot_head(5, LogId { term: 8, index: 50 }), store.now());
-    let install = (process.store).install_snapshot(RANGES[0], &head, state(9, None));
-    process.block_on(install).unwrap();
+    process.install(RANGES[0], &head, state(9, None)).unwrap();
     assert!(store.now() - start < 2 * TIMEOUT && store.stats().is_stalled);
     store.resume_io();
     check_recovered(&store);
@@ -330,9 +311,7 @@ fn lost_writes_wait_in_memory_during_a_stall() {
     let lines = process.block_on(process.store.lost_writes()).unwrap();
     assert_eq!(lines.len(), 4);
     for (line, index) in lines.iter().zip(1..) {
-        assert!(
-            line.starts_with(&format!("range 3 index {index} ")),
-            "{line}"
-        );
+        let prefix = format!("range 3 index {index} ");
+        assert!(line.starts_with(&prefix), "{line}");
     }
 }

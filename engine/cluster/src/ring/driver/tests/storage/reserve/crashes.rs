@@ -12,21 +12,13 @@ impl Fixture {
             before: None,
             after: Some("on".into()),
         };
-        self.runtime
-            .block_on(self.node().propose(Proposal::Users(vec![change])))
-            .is_ok()
+        let proposed = self.node().propose(Proposal::Users(vec![change]));
+        self.runtime.block_on(proposed).is_ok()
     }
 
     fn await_user(&self) {
-        while !self
-            .node()
-            .view()
-            .map
-            .as_ref()
-            .unwrap()
-            .users
-            .contains_key(&"app".to_owned())
-        {
+        let has_user = |map: &ClusterMap| map.users.contains_key("app");
+        while !has_user(self.node().view().map.as_ref().unwrap()) {
             self.sleep_ms(10);
         }
     }
@@ -46,10 +38,8 @@ fn full_node_reopens_with_its_keys_and_users() {
             fixture.open().unwrap();
             fixture.await_user();
             assert_eq!(fixture.query("DBSIZE"), Reply::Int((count - round) as i64));
-            assert_eq!(
-                fixture.query(&format!("GETDEL k{round}")),
-                bulk(&value(round, 6_000))
-            );
+            let deleted = fixture.query(&format!("GETDEL k{round}"));
+            assert_eq!(deleted, bulk(&value(round, 6_000)));
         }
     }
 }
@@ -61,9 +51,7 @@ fn node_opens_when_only_its_reserve_is_left() {
         fixture.run_ok("SET a 1");
         fixture.sleep_ms(100);
         fixture.close();
-        fixture
-            .storage
-            .set_capacity(Some(fixture.used_bytes() + seed % 8 * 30));
+        fixture.leave_free(seed % 8 * 30);
         fixture.open().unwrap();
         assert_eq!(fixture.query("GETDEL a"), bulk("1"));
     }
@@ -103,12 +91,8 @@ fn storage_without_a_reserve_opens_the_same_objects() {
     let mut fixture = Fixture::new(0);
     fixture.run_ok("SET a 1");
     fixture.close();
-    assert!(
-        fixture
-            .storage
-            .bytes_of(&Object::Archive("reserve/0".into()))
-            .is_some()
-    );
+    let reserve = Object::Archive("reserve/0".into());
+    assert!(fixture.storage.bytes_of(&reserve).is_some());
     fixture.storage.set_reserve(false);
     fixture.open().unwrap();
     assert_eq!(fixture.query("INCR a"), Reply::Int(2));
@@ -119,11 +103,8 @@ fn a_replica_entry_survives_wal_truncation() {
     let mut fixture = Fixture::new(0);
     fixture.run_ok("SET a 1");
     // Flushes fail, so the entry exists only in the WAL.
-    fixture.storage.set_plan(
-        Plan::new()
-            .always(table_creations(), Fault::Full)
-            .once(wal_writes(), Fault::Full),
-    );
+    let plan = failing_flushes().once(wal_writes(), Fault::Full);
+    fixture.storage.set_plan(plan);
     fixture.add_user();
     fixture.await_user();
     fixture.kill(CrashMode::PowerLoss);
@@ -135,18 +116,12 @@ fn a_replica_entry_survives_wal_truncation() {
 fn node_is_elected_while_no_memtable_can_be_flushed() {
     let mut fixture = Fixture::new(0);
     // These writes are small in the WAL, but their records fill many memtables.
-    let writes: Vec<_> = (0..600)
-        .map(|number| format!("SETRANGE k{number} 3000 x"))
-        .collect();
-    fixture
-        .storage
-        .set_plan(Plan::new().always(table_creations(), Fault::Full));
+    let writes = Vec::from_iter((0..600).map(|number| format!("SETRANGE k{number} 3000 x")));
+    fixture.storage.set_plan(failing_flushes());
     fixture.run_ok("SET a 1");
     fixture.run(&writes.iter().map(String::as_str).collect::<Vec<_>>());
     fixture.kill(CrashMode::ProcessKilled);
-    fixture
-        .open_with(Plan::new().always(table_creations(), Fault::Full))
-        .unwrap();
+    fixture.open_with(failing_flushes()).unwrap();
     assert_eq!(fixture.query("DEL a k599"), Reply::Int(2));
 }
 
@@ -172,26 +147,18 @@ async fn run_client(
             [usize::from(is_set)][rng.below(2) as usize];
         let write = parse_line(&expand(template, number, value_len(number)), &process);
         let before = model.lock().remove(&number);
-        let reply = node
-            .execute(vec![write], Consistency::default())
-            .await
-            .remove(0);
+        let executing = node.execute(vec![write], Consistency::default());
+        let reply = executing.await.remove(0);
         if storage.is_crashed() {
             return;
         }
-        assert!(
-            !reply.is_error() || (is_set && reply == STORAGE_FULL),
-            "{template}: {reply:?}"
-        );
-        let exists = if reply.is_error() {
-            before
-        } else {
-            Some(is_set)
-        };
+        let has_failed = reply.is_error();
+        let is_rejection = is_set && reply == STORAGE_FULL;
+        assert!(!has_failed || is_rejection, "{template}: {reply:?}");
+        let exists = if has_failed { before } else { Some(is_set) };
         model.lock().extend(exists.map(|exists| (number, exists)));
-        process
-            .sleep(Duration::from_millis(rng.below(2) * 50))
-            .await;
+        let pause = Duration::from_millis(rng.below(2) * 50);
+        process.sleep(pause).await;
     }
 }
 
@@ -201,13 +168,13 @@ fn acknowledged_results_survive_crashes() {
         let (mut fixture, mut rng) = (Fixture::new(seed), Random::new(seed));
         let model: Model = Arc::new(Mutex::new((0..180).map(|number| (number, false)).collect()));
         for _ in 0..5 {
-            let plan = fixture
-                .plan()
-                .once(wal_writes().after(rng.below(100)), Fault::Full);
-            fixture.storage.set_plan(plan.once(
-                When::any().after(rng.below(800)),
-                Fault::Crash(Moment::After),
-            ));
+            let plan = (fixture.plan())
+                .once(wal_writes().after(rng.below(100)), Fault::Full)
+                .once(
+                    When::any().after(rng.below(800)),
+                    Fault::Crash(Moment::After),
+                );
+            fixture.storage.set_plan(plan);
             for first in [0, 60, 120] {
                 let client = run_client(
                     fixture.node().clone(),
@@ -221,12 +188,10 @@ fn acknowledged_results_survive_crashes() {
             while !fixture.storage.is_crashed() {
                 fixture.sleep_ms(50);
             }
-            fixture.kill(
-                [
-                    CrashMode::PowerLossTorn { seed },
-                    CrashMode::ProcessKilledTorn { seed },
-                ][seed as usize % 2],
-            );
+            fixture.kill(match seed % 2 {
+                0 => CrashMode::PowerLossTorn { seed },
+                _ => CrashMode::ProcessKilledTorn { seed },
+            });
             fixture.open().unwrap();
             let Reply::Array(keys) = fixture.query("KEYS *") else {
                 panic!("KEYS failed")
@@ -238,10 +203,8 @@ fn acknowledged_results_survive_crashes() {
                 } else {
                     Reply::Null
                 };
-                assert!(
-                    fixture.query(&format!("GET k{number}")) == expected,
-                    "k{number}: {exists}"
-                );
+                let reply = fixture.query(&format!("GET k{number}"));
+                assert!(reply == expected, "k{number}: {exists}");
             }
         }
         fixture.run_ok("FLUSHALL");

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::ring::driver::response::Failure;
+use crate::ring::meta::LibraryChange;
 
 /// Fills a node using `template`, runs `removal` (once per write if it contains `#`), and checks that space was freed.
 fn assert_frees_space(template: &str, len: usize, removal: &str) {
@@ -9,10 +10,8 @@ fn assert_frees_space(template: &str, len: usize, removal: &str) {
     for seed in [0, 7] {
         let mut fixture = Fixture::new(seed);
         let count = fixture.fill(template, len);
-        assert!(
-            count * len as u64 > CAPACITY_BYTES / 4,
-            "only {count} writes"
-        );
+        let bytes = count * len as u64;
+        assert!(bytes > CAPACITY_BYTES / 4, "only {count} writes");
         if seed % 3 == 1 {
             fixture.reopen();
         }
@@ -76,9 +75,8 @@ fn full_node_rejects_only_writes_that_add_data() {
     fixture.run_ok(&expand("MSET k0 $ k1 $", 0, 6_000));
     // The reserve cannot be refilled, whatever is deleted.
     let reserve_writes = When::kind(OpKind::Create).of(Object::Archive("reserve/2".into()));
-    fixture
-        .storage
-        .set_plan(Plan::new().always(reserve_writes, Fault::Full));
+    let plan = Plan::new().always(reserve_writes, Fault::Full);
+    fixture.storage.set_plan(plan);
     fixture.fill("SET filler# $", 6_000);
     for text in [
         "SET a 1",
@@ -90,26 +88,17 @@ fn full_node_rejects_only_writes_that_add_data() {
     ] {
         assert_eq!(fixture.query(text), STORAGE_FULL, "{text}");
     }
-    assert_eq!(
-        fixture.run(&[
-            "SET a 1",
-            "DEL k1",
-            "SET k1 1",
-            "EXISTS a k1",
-            "EVAL INCR a",
-            "EVAL STRLEN k0",
-            "EVAL DEL k0"
-        ]),
-        [
-            STORAGE_FULL,
-            Reply::Int(1),
-            STORAGE_FULL,
-            Reply::Int(0),
-            STORAGE_FULL,
-            Reply::Int(6_000),
-            Reply::Int(1)
-        ]
-    );
+    let pipeline = [
+        ("SET a 1", STORAGE_FULL),
+        ("DEL k1", Reply::Int(1)),
+        ("SET k1 1", STORAGE_FULL),
+        ("EXISTS a k1", Reply::Int(0)),
+        ("EVAL INCR a", STORAGE_FULL),
+        ("EVAL STRLEN k0", Reply::Int(6_000)),
+        ("EVAL DEL k0", Reply::Int(1)),
+    ];
+    let (lines, expected): (Vec<_>, Vec<_>) = pipeline.into_iter().unzip();
+    assert_eq!(fixture.run(&lines), expected);
 }
 
 #[test]
@@ -122,20 +111,13 @@ fn deleting_a_third_of_the_large_values_frees_their_space() {
     }
     fixture.sleep_ms(2_000);
     fixture.await_writable();
-    let refill_count = fixture.fill("SET again# $", 20_000);
-    assert!(
-        refill_count * 4 > count,
-        "{count} writes, then {refill_count}"
-    );
+    let refilled = fixture.fill("SET again# $", 20_000);
+    assert!(refilled * 4 > count, "{count} writes, then {refilled}");
 }
 
 #[test]
 fn write_larger_than_the_storage_is_rejected() {
-    let parts = |template| {
-        (0..40)
-            .map(|number| expand(template, number, 100_000))
-            .collect::<Vec<_>>()
-    };
+    let parts = |template| Vec::from_iter((0..40).map(|number| expand(template, number, 100_000)));
     let writes = [
         expand("SET k0 $", 0, 4 << 20),
         format!("MSET {}", parts("k# $").join(" ")),
@@ -152,10 +134,8 @@ fn write_larger_than_the_storage_is_rejected() {
         fixture.await_writable();
         fixture.run_ok("SET second 2");
         fixture.reopen();
-        assert_eq!(
-            fixture.run(&["EXISTS k0", "DBSIZE"]),
-            [Reply::Int(0), Reply::Int(2)]
-        );
+        let replies = fixture.run(&["EXISTS k0", "DBSIZE"]);
+        assert_eq!(replies, [Reply::Int(0), Reply::Int(2)]);
     }
 }
 
@@ -165,11 +145,10 @@ fn delete_is_retried_when_the_log_has_no_space() {
     fixture.run_ok("RPUSH l a b c");
     for (text, popped) in [("LPOP l", "a"), ("EVAL LPOP l", "b")] {
         fixture.await_writable();
-        fixture.storage.set_plan(
-            Plan::new()
-                .once(wal_writes(), Fault::Full)
-                .once(wal_writes().after(2), Fault::Full),
-        );
+        let plan = Plan::new()
+            .once(wal_writes(), Fault::Full)
+            .once(wal_writes().after(2), Fault::Full);
+        fixture.storage.set_plan(plan);
         assert_eq!(fixture.query(text), bulk(popped));
     }
     assert_eq!(fixture.query("LLEN l"), Reply::Int(1));
@@ -180,13 +159,9 @@ fn delete_gets_the_space_of_the_reserve_before_it_is_refilled() {
     let fixture = Fixture::new(0);
     fixture.run_ok("SET a 1");
     fixture.sleep_ms(100);
-    fixture
-        .storage
-        .set_capacity(Some(fixture.used_bytes() + 20_000));
-    assert_eq!(
-        fixture.query(&expand("DEL a $ $ $ $", 0, 10_000)),
-        Reply::Int(1)
-    );
+    fixture.leave_free(20_000);
+    let delete = expand("DEL a $ $ $ $", 0, 10_000);
+    assert_eq!(fixture.query(&delete), Reply::Int(1));
 }
 
 #[test]
@@ -194,15 +169,14 @@ fn removals_that_free_nothing_leave_space_to_reopen_and_delete() {
     for (removal, final_removal) in [("HDEL h $", "DEL h"), ("DEL $", "FLUSHALL")] {
         let mut fixture = Fixture::new(0);
         fixture.storage.set_capacity(Some(2 << 20));
-        let plan = || Plan::new().always(table_creations(), Fault::Full);
-        fixture.storage.set_plan(plan());
+        fixture.storage.set_plan(failing_flushes());
         fixture.fill("HSET h # $", 20_000);
         for len in [8_000, 400, 8] {
             while fixture.run(&[&expand(removal, 0, len)]) != [STORAGE_FULL] {}
         }
         assert_eq!(fixture.run(&["EVAL HDEL h 0"]), [STORAGE_FULL]);
         fixture.close();
-        fixture.open_with(plan()).unwrap();
+        fixture.open_with(failing_flushes()).unwrap();
         fixture.run_ok(final_removal);
         fixture.storage.set_plan(Plan::new());
         fixture.await_writable();
@@ -213,9 +187,8 @@ fn removals_that_free_nothing_leave_space_to_reopen_and_delete() {
 fn outcome_is_unknown_while_the_wal_cannot_be_truncated() {
     let mut fixture = Fixture::new(0);
     fixture.run_ok("SET a 1");
-    fixture
-        .storage
-        .set_plan(Plan::new().always(wal_writes().or_kind(OpKind::Resume), Fault::Full));
+    let plan = Plan::new().always(wal_writes().or_kind(OpKind::Resume), Fault::Full);
+    fixture.storage.set_plan(plan);
     assert_eq!(fixture.run(&["SET b 1"]), [Failure::Unknown.into()]);
     assert_eq!(fixture.query("SET c 1"), STORAGE_FULL);
     assert_eq!(fixture.query("GET a"), bulk("1"));
@@ -226,8 +199,6 @@ fn outcome_is_unknown_while_the_wal_cannot_be_truncated() {
 
 #[test]
 fn new_library_is_rejected_while_full() {
-    use crate::ring::meta::{LibraryChange, Proposal};
-
     let fixture = Fixture::new(0);
     let load = || {
         let library = LibraryChange {
@@ -239,10 +210,8 @@ fn new_library_is_rejected_while_full() {
     };
     fixture.fill("SET key:# $", 10_000);
     // Writes resume whenever the reserve fits again.
-    assert_eq!(
-        fixture.query(&expand("SET large $", 0, 200_000)),
-        STORAGE_FULL
-    );
+    let large = expand("SET large $", 0, 200_000);
+    assert_eq!(fixture.query(&large), STORAGE_FULL);
     assert_eq!(load().unwrap_err().kind(), ErrorKind::Full);
     fixture.run_ok("FLUSHALL");
     fixture.await_writable();

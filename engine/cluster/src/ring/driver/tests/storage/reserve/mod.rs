@@ -46,8 +46,10 @@ fn parse_line(text: &str, process: &TestRuntime) -> Command {
         .map_or_else(|| request(text), |text| script(text, process))
 }
 
-fn table_creations() -> When {
-    When::kind(OpKind::Create).matching(|op| matches!(op.objects[..], [Object::Table(_)]))
+fn failing_flushes() -> Plan {
+    let tables =
+        When::kind(OpKind::Create).matching(|op| matches!(op.objects[..], [Object::Table(_)]));
+    Plan::new().always(tables, Fault::Full)
 }
 
 fn wal_writes() -> When {
@@ -92,17 +94,14 @@ impl Fixture {
         };
         let mut options = DriverOptions::new("127.0.0.1:7000".to_owned(), start);
         (options.mode, options.shards) = (Mode::Standalone, 1);
-        options.store.memory_bytes = if self.seed % 4 == 3 {
-            32 << 20
-        } else {
-            4 << 20
-        };
+        let mebibytes = if self.seed % 4 == 3 { 32 } else { 4 };
+        options.store.memory_bytes = mebibytes << 20;
         options.store.segment_bytes = options.store.memory_bytes as u64 / 8;
         options.store.sync = [db::Sync::Always, db::Sync::EverySecond][self.seed as usize % 2];
         options.store.archive.aof = false;
         self.storage.set_plan(plan);
-        let wire = Arc::new(TestNetwork::default());
-        let opening = Driver::open(self.storage.clone(), self.process.clone(), wire, options);
+        let (storage, network) = (self.storage.clone(), Arc::new(TestNetwork::default()));
+        let opening = Driver::open(storage, self.process.clone(), network, options);
         self.node = Some(self.runtime.block_on(opening)?);
         while self.node().view().map.is_none() {
             self.sleep_ms(1);
@@ -137,12 +136,9 @@ impl Fixture {
     }
 
     fn run(&self, lines: &[&str]) -> Vec<Reply> {
-        let batch = lines
-            .iter()
-            .map(|text| parse_line(text, &self.process))
-            .collect();
-        self.runtime
-            .block_on(self.node().execute(batch, Consistency::default()))
+        let batch = lines.iter().map(|text| parse_line(text, &self.process));
+        let executing = self.node().execute(batch.collect(), Consistency::default());
+        self.runtime.block_on(executing)
     }
 
     /// Runs one request, and checks that the reply takes less than two seconds.
@@ -184,6 +180,11 @@ impl Fixture {
 
     fn used_bytes(&self) -> u64 {
         self.storage.objects().iter().map(|(_, len)| len).sum()
+    }
+
+    /// Sets the capacity so that `bytes` are free.
+    fn leave_free(&self, bytes: u64) {
+        self.storage.set_capacity(Some(self.used_bytes() + bytes));
     }
 
     fn await_writable(&self) {

@@ -13,8 +13,7 @@ fn chromium_fixture(seed: u64) -> Fixture {
 
 /// Writes until the first rejection. Returns an upper bound on the number of keys.
 fn write_until_rejected(fixture: &Fixture, len: usize) -> u64 {
-    let is_rejected =
-        |&number: &u64| fixture.run(&[&expand("SET k# $", number, len)])[0].is_error();
+    let is_rejected = |&n: &u64| fixture.run(&[&expand("SET k# $", n, len)])[0].is_error();
     (0..).find(is_rejected).unwrap() + 1
 }
 
@@ -55,9 +54,8 @@ fn new_node_without_space_fails_to_start_instead_of_waiting() {
         for seed in 0..24 {
             let mut fixture = Fixture::unopened(seed);
             fixture.storage.set_allocation_bytes(allocation);
-            fixture
-                .storage
-                .set_capacity(Some(base_bytes + seed * stride_bytes));
+            let capacity = base_bytes + seed * stride_bytes;
+            fixture.storage.set_capacity(Some(capacity));
             match fixture.open() {
                 Ok(()) => fixture.runtime.block_on(fixture.node().catch_up()),
                 Err(error) => assert_eq!(error.kind(), ErrorKind::Full),

@@ -11,14 +11,12 @@ fn run_voided(pipeline: &[&str], reads: &[&str]) -> (Vec<Reply>, Vec<Reply>) {
     fixture.sleep_ms(100);
     assert_eq!(fixture.access(), Access::ReadWrite);
     // An injected fault could hit an earlier sync that writes nothing, and the pipeline would never be logged.
-    fixture.storage.set_capacity(Some(fixture.used_bytes()));
+    fixture.leave_free(0);
     let start = fixture.runtime.monotonic();
     let replies = fixture.run(pipeline);
     // Only a write that was logged waits for the WAL repair, so elapsed time shows that it was logged.
-    assert!(
-        fixture.runtime.monotonic() > start,
-        "{pipeline:?}: {replies:?}"
-    );
+    let has_waited = fixture.runtime.monotonic() > start;
+    assert!(has_waited, "{pipeline:?}: {replies:?}");
     let state = fixture.run(reads);
 
     fixture.storage.set_capacity(Some(CAPACITY_BYTES));
@@ -68,8 +66,6 @@ fn the_reads_of_a_voided_pipeline_see_only_the_writes_that_took_effect() {
     let (replies, state) = run_voided(&pipeline, &["GET n", "LLEN l"]);
     let (three, two) = (Reply::Int(3), Reply::Int(2));
     assert_eq!(state, [bulk("0"), two.clone()]);
-    assert_eq!(
-        replies,
-        [bulk("a"), STORAGE_FULL, bulk("0"), three, bulk("b"), two]
-    );
+    let expected = [bulk("a"), STORAGE_FULL, bulk("0"), three, bulk("b"), two];
+    assert_eq!(replies, expected);
 }
