@@ -2,7 +2,7 @@
 //!
 //! Register values and list elements are unique, which makes the checkers exact.
 
-use trilith_sim::checkers::{Key, Op, Reply as Seen, Value};
+use trilith_sim::checkers::{Key, Op, Reply as OpReply, Value};
 use trilith_tests::Reply;
 
 /// The number of keys, a third of each kind.
@@ -92,17 +92,17 @@ pub fn command(op: &Op) -> Vec<String> {
 }
 
 /// Converts a reply for the checkers. Returns `None` if it is not a valid reply to `op`.
-pub fn parse_reply(op: &Op, reply: &Reply) -> Option<Seen> {
+pub fn parse_reply(op: &Op, reply: &Reply) -> Option<OpReply> {
     match (op, reply) {
-        (Op::Get(_), Reply::Nil) => Some(Seen::Value(None)),
-        (Op::Get(key), Reply::Bulk(bytes)) => Some(Seen::Value(Some(parse_value(*key, bytes)?))),
-        (Op::Set(..), Reply::Simple(text)) if text == "OK" => Some(Seen::Done),
-        (Op::Delete(_), Reply::Integer(count @ 0..=1)) => Some(Seen::Existed(*count == 1)),
-        (Op::Incr(_), Reply::Integer(count)) => Some(Seen::Count(*count)),
+        (Op::Get(_), Reply::Nil) => Some(OpReply::Value(None)),
+        (Op::Get(key), Reply::Bulk(bytes)) => Some(OpReply::Value(Some(parse_value(*key, bytes)?))),
+        (Op::Set(..), Reply::Simple(text)) if text == "OK" => Some(OpReply::Done),
+        (Op::Delete(_), Reply::Integer(count @ 0..=1)) => Some(OpReply::Existed(*count == 1)),
+        (Op::Incr(_), Reply::Integer(count)) => Some(OpReply::Count(*count)),
         (Op::Append(..), Reply::Integer(bytes)) => {
             let bytes = usize::try_from(*bytes).ok()?;
             let whole = bytes.is_multiple_of(ELEMENT_BYTES);
-            whole.then_some(Seen::Length((bytes / ELEMENT_BYTES) as u64))
+            whole.then_some(OpReply::Length((bytes / ELEMENT_BYTES) as u64))
         }
         _ => None,
     }
@@ -132,7 +132,7 @@ fn slots_are_those_that_redis_cluster_computes() {
 
 #[test]
 fn a_list_is_parsed_into_elements_and_a_torn_list_is_rejected() {
-    let list = |elements: &[u64]| Some(Seen::Value(Some(Value::List(elements.to_vec()))));
+    let list = |elements: &[u64]| Some(OpReply::Value(Some(Value::List(elements.to_vec()))));
     let read = |text: &str| parse_reply(&Op::Get(2), &Reply::bulk(text));
     assert_eq!(read("00000007;00000012;"), list(&[7, 12]));
     assert_eq!(read("00000007;0000001"), None);
@@ -140,6 +140,6 @@ fn a_list_is_parsed_into_elements_and_a_torn_list_is_rejected() {
     let append = Op::Append(2, 7);
     assert_eq!(command(&append), ["APPEND", "list:2", "00000007;"]);
     let parse_length = |bytes| parse_reply(&append, &Reply::Integer(bytes));
-    assert_eq!(parse_length(18), Some(Seen::Length(2)));
+    assert_eq!(parse_length(18), Some(OpReply::Length(2)));
     assert_eq!(parse_length(17), None);
 }

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-use trilith_sim::checkers::{History, Op, OpId, Outcome, Reply as Seen};
+use trilith_sim::checkers::{History, Op, OpId, Outcome, Reply as OpReply};
 use trilith_tests::Reply;
 
 use crate::cluster_faults::keys::{self, KEYS};
@@ -158,5 +158,5 @@ fn only_definite_rejections_are_classified_as_failed() {
     assert_eq!(classify(RequestResult::Lost), Outcome::Unknown);
     assert_eq!(classify(RequestResult::Unsent), Outcome::Failed);
     let replied = RequestResult::Replied(Reply::Integer(3));
-    assert_eq!(classify(replied), Outcome::Ok(Seen::Count(3)));
+    assert_eq!(classify(replied), Outcome::Ok(OpReply::Count(3)));
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use trilith_sim::checkers::{
-    History, Key, Op, Outcome, Reply as Seen, Value, Verdict, durability, linearizable,
+    History, Key, Op, Outcome, Reply as OpReply, Value, Verdict, durability, linearizable,
 };
 use trilith_store::sorted::SortedMap;
 use trilith_tests::cluster::poll_for;
@@ -52,7 +52,7 @@ fn read(client: &mut ClusterClient, recorder: &Recorder, key: Key) -> Option<Val
         let (id, result) = execute(FINAL_READER, client, recorder, Op::Get(key));
         last_result = Some(result);
         match recorder.outcome(id) {
-            Outcome::Ok(Seen::Value(value)) => Some(value),
+            Outcome::Ok(OpReply::Value(value)) => Some(value),
             _ => None,
         }
     });

@@ -4,8 +4,7 @@ use super::certificates::{TestCa, connect};
 use super::fixture::Fixture;
 use super::mock_peer::{self, NO_TLS, VERSION, WRONG_PROOF, handshake};
 use super::secret::{SECRET, secret_args};
-use crate::support::read_until_closed;
-use crate::support::TextExt;
+use crate::support::{TextExt, read_until_closed};
 
 fn tls_cluster(authority: &TestCa) -> Fixture {
     Fixture::start(|directory| authority.node_args(directory, "node"))
