@@ -62,21 +62,18 @@ fn number(object: &JsValue, name: &str) -> Result<Option<f64>> {
 }
 
 /// Converts JavaScript's `StoreOptions` to the engine's options.
-pub(crate) fn parse_options(js_options: &JsValue) -> Result<Options> {
-    let bytes = |name| number(js_options, name).map(|number| number.map(|number| number as usize));
-    let memory_bytes = bytes("memoryBytes")?
-        .unwrap_or(DEFAULT_MEMORY_BYTES)
-        .max(1 << 20);
+pub(crate) fn parse_options(options: &JsValue) -> Result<Options> {
+    let bytes = |name| number(options, name).map(|number| number.map(|number| number as usize));
+    let memory_bytes = bytes("memoryBytes")?.unwrap_or(DEFAULT_MEMORY_BYTES);
+    let memory_bytes = memory_bytes.max(1 << 20);
     let defaults = Options::default();
-    let sync = match property(js_options, "sync") {
+    let sync = match property(options, "sync") {
         sync if sync.is_undefined() => defaults.sync,
         sync => match sync.as_string().as_deref() {
             Some("always") => Sync::Always,
             Some("everysec") => Sync::EverySecond,
             Some("no") => Sync::No,
-            _ => {
-                return Err(invalid("sync must be \"always\", \"everysec\" or \"no\""));
-            }
+            _ => return Err(invalid(r#"sync must be "always", "everysec" or "no""#)),
         },
     };
     Ok(Options {
@@ -90,35 +87,29 @@ pub(crate) fn parse_options(js_options: &JsValue) -> Result<Options> {
 }
 
 /// Creates the storage backend that the options select.
-pub(crate) fn create_storage(js_options: &JsValue) -> Result<WebStorage> {
-    let storage = property(js_options, "storage");
+pub(crate) fn create_storage(options: &JsValue) -> Result<WebStorage> {
+    let storage = property(options, "storage");
     if storage.is_undefined() || storage.as_string().is_some_and(|name| name == "memory") {
         return Ok(WebStorage::Memory(MemoryStorage::new()));
     }
-    let releases = property(js_options, "releases").dyn_into::<js_sys::Array>();
+    let releases = property(options, "releases").dyn_into::<js_sys::Array>();
     let releases = releases.unwrap_or_default();
     if let Some(name) = property(&storage, "indexedDB").as_string() {
-        let memory_bytes =
-            number(js_options, "memoryBytes")?.unwrap_or(DEFAULT_MEMORY_BYTES as f64);
-        let timeout = match number(js_options, "openTimeoutMs")? {
+        let memory_bytes = number(options, "memoryBytes")?.unwrap_or(DEFAULT_MEMORY_BYTES as f64);
+        let timeout = match number(options, "openTimeoutMs")? {
             Some(ms) => Duration::from_millis(ms as u64),
             None => DEFAULT_OPEN_TIMEOUT,
         };
         let cache_bytes = memory_bytes as usize / ROW_CACHE_DIVISOR;
-        return Ok(WebStorage::IndexedDb(IndexedDb::new(
-            name,
-            cache_bytes,
-            timeout,
-            releases,
-            property(&storage, "observer"),
-        )));
+        let observer = property(&storage, "observer");
+        let database = IndexedDb::new(name, cache_bytes, timeout, releases, observer);
+        return Ok(WebStorage::IndexedDb(database));
     }
     let files = property(&storage, "files");
     if files.is_object() {
         let host = files.unchecked_into::<FileHost>();
         return Ok(WebStorage::Files(HostFiles::new(host, &releases)));
     }
-    Err(invalid(
-        "storage must be \"memory\", { indexedDB: name } or { files: host }",
-    ))
+    let detail = r#"storage must be "memory", { indexedDB: name } or { files: host }"#;
+    Err(invalid(detail))
 }

@@ -14,7 +14,7 @@ use std::thread::{self, JoinHandle};
 use parking_lot::{Condvar, Mutex};
 use trilith::{Error, ErrorKind, Result};
 
-use crate::embedded::threads;
+use crate::embedded::{blocking, threads};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -111,18 +111,12 @@ impl Queue {
             value: None,
             waker: None,
         }));
-        let completion = Completion {
-            outcome: outcome.clone(),
-        };
+        let completion = Completion(outcome.clone());
         self.submit(move || {
             // The call consumes the job, so its captures are released before the caller resumes.
             let value = panic::catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
-                let detail = "a storage job panicked";
-                Err(Error::new(
-                    ErrorKind::Failed,
-                    "waiting for the disk",
-                    detail,
-                ))
+                let (context, detail) = ("waiting for the disk", "a storage job panicked");
+                Err(Error::new(ErrorKind::Failed, context, detail))
             });
             let waker = {
                 let mut outcome = outcome.lock();
@@ -146,7 +140,7 @@ impl Queue {
     }
 
     fn run_worker(&self) {
-        let _allowed = crate::embedded::blocking::allow();
+        let _allowed = blocking::allow();
         let mut state = self.state.lock();
         loop {
             if let Some(job) = state.jobs.pop_front() {
@@ -170,15 +164,13 @@ struct Outcome<T> {
 }
 
 /// A future of a job's result. Dropping it does not cancel the job.
-pub(crate) struct Completion<T> {
-    outcome: Arc<Mutex<Outcome<T>>>,
-}
+pub(crate) struct Completion<T>(Arc<Mutex<Outcome<T>>>);
 
 impl<T> Future for Completion<T> {
     type Output = Result<T>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
-        let mut outcome = self.outcome.lock();
+        let mut outcome = self.0.lock();
         if let Some(value) = outcome.value.take() {
             return Poll::Ready(value);
         }

@@ -1,8 +1,8 @@
 //! Opens a node without peers, for restores and offline reads.
 
 use std::path::Path;
-
 use std::sync::Arc;
+
 use trilith::{Options, Result, Sync};
 use trilith_cluster::ring::driver::{Driver, DriverOptions, NoPeers};
 use trilith_redis::archive::ArchiveOptions;

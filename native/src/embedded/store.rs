@@ -231,9 +231,7 @@ impl Store {
     /// # }
     /// ```
     pub fn scan(&self, range: Range) -> Result<Scan> {
-        Ok(Scan {
-            scan: self.db.scan(range)?,
-        })
+        self.db.scan(range).map(|scan| Scan { scan })
     }
 
     /// Returns a read-only view of the store at this point in time.
@@ -396,9 +394,7 @@ impl Snapshot {
     /// # Errors
     /// See [`Db::scan`].
     pub fn scan(&self, range: Range) -> Result<Scan> {
-        Ok(Scan {
-            scan: self.snapshot.scan(range)?,
-        })
+        self.snapshot.scan(range).map(|scan| Scan { scan })
     }
 }
 

@@ -15,11 +15,10 @@ const _: () = assert!(STACK_BYTES >= trilith_lua::STACK_BYTES);
 
 type Work = Box<dyn FnOnce() + Send>;
 
-/// A request to the spawner thread, with a channel for the result.
 struct SpawnRequest {
     name: String,
     work: Work,
-    result_sender: Sender<io::Result<JoinHandle<()>>>,
+    reply: Sender<io::Result<JoinHandle<()>>>,
 }
 
 /// The channel to the spawner thread. `None` if it could not be started, in which case callers spawn threads directly.
@@ -34,24 +33,21 @@ pub(crate) fn start(
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
     let Some(spawner) = SPAWNER.get_or_init(start_spawner) else {
-        return Builder::new()
-            .name(name.to_owned())
-            .stack_size(STACK_BYTES)
-            .spawn(work);
+        return builder(name.to_owned()).spawn(work);
     };
-    let (result_sender, result_receiver) = mpsc::channel();
+    let (reply, result) = mpsc::channel();
     let request = SpawnRequest {
         name: name.to_owned(),
         work: Box::new(work),
-        result_sender,
+        reply,
     };
-    let spawner_exited = |_| io::Error::other("the thread spawner has exited");
-    spawner
-        .send(request)
-        .map_err(|error| spawner_exited(error.to_string()))?;
-    result_receiver
-        .recv()
-        .map_err(|error| spawner_exited(error.to_string()))?
+    let exited = || io::Error::other("the thread spawner has exited");
+    spawner.send(request).map_err(|_| exited())?;
+    result.recv().map_err(|_| exited())?
+}
+
+fn builder(name: String) -> Builder {
+    Builder::new().name(name).stack_size(STACK_BYTES)
 }
 
 fn start_spawner() -> Option<Sender<SpawnRequest>> {
@@ -68,11 +64,8 @@ fn start_spawner() -> Option<Sender<SpawnRequest>> {
 
 fn run_spawner(requests: &Receiver<SpawnRequest>) {
     for request in requests {
-        let result = Builder::new()
-            .name(request.name)
-            .stack_size(STACK_BYTES)
-            .spawn(request.work);
+        let result = builder(request.name).spawn(request.work);
         // The caller is waiting for the result, so this cannot fail.
-        let _ = request.result_sender.send(result);
+        let _ = request.reply.send(result);
     }
 }

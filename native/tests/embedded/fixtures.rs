@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use FileKind::{Manifest, Segment, Table, Values};
+use Operation::{Compact, Delete, DeleteRange, Flush, Put};
 use trilith::{Batch, ErrorKind, Options, Range, Result};
 use trilith_server::{Store, open_with};
 
@@ -34,7 +36,6 @@ fn key(i: u32) -> Vec<u8> {
     format!("key:{i:05}").into_bytes()
 }
 
-/// One operation of the workload that creates the fixture.
 enum Operation {
     Put(Vec<u8>, Vec<u8>, u64),
     Delete(Vec<u8>),
@@ -46,7 +47,6 @@ enum Operation {
 /// Returns the fixture's workload. It leaves tables on two levels with range deletes, value files, and unflushed WAL
 /// records.
 fn workload() -> Vec<Operation> {
-    use Operation::{Compact, Delete, DeleteRange, Flush, Put};
     let mut operations = Vec::new();
     for i in 0..700 {
         let deadline_ms = if i % 10 == 3 { FAR_FUTURE_MS } else { 0 };
@@ -76,16 +76,16 @@ fn workload() -> Vec<Operation> {
 fn run_workload(store: &Store) -> Result<()> {
     for operation in workload() {
         match operation {
-            Operation::Put(key, value, 0) => store.put(&key, &value)?,
-            Operation::Put(key, value, deadline_ms) => {
+            Put(key, value, 0) => store.put(&key, &value)?,
+            Put(key, value, deadline_ms) => {
                 let mut batch = Batch::new();
                 batch.put_until(&key, &value, deadline_ms);
                 store.write(batch)?;
             }
-            Operation::Delete(key) => store.delete(&key)?,
-            Operation::DeleteRange(start, end) => store.delete_range(&start, Some(&end))?,
-            Operation::Flush => store.flush()?,
-            Operation::Compact => store.compact()?,
+            Delete(key) => store.delete(&key)?,
+            DeleteRange(start, end) => store.delete_range(&start, Some(&end))?,
+            Flush => store.flush()?,
+            Compact => store.compact()?,
         }
     }
     Ok(())
@@ -96,12 +96,10 @@ fn expected() -> Contents {
     let mut contents = Contents::new();
     for operation in workload() {
         match operation {
-            Operation::Put(key, value, _) => drop(contents.insert(key, value)),
-            Operation::Delete(key) => drop(contents.remove(&key)),
-            Operation::DeleteRange(start, end) => {
-                contents.retain(|key, _| *key < start || *key >= end)
-            }
-            Operation::Flush | Operation::Compact => {}
+            Put(key, value, _) => drop(contents.insert(key, value)),
+            Delete(key) => drop(contents.remove(&key)),
+            DeleteRange(start, end) => contents.retain(|key, _| *key < start || *key >= end),
+            Flush | Compact => {}
         }
     }
     contents
@@ -110,8 +108,7 @@ fn expected() -> Contents {
 /// Copies a fixture to a temporary directory, because opening a store modifies it.
 fn copy_of(store: &Path) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
-    for entry in fs::read_dir(store).unwrap() {
-        let from = entry.unwrap().path();
+    for from in files_of(store) {
         fs::copy(&from, directory.path().join(from.file_name().unwrap())).unwrap();
     }
     directory
@@ -126,9 +123,8 @@ fn contents_of(store: &Store) -> Contents {
 
 /// Returns the fixture directories of the released versions.
 fn versions() -> Vec<PathBuf> {
-    let entries = fs::read_dir(fixtures()).unwrap();
-    let paths = entries.map(|entry| entry.unwrap().path());
-    let mut found: Vec<PathBuf> = paths.filter(|path| path.is_dir()).collect();
+    let mut found = files_of(&fixtures());
+    found.retain(|path| path.is_dir());
     found.sort();
     assert!(!found.is_empty());
     found
@@ -161,22 +157,14 @@ fn every_released_format_opens_with_every_key() {
     }
 }
 
-/// File kinds are identified by the magic number at their start or end.
 #[test]
 fn a_fixture_has_every_kind_of_file() {
     for version in versions() {
-        let mut kinds: Vec<FileKind> = files_of(&version.join("embedded"))
-            .iter()
-            .filter_map(|path| kind_of(path))
-            .collect();
+        let files = files_of(&version.join("embedded"));
+        let mut kinds: Vec<FileKind> = files.iter().filter_map(|path| kind_of(path)).collect();
         kinds.sort();
         kinds.dedup();
-        let all = [
-            FileKind::Manifest,
-            FileKind::Segment,
-            FileKind::Table,
-            FileKind::Values,
-        ];
+        let all = [Manifest, Segment, Table, Values];
         assert_eq!(kinds, all, "{}", version.display());
     }
 }
@@ -194,16 +182,17 @@ fn files_of(store: &Path) -> Vec<PathBuf> {
     entries.map(|entry| entry.unwrap().path()).collect()
 }
 
+/// Identifies a file by the magic number at its start or end.
 fn kind_of(path: &Path) -> Option<FileKind> {
     let bytes = fs::read(path).unwrap();
     if bytes.starts_with(b"TRILMETA") {
-        Some(FileKind::Manifest)
+        Some(Manifest)
     } else if bytes.starts_with(b"TRILLOG\n") {
-        Some(FileKind::Segment)
+        Some(Segment)
     } else if bytes.starts_with(b"TRLVALUE") {
-        Some(FileKind::Values)
+        Some(Values)
     } else {
-        bytes.ends_with(b"TRLTABLE").then_some(FileKind::Table)
+        bytes.ends_with(b"TRLTABLE").then_some(Table)
     }
 }
 
@@ -213,10 +202,10 @@ fn raise_version(path: &Path, kind: FileKind) {
     let end = bytes.len();
     // The offsets are in docs/internals/format.md.
     let (version_at, checksummed, crc_at) = match kind {
-        FileKind::Manifest => (12, 12..end, 8),
-        FileKind::Segment => (8, 0..60, 60),
-        FileKind::Table => (end - 16, end - 88..end - 12, end - 12),
-        FileKind::Values => (8, 0..20, 20),
+        Manifest => (12, 12..end, 8),
+        Segment => (8, 0..60, 60),
+        Table => (end - 16, end - 88..end - 12, end - 12),
+        Values => (8, 0..20, 20),
     };
     bytes[version_at..version_at + 4].copy_from_slice(&9u32.to_le_bytes());
     let crc = crc32fast::hash(&bytes[checksummed]);
@@ -237,27 +226,21 @@ fn a_newer_format_is_rejected_with_the_file_name_and_left_unmodified() {
         let newer_file = copy.path().join(path.file_name().unwrap());
         raise_version(&newer_file, kind);
         let before = read_all_files(copy.path());
-        let Err(error) = open_only(copy.path()) else {
+        let Err(error) = open_with(copy.path(), options()) else {
             panic!("{kind:?} of format 9 was opened");
         };
         assert_eq!(error.kind(), ErrorKind::Newer, "{kind:?}: {error}");
         let text = error.to_string();
         assert!(text.contains('9'), "{kind:?}: {text}");
         let name = match kind {
-            FileKind::Manifest => "manifest".to_owned(),
-            FileKind::Segment => format!("segment {}", file_number(&path)),
-            FileKind::Table | FileKind::Values => format!("table {}", file_number(&path)),
+            Manifest => "manifest".to_owned(),
+            Segment => format!("segment {}", file_number(&path)),
+            Table | Values => format!("table {}", file_number(&path)),
         };
         assert!(text.contains(&name), "{kind:?}: {text}");
-        assert!(
-            read_all_files(copy.path()) == before,
-            "{kind:?}: the store was modified"
-        );
+        let after = read_all_files(copy.path());
+        assert!(after == before, "{kind:?}: the store was modified");
     }
-}
-
-fn open_only(path: &Path) -> Result<()> {
-    open_with(path, options()).map(drop)
 }
 
 fn read_all_files(store: &Path) -> BTreeMap<PathBuf, Vec<u8>> {

@@ -20,22 +20,17 @@ const VERSIONS_TO_OBSERVE: u64 = 300;
 
 /// Returns the test's keys, half of which share a hash slot.
 fn keys() -> Vec<Bytes> {
-    let name = |n| {
-        if n < KEYS / 2 {
-            format!("{{a}}{n}")
-        } else {
-            format!("key{n}")
-        }
+    let name = |n| match n < KEYS / 2 {
+        true => format!("{{a}}{n}"),
+        false => format!("key{n}"),
     };
     (0..KEYS).map(|n| name(n).into()).collect()
 }
 
 /// Returns a value that repeats `version`, with a length that also depends on it, so that a torn read is detected.
 fn value(version: u64) -> Bytes {
-    version
-        .to_le_bytes()
-        .repeat(20 + version as usize % 7)
-        .into()
+    let repeats = 20 + version as usize % 7;
+    version.to_le_bytes().repeat(repeats).into()
 }
 
 fn version_of(bytes: &[u8]) -> u64 {
@@ -46,10 +41,7 @@ fn version_of(bytes: &[u8]) -> u64 {
 
 /// Asserts that `values` are `len` values of one version, and returns that version.
 fn common_version<V: AsRef<[u8]>>(values: &[V], len: usize) -> u64 {
-    let versions: Vec<u64> = values
-        .iter()
-        .map(|value| version_of(value.as_ref()))
-        .collect();
+    let versions: Vec<u64> = values.iter().map(V::as_ref).map(version_of).collect();
     assert_eq!(versions, vec![versions[0]; len], "a torn state");
     versions[0]
 }
@@ -103,10 +95,8 @@ fn scan(node: &Node) -> u64 {
 fn back_up(node: &Node) -> u64 {
     let mut backup = block_on(node.backup(range_of_slot(slot_of(b"a")).into())).unwrap();
     let keys = block_on(backup.next(1 << 20)).unwrap();
-    common_version(
-        &Vec::from_iter(keys.into_iter().map(|key| key.value)),
-        KEYS / 2,
-    )
+    let values: Vec<_> = keys.into_iter().map(|key| key.value).collect();
+    common_version(&values, KEYS / 2)
 }
 
 /// Runs `read` against a concurrent writer until it has observed enough versions. None may be older than the last

@@ -39,10 +39,8 @@ impl World for FileWorld {
 
     fn checkpoint_target(&mut self) -> (std::path::PathBuf, FileStorage) {
         self.checkpoint_count += 1;
-        let path = self
-            .dir
-            .path()
-            .join(format!("copy {}", self.checkpoint_count));
+        let name = format!("copy {}", self.checkpoint_count);
+        let path = self.dir.path().join(name);
         (path.clone(), FileStorage::new(path))
     }
 
@@ -60,26 +58,21 @@ fn a_file_backed_store_behaves_like_a_map() {
         max_shrink_iters: 100,
         ..Config::default()
     };
-    let mut runner = TestRunner::new(config);
-    let result = runner.run(
-        &(any::<bool>(), operations(100)),
-        |(sync_always, operations)| {
-            let world = FileWorld {
-                dir: tempfile::tempdir().unwrap(),
-                runtime: NativeRuntime::new(),
-                checkpoint_count: 0,
-            };
-            let sync = if sync_always {
-                Sync::Always
-            } else {
-                Sync::EverySecond
-            };
-            coverage
-                .borrow_mut()
-                .add(&block_on(run(world, sync, &operations)));
-            Ok(())
-        },
-    );
+    let cases = (any::<bool>(), operations(100));
+    let result = TestRunner::new(config).run(&cases, |(sync_always, operations)| {
+        let world = FileWorld {
+            dir: tempfile::tempdir().unwrap(),
+            runtime: NativeRuntime::new(),
+            checkpoint_count: 0,
+        };
+        let sync = match sync_always {
+            true => Sync::Always,
+            false => Sync::EverySecond,
+        };
+        let covered = block_on(run(world, sync, &operations));
+        coverage.borrow_mut().add(&covered);
+        Ok(())
+    });
     if let Err(failure) = result {
         panic!("{failure}");
     }

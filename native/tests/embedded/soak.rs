@@ -13,6 +13,7 @@ const WRITERS: u64 = 4;
 const READERS: u64 = 4;
 /// The number of keys per writer. Each key holds a counter, and has a twin key that always holds the same value.
 const KEYS_PER_WRITER: u64 = 500;
+const KEYS: u64 = WRITERS * KEYS_PER_WRITER;
 
 fn options() -> Options {
     Options {
@@ -29,6 +30,10 @@ struct Counters(Vec<AtomicU64>);
 impl Counters {
     fn get(&self, key: u64) -> u64 {
         self.0[key as usize].load(Ordering::Acquire)
+    }
+
+    fn snapshot(&self) -> Vec<u64> {
+        (0..KEYS).map(|key| self.get(key)).collect()
     }
 }
 
@@ -52,6 +57,11 @@ fn counter_in(value: &[u8]) -> u64 {
     let counter = u64::from_le_bytes(value[..8].try_into().unwrap());
     assert!(value == value_of(counter), "the value is torn");
     counter
+}
+
+fn stored_counter(store: &Store, key: u64) -> u64 {
+    let value = store.get(&key_of(key)).unwrap();
+    value.map_or(0, |value| counter_in(&value))
 }
 
 fn next_random(rng: &mut u64) -> u64 {
@@ -81,10 +91,9 @@ fn read(store: &Store, counters: &Counters, reader: u64, done: &AtomicBool) -> u
     let mut seen = vec![0; counters.0.len()];
     let mut reads = 0;
     while !done.load(Ordering::Relaxed) {
-        let key = next_random(&mut rng) % (WRITERS * KEYS_PER_WRITER);
+        let key = next_random(&mut rng) % KEYS;
         let acknowledged = counters.get(key);
-        let found = store.get(&key_of(key)).unwrap();
-        let found = found.map_or(0, |value| counter_in(&value));
+        let found = stored_counter(store, key);
         let minimum = acknowledged.max(seen[key as usize]);
         assert!(found >= minimum, "key {key}: read {found} after {minimum}");
         seen[key as usize] = found;
@@ -97,9 +106,7 @@ fn read(store: &Store, counters: &Counters, reader: u64, done: &AtomicBool) -> u
 fn scan(store: &Store, counters: &Counters, done: &AtomicBool) -> u64 {
     let mut scans = 0;
     while !done.load(Ordering::Relaxed) {
-        let minimum: Vec<u64> = (0..WRITERS * KEYS_PER_WRITER)
-            .map(|key| counters.get(key))
-            .collect();
+        let minimum = counters.snapshot();
         let snapshot = store.snapshot();
         let range = if scans % 2 == 0 {
             Range::all()
@@ -113,11 +120,8 @@ fn scan(store: &Store, counters: &Counters, done: &AtomicBool) -> u64 {
             found[usize::from(key[0] == b'b')][number] = counter_in(&value);
         }
         assert!(found[0] == found[1], "a batch was partially visible");
-        for (key, (found, minimum)) in found[0].iter().zip(&minimum).enumerate() {
-            assert!(
-                found >= minimum,
-                "key {key}: scanned{found} after {minimum}"
-            );
+        for (key, (found, least)) in found[0].iter().zip(&minimum).enumerate() {
+            assert!(found >= least, "key {key}: scanned {found} after {least}");
         }
         scans += 1;
     }
@@ -126,26 +130,20 @@ fn scan(store: &Store, counters: &Counters, done: &AtomicBool) -> u64 {
 
 /// Flushes, compacts and takes checkpoints. Checks that each checkpoint is intact, and has all writes acknowledged before
 /// it began.
-fn run_maintenance(store: &Store, counters: &Counters, directory: &Path, done: &AtomicBool) -> u64 {
+fn maintain(store: &Store, counters: &Counters, directory: &Path, done: &AtomicBool) -> u64 {
     let mut rounds = 0;
     while !done.load(Ordering::Relaxed) {
         store.flush().unwrap();
         if rounds % 3 == 0 {
             store.compact().unwrap();
         }
-        let minimum: Vec<u64> = (0..WRITERS * KEYS_PER_WRITER)
-            .map(|key| counters.get(key))
-            .collect();
+        let minimum = counters.snapshot();
         let to = directory.join(format!("copy-{rounds}"));
         store.checkpoint(&to).unwrap();
         let copy = open_with(&to, options()).unwrap();
-        for (key, minimum) in minimum.iter().enumerate() {
-            let found = copy.get(&key_of(key as u64)).unwrap();
-            let found = found.map_or(0, |value| counter_in(&value));
-            assert!(
-                found >= *minimum,
-                "key {key}: copied {found} after {minimum}"
-            );
+        for (key, least) in (0..).zip(minimum) {
+            let found = stored_counter(&copy, key);
+            assert!(found >= least, "key {key}: copied {found} after {least}");
         }
         let verified = copy.verify().unwrap();
         assert!(verified.is_sound(), "{:?}", verified.problems);
@@ -161,42 +159,30 @@ fn soak(duration: Duration) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("store");
     let store = open_with(&path, options()).unwrap();
-    let counters = Counters(
-        (0..WRITERS * KEYS_PER_WRITER)
-            .map(|_| AtomicU64::new(0))
-            .collect(),
-    );
+    let counters = Counters((0..KEYS).map(|_| AtomicU64::new(0)).collect());
     let done = AtomicBool::new(false);
     let (reads, scans, rounds) = thread::scope(|scope| {
         let (store, counters, done) = (&store, &counters, &done);
         let directory = directory.path();
         for writer in 0..WRITERS {
-            scope.spawn(move || stop_all_on_exit(done, || write(store, counters, writer, done)));
+            spawn(scope, done, move || write(store, counters, writer, done));
         }
         let readers: Vec<_> = (0..READERS)
-            .map(|reader| {
-                scope.spawn(move || stop_all_on_exit(done, || read(store, counters, reader, done)))
-            })
+            .map(|reader| spawn(scope, done, move || read(store, counters, reader, done)))
             .collect();
-        let scanner = scope.spawn(move || stop_all_on_exit(done, || scan(store, counters, done)));
-        let maintenance = scope.spawn(move || {
-            stop_all_on_exit(done, || run_maintenance(store, counters, directory, done))
-        });
+        let scanner = spawn(scope, done, || scan(store, counters, done));
+        let maintenance = spawn(scope, done, || maintain(store, counters, directory, done));
         let start = Instant::now();
         while start.elapsed() < duration && !done.load(Ordering::Relaxed) {
             thread::sleep(Duration::from_millis(20));
         }
         done.store(true, Ordering::Relaxed);
-        let reads: u64 = readers
-            .into_iter()
-            .map(|reader| reader.join().unwrap())
-            .sum();
+        let reads = readers.into_iter().map(|reader| reader.join().unwrap());
+        let reads: u64 = reads.sum();
         (reads, scanner.join().unwrap(), maintenance.join().unwrap())
     });
     let stats = store.stats();
-    let writes: u64 = (0..WRITERS * KEYS_PER_WRITER)
-        .map(|key| counters.get(key))
-        .sum();
+    let writes: u64 = counters.snapshot().iter().sum();
     println!(
         "{writes} writes, {reads} reads, {scans} scans, {rounds} copies, {} flushes, {} compactions",
         stats.flushes, stats.compactions
@@ -206,24 +192,28 @@ fn soak(duration: Duration) {
     store.close().unwrap();
     drop(store);
     let store = open_with(&path, options()).unwrap();
-    for key in 0..WRITERS * KEYS_PER_WRITER {
-        let found = store.get(&key_of(key)).unwrap();
-        let found = found.map_or(0, |value| counter_in(&value));
-        assert_eq!(found, counters.get(key), "key {key}");
+    for key in 0..KEYS {
+        assert_eq!(stored_counter(&store, key), counters.get(key), "key {key}");
     }
     store.close().unwrap();
 }
 
-/// Runs `work`, and stops all other threads when it returns or panics, so that a failure ends the test.
-fn stop_all_on_exit<T>(done: &AtomicBool, work: impl FnOnce() -> T) -> T {
+/// Spawns a thread that stops all others when it returns or panics, so that a failure ends the test.
+fn spawn<'scope, T: Send + 'scope>(
+    scope: &'scope thread::Scope<'scope, '_>,
+    done: &'scope AtomicBool,
+    work: impl FnOnce() -> T + Send + 'scope,
+) -> thread::ScopedJoinHandle<'scope, T> {
     struct Guard<'a>(&'a AtomicBool);
     impl Drop for Guard<'_> {
         fn drop(&mut self) {
             self.0.store(true, Ordering::Relaxed);
         }
     }
-    let _guard = Guard(done);
-    work()
+    scope.spawn(move || {
+        let _guard = Guard(done);
+        work()
+    })
 }
 
 #[test]

@@ -51,9 +51,8 @@ impl Transition {
     }
 
     pub fn on_probe_response(&mut self, id: Id, term: Term, nonce: u8, last: Index) {
-        let is_fresh =
-            nonce == self.state.replica(id).nonce || self.mutation == Some(Mutation::AnyNonce);
-        let clears_at_once = self.mutation == Some(Mutation::ClearByLength);
+        let is_fresh = nonce == self.replica(id).nonce || self.is_mutated(Mutation::AnyNonce);
+        let clears_at_once = self.is_mutated(Mutation::ClearByLength);
         if self.accept_term(id, term) && is_fresh && self.state.replica(id).flagged {
             let replica = self.state.replica_mut(id);
             replica.catch_up_index = Some(last);
@@ -67,11 +66,8 @@ impl Transition {
     /// Syncs the log and clears the flag, if the log matches the leader's up to the target index from the probe response.
     pub fn try_unflag(&mut self, id: Id, matched: Index) {
         let replica = self.state.replica_mut(id);
-        if replica.flagged
-            && replica
-                .catch_up_index
-                .is_some_and(|target| matched >= target)
-        {
+        let target = replica.catch_up_index;
+        if replica.flagged && target.is_some_and(|target| matched >= target) {
             replica.sync_and_unflag();
         }
     }

@@ -5,7 +5,7 @@ use crate::log::{Log, Payload::Empty, Payload::Joint};
 use crate::model::{Bounds, CHANGE_COMMITTED, RingModel};
 use crate::quorum::{Config, ReplicaSet};
 use crate::settings::with_leader;
-use crate::state::{Message, Role, State};
+use crate::state::{Role, State};
 
 /// An initial state with one voter, which is the leader, and two empty learners.
 pub fn single_voter(to: Config) -> State {
@@ -47,38 +47,29 @@ fn mid_change(configs: [Config; 2]) -> State {
     for replica in &mut state.replicas {
         *replica = replica.with_log(log);
     }
-    state.send(Message::Append {
-        term: 1,
-        from: 0,
-        log,
-        commit: 1,
-    });
+    state.send_append(0);
     state
 }
 
-fn check_change(name: &str, start: State, bounds: Bounds, depth: usize) {
-    let model = RingModel {
-        start,
-        bounds,
-        mutation: None,
-    };
-    assert_holds(name, model, depth, &[CHANGE_COMMITTED]);
+fn check_change(start: State, bounds: Bounds, depth: usize) {
+    let [from, to] = start.configs;
+    let model = RingModel::new(start, bounds);
+    let name = format!("{from} to {to}");
+    assert_holds(&name, model, depth, &[CHANGE_COMMITTED]);
 }
 
 /// Checks every change between two of the settings with strong reads (W + R > N).
 fn check_quorum_changes(start: fn([Config; 2]) -> State, bounds: Bounds, depth: usize) {
-    check_change("3 2 2 to 3 3 1", start([BALANCED, SAFEST]), bounds, depth);
-    check_change("3 3 1 to 3 2 2", start([SAFEST, BALANCED]), bounds, depth);
-    check_change("3 2 2 to 3 1 3", start([BALANCED, FAST]), bounds, depth);
-    check_change("3 1 3 to 3 2 2", start([FAST, BALANCED]), bounds, depth);
-    check_change("3 3 1 to 3 1 3", start([SAFEST, FAST]), bounds, depth);
-    check_change("3 1 3 to 3 3 1", start([FAST, SAFEST]), bounds, depth);
+    for [one, other] in [[BALANCED, SAFEST], [BALANCED, FAST], [SAFEST, FAST]] {
+        check_change(start([one, other]), bounds, depth);
+        check_change(start([other, one]), bounds, depth);
+    }
 }
 
 fn check_growth(bounds: Bounds, depth: usize) {
-    check_change("1 1 1 to 3 2 2", single_voter(BALANCED), bounds, depth);
-    check_change("1 1 1 to 3 3 1", single_voter(SAFEST), bounds, depth);
-    check_change("1 1 1 to 3 1 3", single_voter(FAST), bounds, depth);
+    for to in [BALANCED, SAFEST, FAST] {
+        check_change(single_voter(to), bounds, depth);
+    }
 }
 
 #[test]
@@ -115,16 +106,6 @@ fn changes_hold_in_larger_bounds() {
         reads: 0,
         ..BOUNDS
     };
-    check_change(
-        "3 2 2 to 3 3 1",
-        with_leader([BALANCED, SAFEST]),
-        with_machine_crash,
-        13,
-    );
-    check_change(
-        "3 3 1 to 3 2 2",
-        with_leader([SAFEST, BALANCED]),
-        with_machine_crash,
-        13,
-    );
+    check_change(with_leader([BALANCED, SAFEST]), with_machine_crash, 13);
+    check_change(with_leader([SAFEST, BALANCED]), with_machine_crash, 13);
 }

@@ -7,7 +7,6 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::model::RingModel;
 
-/// The result of a model checker run.
 pub struct Report {
     /// The violated `always` properties; `reached` has the satisfied `sometimes` properties.
     pub failed: BTreeSet<&'static str>,

@@ -34,7 +34,7 @@ impl Transition {
             return None;
         }
         match last_change(replica.log) {
-            None if self.mutation == Some(Mutation::SkipJointConfig) => Some(Payload::Leave),
+            None if self.is_mutated(Mutation::SkipJointConfig) => Some(Payload::Leave),
             None => Some(Payload::Joint),
             Some((index, Payload::Joint)) if index <= replica.commit => Some(Payload::Leave),
             Some(_) => None,

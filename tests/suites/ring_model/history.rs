@@ -62,12 +62,7 @@ impl History {
     }
 
     pub fn acknowledged(&self) -> impl Iterator<Item = u8> {
-        [1, 2].into_iter().filter(|value| {
-            matches!(
-                self.operations[write_index(*value)].outcome,
-                Outcome::Done(_)
-            )
-        })
+        (1..=2).filter(|value| self.is_done(write_index(*value)))
     }
 
     pub fn read_values(&self) -> impl Iterator<Item = u8> {
@@ -79,11 +74,13 @@ impl History {
             })
     }
 
+    fn is_done(&self, operation: usize) -> bool {
+        matches!(self.operations[operation].outcome, Outcome::Done(_))
+    }
+
     fn begin(&mut self, operation: usize) {
-        let done = |at: &usize| matches!(self.operations[*at].outcome, Outcome::Done(_));
-        let predecessors = (0..OPERATIONS)
-            .filter(done)
-            .fold(0, |set, at| set | 1 << at);
+        let done = (0..OPERATIONS).filter(|at| self.is_done(*at));
+        let predecessors = done.fold(0, |set, at| set | 1 << at);
         self.operations[operation] = Operation {
             outcome: Outcome::Pending,
             predecessors,
@@ -99,10 +96,7 @@ impl History {
     fn can_linearize(&self, linearized: u8, register: u8) -> bool {
         let is_remaining = |at: &usize| linearized & 1 << at == 0;
         let mut remaining = (0..OPERATIONS).filter(is_remaining);
-        if remaining
-            .clone()
-            .all(|at| !matches!(self.operations[at].outcome, Outcome::Done(_)))
-        {
+        if !remaining.clone().any(|at| self.is_done(at)) {
             return true;
         }
         remaining.any(|at| {

@@ -121,7 +121,6 @@ impl Log {
         self.prefix(prefix.last_index()) == prefix
     }
 
-    /// The length of the two logs' common prefix.
     pub fn common_prefix_len(self, other: Self) -> Index {
         let same = ((self.0 ^ other.0).trailing_zeros() / 8) as Index;
         same.min(self.last_index()).min(other.last_index())
@@ -138,10 +137,8 @@ impl Log {
 
     /// The register's value after the whole log is applied: 0 before the first write.
     pub fn register_value(self) -> u8 {
-        self.entries()
-            .rev()
-            .find_map(|e| e.payload.value())
-            .unwrap_or(0)
+        let last_write = self.entries().rev().find_map(|entry| entry.payload.value());
+        last_write.unwrap_or(0)
     }
 }
 

@@ -4,7 +4,7 @@ use stateright::{Model, Property};
 
 use crate::log::{Log, Payload, Term};
 use crate::mutation::Mutation;
-use crate::quorum::{Id, REPLICAS, ReplicaSet};
+use crate::quorum::{Id, REPLICAS};
 use crate::state::{Message, Read, Role, State};
 use crate::transition::Transition;
 
@@ -57,6 +57,14 @@ pub enum Action {
 }
 
 impl RingModel {
+    pub fn new(start: State, bounds: Bounds) -> Self {
+        Self {
+            start,
+            bounds,
+            mutation: None,
+        }
+    }
+
     fn transition(&self, state: &State) -> Transition {
         Transition {
             state: state.clone(),
@@ -66,10 +74,7 @@ impl RingModel {
 
     fn add_deliveries(&self, state: &State, actions: &mut Vec<Action>) {
         for message in &state.network {
-            for id in 0..REPLICAS {
-                if !message.is_addressed_to(id) {
-                    continue;
-                }
+            for id in (0..REPLICAS).filter(|id| message.is_addressed_to(*id)) {
                 actions.push(Action::Deliver(*message, id));
                 if let Message::Append {
                     term,
@@ -149,10 +154,8 @@ impl Model for RingModel {
             }
             self.add_client_actions(state, id, actions);
             let transition = self.transition(state);
-            if let Some(payload) = transition
-                .next_change(id)
-                .filter(|_| self.bounds.config_change)
-            {
+            let change = transition.next_change(id);
+            if let Some(payload) = change.filter(|_| self.bounds.config_change) {
                 actions.push(Action::ChangeConfig(id, payload));
             }
             if replica.role != Role::Leader
@@ -189,13 +192,9 @@ impl Model for RingModel {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
             Property::always(ONE_LEADER, |_, state: &State| {
-                state
-                    .observed
-                    .leaders
-                    .iter()
-                    .all(|leaders| leaders.count() <= 1)
+                (state.observed.leaders.iter()).all(|leaders| leaders.count() <= 1)
             }),
-            Property::always(LOGS_MATCH, |_, state: &State| logs_match(state)),
+            Property::always(LOGS_MATCH, logs_match),
             Property::always(STATES_AGREE, |_, state: &State| {
                 !state.observed.diverged || state.observed.max_flagged > 1
             }),
@@ -216,11 +215,8 @@ impl Model for RingModel {
             }),
             Property::sometimes(READ_AFTER_FAILOVER, |_, state: &State| {
                 let mut acknowledged = state.history.acknowledged();
-                let first = state
-                    .observed
-                    .leaders
-                    .iter()
-                    .position(|leaders| *leaders != ReplicaSet(0));
+                let mut leaders = state.observed.leaders.iter();
+                let first = leaders.position(|leaders| leaders.count() > 0);
                 let newest = state.newest_leader().map(|r| usize::from(r.ballot.term));
                 newest > first
                     && acknowledged
@@ -232,9 +228,7 @@ impl Model for RingModel {
                 state.machine_crashes > 0 && state.replicas.iter().all(|r| !r.flagged)
             }));
         } else if !self.bounds.config_change {
-            properties.push(Property::always(ON_W_DISKS, |_, state: &State| {
-                is_on_w_disks(state)
-            }));
+            properties.push(Property::always(ON_W_DISKS, is_on_w_disks));
         }
         if self.bounds.config_change {
             properties.push(Property::sometimes(CHANGE_COMMITTED, |_, state: &State| {
@@ -247,12 +241,11 @@ impl Model for RingModel {
 }
 
 fn newest_leader_has(state: &State, predicate: impl Fn(Log) -> bool) -> bool {
-    state
-        .newest_leader()
-        .is_none_or(|leader| predicate(leader.log))
+    let leader = state.newest_leader();
+    leader.is_none_or(|leader| predicate(leader.log))
 }
 
-fn logs_match(state: &State) -> bool {
+fn logs_match(_: &RingModel, state: &State) -> bool {
     let pairs = [(0, 1), (0, 2), (1, 2)];
     pairs.iter().all(|(one, other)| {
         let (one, other) = (state.replica(*one).log, state.replica(*other).log);
@@ -262,13 +255,11 @@ fn logs_match(state: &State) -> bool {
     })
 }
 
-fn is_on_w_disks(state: &State) -> bool {
+fn is_on_w_disks(_: &RingModel, state: &State) -> bool {
     let mut acknowledged = state.history.acknowledged();
     acknowledged.all(|value| {
-        let holders = state
-            .replicas
-            .iter()
-            .filter(|r| r.log.prefix(r.stored).contains_value(value));
+        let stored = state.replicas.iter().map(|r| r.log.prefix(r.stored));
+        let holders = stored.filter(|log| log.contains_value(value));
         holders.count() >= usize::from(state.configs[0].w)
     })
 }

@@ -13,7 +13,7 @@ use crate::model::{
 };
 use crate::mutation::Mutation::{self, *};
 use crate::quorum::{Config, ReplicaSet};
-use crate::settings::{fixed_config, with_leader};
+use crate::settings::{elected, fixed_config, with_leader};
 use crate::state::{Message, Role, State};
 
 /// Deep enough for every mutant. The search stops at the first counterexample.
@@ -21,11 +21,7 @@ const MAX_DEPTH: usize = 16;
 
 fn assert_caught(mutation: Mutation, start: State, bounds: Bounds, property: &'static str) {
     let name = format!("{mutation:?}");
-    let original = RingModel {
-        start,
-        bounds,
-        mutation: None,
-    };
+    let original = RingModel::new(start, bounds);
     let mutant = RingModel {
         mutation: Some(mutation),
         ..original.clone()
@@ -49,7 +45,7 @@ const SMALL: Bounds = Bounds {
     partial_appends: false,
 };
 
-const WITHOUT_READS: Bounds = Bounds { reads: 0, ..SMALL };
+const NO_READS: Bounds = Bounds { reads: 0, ..SMALL };
 
 #[test]
 fn rule_1_a_vote_is_synced_before_it_is_sent() {
@@ -58,46 +54,27 @@ fn rule_1_a_vote_is_synced_before_it_is_sent() {
         process_crashes: 1,
         ..Bounds::default()
     };
-    assert_caught(
-        VoteBeforeSync,
-        State::new(fixed_config(2, 2)),
-        bounds,
-        ONE_LEADER,
-    );
+    let start = State::new(fixed_config(2, 2));
+    assert_caught(VoteBeforeSync, start, bounds, ONE_LEADER);
 }
 
 #[test]
 fn rule_1_an_entry_is_stored_before_it_counts() {
     let bounds = Bounds {
         process_crashes: 1,
-        ..WITHOUT_READS
+        ..NO_READS
     };
-    assert_caught(
-        AckBeforeStoring,
-        with_leader(fixed_config(2, 2)),
-        bounds,
-        NO_LOST_WRITES,
-    );
+    assert_caught(AckBeforeStoring, elected(2, 2), bounds, NO_LOST_WRITES);
 }
 
 #[test]
 fn rule_2_an_election_needs_e_votes() {
-    assert_caught(
-        ElectByMajority,
-        with_leader(fixed_config(1, 3)),
-        WITHOUT_READS,
-        NO_LOST_WRITES,
-    );
+    assert_caught(ElectByMajority, elected(1, 3), NO_READS, NO_LOST_WRITES);
 }
 
 #[test]
 fn rule_2_an_acknowledgement_needs_w_replicas() {
-    assert_caught(
-        AcknowledgeByC,
-        with_leader(fixed_config(3, 1)),
-        WITHOUT_READS,
-        ON_W_DISKS,
-    );
+    assert_caught(AcknowledgeByC, elected(3, 1), NO_READS, ON_W_DISKS);
 }
 
 /// As in figure 8 of the Raft paper: one replica alone has an entry of term 1, and another alone has an entry of term 2.
@@ -120,58 +97,33 @@ fn rule_3_only_entries_of_the_current_term_are_committed_by_counting() {
 
 #[test]
 fn rule_3_a_leader_commits_in_its_term_before_it_reads() {
-    assert_caught(
-        ReadBeforeOwnTerm,
-        with_leader(fixed_config(2, 2)),
-        SMALL,
-        LINEARIZABLE,
-    );
+    assert_caught(ReadBeforeOwnTerm, elected(2, 2), SMALL, LINEARIZABLE);
 }
 
 #[test]
 fn rule_4_only_what_is_committed_is_applied() {
-    assert_caught(
-        ApplyBeforeCommit,
-        with_leader(fixed_config(2, 2)),
-        SMALL,
-        STATES_AGREE,
-    );
+    assert_caught(ApplyBeforeCommit, elected(2, 2), SMALL, STATES_AGREE);
 }
 
 #[test]
 fn rule_4_reads_are_not_dirty() {
     let bounds = Bounds { reads: 2, ..SMALL };
-    assert_caught(
-        ApplyBeforeCommit,
-        with_leader(fixed_config(2, 2)),
-        bounds,
-        LINEARIZABLE,
-    );
+    assert_caught(ApplyBeforeCommit, elected(2, 2), bounds, LINEARIZABLE);
 }
 
 #[test]
 fn rule_5_a_strong_read_is_confirmed() {
-    assert_caught(
-        ReadUnconfirmed,
-        with_leader(fixed_config(2, 2)),
-        SMALL,
-        LINEARIZABLE,
-    );
+    assert_caught(ReadUnconfirmed, elected(2, 2), SMALL, LINEARIZABLE);
 }
 
 #[test]
 fn rule_5_only_confirmations_after_the_read_count() {
-    assert_caught(
-        OldConfirmation,
-        with_leader(fixed_config(2, 2)),
-        SMALL,
-        LINEARIZABLE,
-    );
+    assert_caught(OldConfirmation, elected(2, 2), SMALL, LINEARIZABLE);
 }
 
-const WITH_CONFIG_CHANGE: Bounds = Bounds {
+const CONFIG_CHANGE: Bounds = Bounds {
     config_change: true,
-    ..WITHOUT_READS
+    ..NO_READS
 };
 
 /// A change of W from 2 to 1: an election quorum of one configuration need not intersect a commit quorum of the other.
@@ -181,22 +133,12 @@ fn lowering_w() -> State {
 
 #[test]
 fn rule_8_a_change_goes_through_a_joint_configuration() {
-    assert_caught(
-        SkipJointConfig,
-        lowering_w(),
-        WITH_CONFIG_CHANGE,
-        NO_LOST_WRITES,
-    );
+    assert_caught(SkipJointConfig, lowering_w(), CONFIG_CHANGE, NO_LOST_WRITES);
 }
 
 #[test]
 fn rule_8_a_joint_configuration_needs_both_quorums() {
-    assert_caught(
-        NewSideOnly,
-        lowering_w(),
-        WITH_CONFIG_CHANGE,
-        NO_LOST_WRITES,
-    );
+    assert_caught(NewSideOnly, lowering_w(), CONFIG_CHANGE, NO_LOST_WRITES);
 }
 
 /// A replica that has both entries of the change must obey them even after a crash has reset its commit index.
@@ -204,30 +146,25 @@ fn rule_8_a_joint_configuration_needs_both_quorums() {
 fn rule_8_a_configuration_is_in_effect_when_it_is_appended() {
     let bounds = Bounds {
         process_crashes: 1,
-        ..WITH_CONFIG_CHANGE
+        ..CONFIG_CHANGE
     };
     assert_caught(ActOnCommit, lowering_w(), bounds, NO_LOST_WRITES);
 }
 
-const WITH_MACHINE_CRASH: Bounds = Bounds {
+const MACHINE_CRASH: Bounds = Bounds {
     machine_crashes: 1,
-    ..WITHOUT_READS
+    ..NO_READS
 };
 
 #[test]
 fn rule_9_a_flagged_replica_does_not_vote() {
-    assert_caught(
-        FlaggedVotes,
-        with_leader(fixed_config(2, 2)),
-        WITH_MACHINE_CRASH,
-        NO_LOST_WRITES,
-    );
+    assert_caught(FlaggedVotes, elected(2, 2), MACHINE_CRASH, NO_LOST_WRITES);
 }
 
 /// Initially, one replica is flagged, and the response to its probe is in flight.
 #[test]
 fn rule_9_only_a_response_with_the_current_nonce_clears_the_flag() {
-    let mut start = with_leader(fixed_config(2, 2));
+    let mut start = elected(2, 2);
     start.replicas[2].nonce = 1;
     start.replicas[2].flagged = true;
     start.send(Message::ProbeResponse {
@@ -236,7 +173,7 @@ fn rule_9_only_a_response_with_the_current_nonce_clears_the_flag() {
         nonce: 1,
         last: 1,
     });
-    assert_caught(AnyNonce, start, WITH_MACHINE_CRASH, NO_LOST_WRITES);
+    assert_caught(AnyNonce, start, MACHINE_CRASH, NO_LOST_WRITES);
 }
 
 /// The leader of term 2 truncates a write of term 1 from a replica's log, and a crash undoes the truncation.
@@ -252,15 +189,10 @@ fn rule_9_only_the_leaders_own_log_clears_the_flag() {
     let stale_log = Log::of(&[(1, Empty), (1, WriteTwo)]);
     start.replicas[2] = start.replicas[2].with_log(stale_log);
     start.observed.leaders = [0, 0b100, 0b010, 0, 0, 0, 0, 0].map(ReplicaSet);
-    start.send(Message::Append {
-        term: 2,
-        from: 1,
-        log,
-        commit: 0,
-    });
+    start.send_append(1);
     let bounds = Bounds {
         max_term: 3,
-        ..WITH_MACHINE_CRASH
+        ..MACHINE_CRASH
     };
     assert_caught(ClearByLength, start, bounds, NO_LOST_WRITES);
 }

@@ -32,11 +32,9 @@ impl State {
         }
         let mut network = std::mem::take(&mut self.network);
         // The `AnyNonce` mutant acts on responses that would otherwise be obsolete.
-        let needs_old_responses = mutation == Some(Mutation::AnyNonce);
-        let is_response = |message: &Message| matches!(message, Message::ProbeResponse { .. });
-        network.retain(|message| {
-            self.has_effect(message) || needs_old_responses && is_response(message)
-        });
+        let any_nonce = mutation == Some(Mutation::AnyNonce);
+        let is_kept = |message| any_nonce && matches!(message, Message::ProbeResponse { .. });
+        network.retain(|message| self.has_effect(message) || is_kept(*message));
         self.network = network;
     }
 

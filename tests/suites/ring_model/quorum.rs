@@ -96,6 +96,12 @@ impl Config {
     }
 }
 
+impl fmt::Display for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.n(), self.w, self.r)
+    }
+}
+
 /// The configuration in effect: a single one, or both sides of a joint one (rule 8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveConfig {

@@ -2,7 +2,7 @@
 
 use crate::log::{Index, Term};
 use crate::mutation::Mutation;
-use crate::quorum::{Id, ReplicaSet};
+use crate::quorum::{Config, Id, ReplicaSet};
 use crate::state::{Message, Read};
 use crate::transition::Transition;
 
@@ -16,15 +16,13 @@ impl Transition {
             confirmed_by = ReplicaSet(confirmed_by.0 | replica.holders(1).0);
         }
         self.state.history.begin_read(read);
-        self.set_read(
-            read,
-            Read::Waiting {
-                leader: id,
-                term,
-                index,
-                confirmed_by,
-            },
-        );
+        let waiting = Read::Waiting {
+            leader: id,
+            term,
+            index,
+            confirmed_by,
+        };
+        self.set_read(read, waiting);
         self.send(Message::Confirm {
             term,
             from: id,
@@ -46,41 +44,29 @@ impl Transition {
 
     /// Records that `from` has confirmed the leader at which the read is waiting.
     pub fn confirm(&mut self, id: Id, read: u8, from: Id) {
-        let Read::Waiting {
+        let mut status = self.state.reads[usize::from(read)];
+        if let Read::Waiting {
             leader,
-            term,
             index,
             confirmed_by,
-        } = self.state.reads[usize::from(read)]
-        else {
-            return;
-        };
-        if leader != id {
-            return;
+            ..
+        } = &mut status
+            && *leader == id
+        {
+            *confirmed_by = confirmed_by.with(from);
+            let is_quorum =
+                |side: Config| side.members_among(*confirmed_by) >= side.confirmation_quorum();
+            if self.has_quorum(id, is_quorum) || self.is_mutated(Mutation::ReadUnconfirmed) {
+                status = Read::Ready { index: *index };
+            }
+            self.set_read(read, status);
         }
-        let confirmed_by = confirmed_by.with(from);
-        let is_confirmed = self.has_quorum(id, |side| {
-            side.members_among(confirmed_by) >= side.confirmation_quorum()
-        }) || self.is_mutated(Mutation::ReadUnconfirmed);
-        let updated = match is_confirmed {
-            true => Read::Ready { index },
-            false => Read::Waiting {
-                leader,
-                term,
-                index,
-                confirmed_by,
-            },
-        };
-        self.set_read(read, updated);
     }
 
     /// Serves a read from the replica's applied state.
     pub fn serve_read(&mut self, id: Id, read: u8) {
-        let value = self
-            .replica(id)
-            .log
-            .prefix(self.applied(id))
-            .register_value();
+        let applied = self.replica(id).log.prefix(self.applied(id));
+        let value = applied.register_value();
         self.set_read(read, Read::Done);
         self.state.history.complete_read(read, value);
         let is_linearizable = self.state.history.is_linearizable();

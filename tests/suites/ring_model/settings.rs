@@ -11,7 +11,7 @@ use crate::model::{
     READ_AFTER_FAILOVER, RingModel,
 };
 use crate::quorum::{Config, ReplicaSet};
-use crate::state::{Message, Role, State};
+use crate::state::{Role, State};
 
 /// An initial state in which the first leader has just been elected, and all three replicas have stored its no-op entry.
 pub fn with_leader(configs: [Config; 2]) -> State {
@@ -26,17 +26,17 @@ pub fn with_leader(configs: [Config; 2]) -> State {
     leader.commit = 1;
     state.observed.committed = log;
     state.observed.leaders[1] = ReplicaSet::only(0);
-    state.send(Message::Append {
-        term: 1,
-        from: 0,
-        log,
-        commit: 1,
-    });
+    state.send_append(0);
     state
 }
 
 pub fn fixed_config(w: u8, r: u8) -> [Config; 2] {
     [Config::three_voters(w, r); 2]
+}
+
+/// [`with_leader`], for a configuration that does not change.
+pub fn elected(w: u8, r: u8) -> State {
+    with_leader(fixed_config(w, r))
 }
 
 /// Bounds with the given numbers of writes, reads, process crashes and machine crashes.
@@ -56,74 +56,55 @@ const fn bounds(
 }
 
 /// Checks elections without client operations, starting from empty replicas.
-fn check_elections(name: &str, w: u8, r: u8) {
-    let model = RingModel {
-        start: State::new(fixed_config(w, r)),
-        bounds: bounds(3, [0, 0, 1, 0]),
-        mutation: None,
-    };
-    assert_holds(name, model, EXHAUSTIVE, &[]);
+fn check_elections(w: u8, r: u8) {
+    let model = RingModel::new(State::new(fixed_config(w, r)), bounds(3, [0, 0, 1, 0]));
+    assert_holds(&format!("3 {w} {r}"), model, EXHAUSTIVE, &[]);
 }
 
 /// Checks the properties, starting from an elected leader.
-fn check_from_leader(name: &str, w: u8, r: u8, bounds: Bounds, depth: usize) {
-    let model = RingModel {
-        start: with_leader(fixed_config(w, r)),
-        bounds,
-        mutation: None,
-    };
-    let reads = if bounds.reads > 0 {
-        &[READ_AFTER_FAILOVER][..]
-    } else {
-        &[]
-    };
-    let flags = if bounds.machine_crashes > 0 {
-        &[FLAG_CLEARED][..]
-    } else {
-        &[]
-    };
-    assert_holds(name, model, depth, &[reads, flags].concat());
+fn check_from_leader(w: u8, r: u8, bounds: Bounds, depth: usize) {
+    let model = RingModel::new(elected(w, r), bounds);
+    let mut to_reach = Vec::new();
+    to_reach.extend((bounds.reads > 0).then_some(READ_AFTER_FAILOVER));
+    to_reach.extend((bounds.machine_crashes > 0).then_some(FLAG_CLEARED));
+    assert_holds(&format!("3 {w} {r}"), model, depth, &to_reach);
 }
 
 /// Checks the guarantees of a setting that stores acknowledged writes on more than one disk (W > 1).
-fn check_durable_setting(name: &str, w: u8, r: u8) {
-    check_elections(name, w, r);
-    check_from_leader(name, w, r, bounds(2, [1, 2, 0, 0]), 14);
-    check_from_leader(name, w, r, bounds(2, [2, 0, 0, 0]), EXHAUSTIVE);
-    check_from_leader(name, w, r, bounds(2, [1, 1, 1, 0]), EXHAUSTIVE);
-    check_from_leader(name, w, r, bounds(2, [1, 0, 0, 1]), EXHAUSTIVE);
-    check_from_leader(name, w, r, bounds(3, [1, 1, 0, 0]), 13);
-    check_from_leader(name, w, r, bounds(2, [1, 0, 0, 2]), 10);
+fn check_durable_setting(w: u8, r: u8) {
+    check_elections(w, r);
+    check_from_leader(w, r, bounds(2, [1, 2, 0, 0]), 14);
+    check_from_leader(w, r, bounds(2, [2, 0, 0, 0]), EXHAUSTIVE);
+    check_from_leader(w, r, bounds(2, [1, 1, 1, 0]), EXHAUSTIVE);
+    check_from_leader(w, r, bounds(2, [1, 0, 0, 1]), EXHAUSTIVE);
+    check_from_leader(w, r, bounds(3, [1, 1, 0, 0]), 13);
+    check_from_leader(w, r, bounds(2, [1, 0, 0, 2]), 10);
 }
 
 #[test]
 fn n3_w2_r2_is_safe() {
-    check_durable_setting("3 2 2", 2, 2);
+    check_durable_setting(2, 2);
 }
 
 #[test]
 fn n3_w3_r1_is_safe() {
-    check_durable_setting("3 3 1", 3, 1);
+    check_durable_setting(3, 1);
 }
 
 /// W = 1 is safe only while no machine loses unsynced data, so the bounds exclude machine crashes.
 #[test]
 fn n3_w1_r3_is_safe_without_machine_crashes() {
-    check_elections("3 1 3", 1, 3);
-    check_from_leader("3 1 3", 1, 3, bounds(2, [1, 2, 0, 0]), EXHAUSTIVE);
-    check_from_leader("3 1 3", 1, 3, bounds(2, [2, 1, 0, 0]), 12);
-    check_from_leader("3 1 3", 1, 3, bounds(2, [1, 1, 1, 0]), EXHAUSTIVE);
-    check_from_leader("3 1 3", 1, 3, bounds(3, [1, 1, 0, 0]), 14);
+    check_elections(1, 3);
+    check_from_leader(1, 3, bounds(2, [1, 2, 0, 0]), EXHAUSTIVE);
+    check_from_leader(1, 3, bounds(2, [2, 1, 0, 0]), 12);
+    check_from_leader(1, 3, bounds(2, [1, 1, 1, 0]), EXHAUSTIVE);
+    check_from_leader(1, 3, bounds(3, [1, 1, 0, 0]), 14);
 }
 
 /// Only the leader had the write, and its machine crashed before the write was synced.
 #[test]
 fn n3_w1_r3_loses_writes_when_the_leaders_machine_crashes() {
-    let model = RingModel {
-        start: with_leader(fixed_config(1, 3)),
-        bounds: bounds(2, [1, 0, 0, 1]),
-        mutation: None,
-    };
+    let model = RingModel::new(elected(1, 3), bounds(2, [1, 0, 0, 1]));
     let lost = HasDiscoveries::AllOf(BTreeSet::from([NO_LOST_WRITES]));
     let report = explore("3 1 3, with a machine crash", model, EXHAUSTIVE, lost);
     assert!(report.failed.contains(NO_LOST_WRITES));
@@ -132,11 +113,7 @@ fn n3_w1_r3_loses_writes_when_the_leaders_machine_crashes() {
 /// This setting guarantees neither durability nor linearizability, and the checker must find both violations.
 #[test]
 fn n3_w1_r1_loses_acknowledged_writes_and_reads_stale_values() {
-    let model = RingModel {
-        start: with_leader(fixed_config(1, 1)),
-        bounds: bounds(2, [1, 1, 0, 0]),
-        mutation: None,
-    };
+    let model = RingModel::new(elected(1, 1), bounds(2, [1, 1, 0, 0]));
     // `ONE_LEADER` is never violated, so this explores every state.
     let until = HasDiscoveries::AllOf(BTreeSet::from([ONE_LEADER]));
     let failed = explore("3 1 1", model, EXHAUSTIVE, until).failed;
@@ -150,25 +127,25 @@ fn n3_w1_r1_loses_acknowledged_writes_and_reads_stale_values() {
 #[test]
 #[ignore = "takes many minutes, even in release"]
 fn properties_hold_with_two_machine_crashes() {
-    check_from_leader("3 3 1", 3, 1, bounds(2, [1, 0, 0, 2]), EXHAUSTIVE);
-    check_from_leader("3 2 2", 2, 2, bounds(2, [1, 0, 0, 2]), EXHAUSTIVE);
+    check_from_leader(3, 1, bounds(2, [1, 0, 0, 2]), EXHAUSTIVE);
+    check_from_leader(2, 2, bounds(2, [1, 0, 0, 2]), EXHAUSTIVE);
 }
 
 #[test]
 #[ignore = "takes many minutes, even in release"]
 fn settings_are_safe_in_larger_bounds() {
-    for (name, w, r) in [("3 2 2", 2, 2), ("3 3 1", 3, 1)] {
-        check_from_leader(name, w, r, bounds(3, [1, 1, 0, 0]), EXHAUSTIVE);
-        check_from_leader(name, w, r, bounds(2, [2, 1, 0, 0]), EXHAUSTIVE);
-        check_from_leader(name, w, r, bounds(2, [1, 2, 1, 0]), 18);
-        check_from_leader(name, w, r, bounds(2, [1, 1, 0, 1]), EXHAUSTIVE);
-        check_from_leader(name, w, r, bounds(3, [1, 0, 0, 1]), 16);
+    for (w, r) in [(2, 2), (3, 1)] {
+        check_from_leader(w, r, bounds(3, [1, 1, 0, 0]), EXHAUSTIVE);
+        check_from_leader(w, r, bounds(2, [2, 1, 0, 0]), EXHAUSTIVE);
+        check_from_leader(w, r, bounds(2, [1, 2, 1, 0]), 18);
+        check_from_leader(w, r, bounds(2, [1, 1, 0, 1]), EXHAUSTIVE);
+        check_from_leader(w, r, bounds(3, [1, 0, 0, 1]), 16);
         let with_partial_appends = Bounds {
             partial_appends: true,
             ..bounds(3, [1, 0, 1, 0])
         };
-        check_from_leader(name, w, r, with_partial_appends, 16);
+        check_from_leader(w, r, with_partial_appends, 16);
     }
-    check_from_leader("3 1 3", 1, 3, bounds(3, [1, 1, 1, 0]), EXHAUSTIVE);
-    check_from_leader("3 1 3", 1, 3, bounds(2, [2, 2, 0, 0]), EXHAUSTIVE);
+    check_from_leader(1, 3, bounds(3, [1, 1, 1, 0]), EXHAUSTIVE);
+    check_from_leader(1, 3, bounds(2, [2, 2, 0, 0]), EXHAUSTIVE);
 }

@@ -4,8 +4,9 @@ use crate::history::History;
 use crate::log::{Index, Log, Payload, Term};
 use crate::quorum::{ActiveConfig, Config, Id, REPLICAS, ReplicaSet};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Role {
+    #[default]
     Follower,
     Candidate,
     Leader,
@@ -18,7 +19,7 @@ pub struct Ballot {
     pub vote: Option<Id>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Replica {
     /// The term and vote in memory. They equal `durable_ballot` whenever a message is sent (rule 1).
     pub ballot: Ballot,
@@ -142,29 +143,6 @@ pub struct State {
 }
 
 impl Replica {
-    pub const NEW: Self = Self {
-        ballot: Ballot {
-            term: 0,
-            vote: None,
-        },
-        durable_ballot: Ballot {
-            term: 0,
-            vote: None,
-        },
-        log: Log::EMPTY,
-        stored: 0,
-        synced: 0,
-        before_truncation: Log::EMPTY,
-        flagged: false,
-        nonce: 0,
-        catch_up_index: None,
-        role: Role::Follower,
-        votes: ReplicaSet(0),
-        flagged_votes: ReplicaSet(0),
-        matched: [0; REPLICAS as usize],
-        commit: 0,
-    };
-
     pub fn leads(&self, term: Term) -> bool {
         self.role == Role::Leader && self.ballot.term == term
     }
@@ -193,7 +171,7 @@ impl State {
     /// The initial state: three empty followers in term 0.
     pub fn new(configs: [Config; 2]) -> Self {
         Self {
-            replicas: [Replica::NEW; REPLICAS as usize],
+            replicas: Default::default(),
             network: Vec::new(),
             reads: [Read::Unsent; 2],
             history: History::default(),
@@ -235,6 +213,17 @@ impl State {
         }
     }
 
+    /// Broadcasts a leader's log. The network decides which replicas receive it, and how long a prefix.
+    pub fn send_append(&mut self, id: Id) {
+        let leader = self.replica(id);
+        self.send(Message::Append {
+            term: leader.ballot.term,
+            from: id,
+            log: leader.log,
+            commit: leader.commit,
+        });
+    }
+
     /// The leader of the highest term that any replica has reached, if that term has one.
     pub fn newest_leader(&self) -> Option<&Replica> {
         let newest = self.replicas.iter().map(|r| r.ballot.term).max()?;
@@ -244,9 +233,8 @@ impl State {
 
 /// The last entry of `log` that changes the configuration.
 pub fn last_change(log: Log) -> Option<(Index, Payload)> {
-    let changes = (1..=log.last_index()).rev().filter_map(|index| {
+    (1..=log.last_index()).rev().find_map(|index| {
         let payload = log.get(index)?.payload;
         matches!(payload, Payload::Joint | Payload::Leave).then_some((index, payload))
-    });
-    changes.into_iter().next()
+    })
 }

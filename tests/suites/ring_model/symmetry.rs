@@ -15,24 +15,14 @@ impl Permutation {
     fn canonical(state: &State) -> Self {
         let mut old = [0, 1, 2];
         old.sort_by_cached_key(|id| {
-            let Replica {
-                ballot,
-                log,
-                role,
-                commit,
-                stored,
-                flagged,
-                ..
-            } = *state.replica(*id);
-            let is_member = state.configs.map(|c| c.members.contains(*id));
-            let votes_for_itself = ballot.vote == Some(*id);
-            let messages = state
-                .network
-                .iter()
-                .map(|m| involvement(m, *id))
-                .sum::<u32>();
-            let local_state = (ballot.term, log, role, commit, stored, flagged);
-            (local_state, is_member, votes_for_itself, messages, *id)
+            let replica = state.replica(*id);
+            let is_member = state.configs.map(|config| config.members.contains(*id));
+            let votes_for_itself = replica.ballot.vote == Some(*id);
+            let messages: u32 = state.network.iter().map(|m| involvement(m, *id)).sum();
+            let election = (replica.ballot.term, replica.log, replica.role);
+            let progress = (replica.commit, replica.stored, replica.flagged);
+            let key = (election, progress, is_member, votes_for_itself);
+            (key, messages, *id)
         });
         let mut new = [0; REPLICAS as usize];
         for (new_id, id) in old.iter().enumerate() {
@@ -77,21 +67,17 @@ impl Permutation {
         replica
     }
 
-    fn read(&self, read: Read) -> Read {
-        match read {
-            Read::Waiting {
-                leader,
-                term,
-                index,
-                confirmed_by,
-            } => Read::Waiting {
-                leader: self.id(leader),
-                term,
-                index,
-                confirmed_by: self.set(confirmed_by),
-            },
-            other => other,
+    fn read(&self, mut read: Read) -> Read {
+        if let Read::Waiting {
+            leader,
+            confirmed_by,
+            ..
+        } = &mut read
+        {
+            *leader = self.id(*leader);
+            *confirmed_by = self.set(*confirmed_by);
         }
+        read
     }
 }
 
@@ -124,11 +110,8 @@ fn involvement(message: &Message, id: Id) -> u32 {
 impl State {
     /// Returns the state with its replica ids permuted.
     fn permuted(&self, permutation: &Permutation) -> Self {
-        let mut network: Vec<Message> = self
-            .network
-            .iter()
-            .map(|m| permutation.message(m))
-            .collect();
+        let messages = self.network.iter();
+        let mut network: Vec<_> = messages.map(|m| permutation.message(m)).collect();
         network.sort_unstable();
         let mut observed = self.observed.clone();
         observed.leaders = observed.leaders.map(|leaders| permutation.set(leaders));
@@ -167,12 +150,12 @@ impl Hash for State {
 
 #[test]
 fn permuted_states_have_the_same_hash() {
-    use crate::settings::{fixed_config, with_leader};
+    use crate::settings::elected;
     use crate::transition::Transition;
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
     let mut transition = Transition {
-        state: with_leader(fixed_config(2, 2)),
+        state: elected(2, 2),
         mutation: None,
     };
     transition.begin_read(0, 0);

@@ -3,7 +3,7 @@
 
 use crate::log::{Entry, Index, Log, Payload, Term};
 use crate::mutation::Mutation;
-use crate::quorum::{Id, ReplicaSet};
+use crate::quorum::{Config, Id, ReplicaSet};
 use crate::state::{Ballot, Message, Replica, Role, State};
 
 /// A copy of a state, which one action turns into the next state.
@@ -143,16 +143,9 @@ impl Transition {
         self.replicate(id);
     }
 
-    /// Broadcasts the leader's log. The network decides which replicas receive it, and how long a prefix.
     fn replicate(&mut self, id: Id) {
         self.apply_early(id);
-        let replica = self.replica(id);
-        self.send(Message::Append {
-            term: replica.ballot.term,
-            from: id,
-            log: replica.log,
-            commit: replica.commit,
-        });
+        self.state.send_append(id);
     }
 
     /// Completes the replica's pending appends. They are then stored, but not necessarily synced.
@@ -204,20 +197,14 @@ impl Transition {
     fn advance(&mut self, id: Id) {
         let replica = self.replica(id);
         let (term, log) = (replica.ballot.term, replica.log);
-        let commit = replica.commit;
         // Rule 3: count replicas only for entries of the current term. Earlier entries commit with them.
-        let may_count = |index: &Index| {
-            log.term_at(*index) == term || self.is_mutated(Mutation::CountOlderTerms)
+        let counts_older = self.is_mutated(Mutation::CountOlderTerms);
+        let is_committed = |&index: &Index| {
+            let holders = replica.holders(index);
+            let is_quorum = |side: Config| side.members_among(holders) >= side.commit_quorum();
+            (log.term_at(index) == term || counts_older) && self.has_quorum(id, is_quorum)
         };
-        let has_quorum = |index: &Index| {
-            let holders = replica.holders(*index);
-            self.has_quorum(id, |side| {
-                side.members_among(holders) >= side.commit_quorum()
-            })
-        };
-        let new = (commit + 1..=log.last_index())
-            .rev()
-            .find(|index| may_count(index) && has_quorum(index));
+        let new = (replica.commit + 1..=log.last_index()).rfind(is_committed);
         if let Some(new) = new {
             self.commit_to(id, new);
             self.replicate(id);

@@ -145,8 +145,8 @@ impl<'a> Analysis<'a> {
                 false => Start::Zero,
             };
             let earlier = self.live_at_start[..position].iter();
-            self.conflicts
-                .extend(earlier.map(|&(_, other)| (read, other)));
+            let conflicts = earlier.map(|&(_, other)| (read, other));
+            self.conflicts.extend(conflicts);
         }
         for (a, b) in self.conflicts {
             ranges[range_at[a]].interfering.push(range_at[b]);

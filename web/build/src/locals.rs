@@ -35,23 +35,16 @@ pub fn allocate_locals(wasm: &[u8]) -> Result<Vec<u8>> {
 
 fn allocate(code: &mut Code<'_>, ranges: &[LiveRange], history: &mut History) {
     code.locals.truncate(code.parameters);
-    let common = |index| {
-        if index < FIRST_I64 {
-            ValType::I32
-        } else {
-            ValType::I64
-        }
-    };
-    code.locals
-        .extend((code.parameters..COMMON_LOCALS).map(common));
+    let common = (code.parameters..COMMON_LOCALS).map(|index| match index < FIRST_I64 {
+        true => ValType::I32,
+        false => ValType::I64,
+    });
+    code.locals.extend(common);
     let mut order: Vec<_> = ranges.iter().enumerate().collect();
     order.sort_by_key(|(_, range)| {
         let is_parameter = matches!(range.start, Start::Parameter(_));
-        Reverse((
-            is_parameter,
-            frames::is_frame_pointer(code, range),
-            range.accesses.len(),
-        ))
+        let is_frame_pointer = frames::is_frame_pointer(code, range);
+        Reverse((is_parameter, is_frame_pointer, range.accesses.len()))
     });
     let mut chosen = vec![None; ranges.len()];
     for (index, range) in order {
@@ -135,16 +128,8 @@ mod tests {
     #[test]
     fn values_share_a_local_unless_a_loop_reads_the_first_again() -> Result<()> {
         for (last, is_shared) in [(Drop, true), (BrIf { relative_depth: 0 }, false)] {
-            let body = [
-                get(0),
-                set(1),
-                Loop { blockty: Empty },
-                get(1),
-                set(2),
-                get(2),
-                last,
-                End,
-            ];
+            let start = [get(0), set(1), Loop { blockty: Empty }];
+            let body = [&start[..], &[get(1), set(2), get(2), last, End]].concat();
             let code = allocated(function(3, &body))?;
             assert_eq!(code.operators[1] == code.operators[4], is_shared);
         }
@@ -179,10 +164,8 @@ mod tests {
     #[test]
     fn the_check_rejects_an_overwritten_value() -> Result<()> {
         let ranges = |second| {
-            live_ranges(&function(
-                3,
-                &[get(0), set(1), get(0), set(second), get(1), Drop],
-            ))
+            let body = [get(0), set(1), get(0), set(second), get(1), Drop];
+            live_ranges(&function(3, &body))
         };
         assert!(check_data_flow(&ranges(2)?, &ranges(0)?).is_ok());
         assert!(check_data_flow(&ranges(2)?, &ranges(1)?).is_err());

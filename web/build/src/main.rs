@@ -112,11 +112,8 @@ fn main() -> Result<()> {
         .generate(&args.out)?;
     let module = args.out.join(format!("{}_bg.wasm", args.name));
     if !args.quick {
-        optimise(
-            &module,
-            web,
-            if args.small { &SMALL_OPT_FLAGS } else { &[] },
-        )?;
+        let extra_flags: &[_] = if args.small { &SMALL_OPT_FLAGS } else { &[] };
+        optimise(&module, web, extra_flags)?;
     }
     if args.small {
         let wasm = frames::shorten_epilogues(&fs::read(&module)?)?;
@@ -157,24 +154,16 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let profile = if args.quick { "web-quick" } else { "web" };
     let mut command = Command::new(cargo);
-    command.current_dir(web).args([
-        "rustc",
-        "--package",
-        &args.package,
-        "--lib",
-        "--profile",
-        profile,
-        "--target=wasm32-unknown-unknown",
-        "--message-format=json-render-diagnostics",
-    ]);
+    command.current_dir(web);
+    command.args(["rustc", "--package", &args.package, "--lib"]);
+    command.args(["--profile", profile, "--target=wasm32-unknown-unknown"]);
+    command.arg("--message-format=json-render-diagnostics");
     if args.small {
         // Cargo skips LTO for a crate that is also an rlib.
         command.arg("--crate-type=cdylib");
-        let rustflags = std::env::var("RUSTFLAGS").unwrap_or_default();
-        command.env(
-            "RUSTFLAGS",
-            format!("{rustflags} {}", SMALL_RUSTFLAGS.join(" ")),
-        );
+        let inherited = std::env::var("RUSTFLAGS").unwrap_or_default();
+        let rustflags = format!("{inherited} {}", SMALL_RUSTFLAGS.join(" "));
+        command.env("RUSTFLAGS", rustflags);
     }
     if let Some(features) = &args.features {
         command.arg("--no-default-features");
@@ -186,11 +175,8 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
     }
     let messages = String::from_utf8(output.stdout)?;
     let module = format!("{}.wasm", args.package.replace('-', "_"));
-    let mut names = messages.split('"').filter(|part| part.ends_with(&module));
-    let last = names
-        .next_back()
-        .ok_or("cargo reported no .wasm artifact")?;
-    Ok(PathBuf::from(last))
+    let last = messages.rsplit('"').find(|part| part.ends_with(&module));
+    Ok(last.ok_or("cargo reported no .wasm artifact")?.into())
 }
 
 /// Reads the compiled module for wasm-bindgen.
@@ -202,12 +188,9 @@ fn load(compiled: &Path) -> Result<walrus::Module> {
         .strict_validate(false)
         .parse_file(compiled)?;
     if module.tags.iter().next().is_some() {
-        let mut exports = module.exports.iter();
-        let flag = exports.find(|export| export.name == "__instance_terminated");
-        let flag = flag
-            .ok_or("the module does not export __instance_terminated")?
-            .id();
-        drop(exports);
+        let is_flag = |export: &&walrus::Export| export.name == "__instance_terminated";
+        let flag = module.exports.iter().find(is_flag).map(walrus::Export::id);
+        let flag = flag.ok_or("the module does not export __instance_terminated")?;
         module.exports.delete(flag);
     }
     Ok(module)

@@ -15,10 +15,9 @@ pub fn remove_panics(module: &mut Module) -> Result<()> {
     let is_panic = |name: &str| name.ends_with(PANIC_SYMBOL);
     let mut functions = module.funcs.iter();
     let panic = functions.find(|function| function.name.as_deref().is_some_and(is_panic));
+    let panic = panic.ok_or(format!("the module has no {PANIC_SYMBOL}"))?;
     let mut calls = PanicCalls {
-        panic: panic
-            .ok_or(format!("the module has no {PANIC_SYMBOL}"))?
-            .id(),
+        panic: panic.id(),
         locations: Vec::new(),
     };
     drop(functions);

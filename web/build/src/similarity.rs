@@ -53,11 +53,9 @@ impl Window {
         occurrences.dedup();
         let (mut grams, mut grams_of) = (Vec::new(), vec![Vec::new(); bodies.len()]);
         let mut max_scores = vec![1; bodies.len()];
-        let shared = occurrences.chunk_by(|a, b| a.0 == b.0);
-        for sharers in
-            shared.filter(|sharers| (2..=MAX_FUNCTIONS_PER_GRAM).contains(&sharers.len()))
-        {
-            let functions: Vec<_> = sharers.iter().map(|&(_, function)| function).collect();
+        let groups = occurrences.chunk_by(|a, b| a.0 == b.0);
+        for group in groups.filter(|group| (2..=MAX_FUNCTIONS_PER_GRAM).contains(&group.len())) {
+            let functions: Vec<_> = group.iter().map(|&(_, function)| function).collect();
             // A rare substring is less likely to get another chance of a match.
             let weight = (1_000_000 / functions.len() as i64).isqrt();
             for &function in &functions {

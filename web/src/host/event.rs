@@ -3,37 +3,36 @@
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{self, Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use crate::panic::is_poisoned;
 
 struct Shared<T> {
     value: Option<T>,
-    waker: Option<task::Waker>,
+    waker: Option<Waker>,
 }
 
 /// The receiving end: a future that resolves to the value.
 pub(crate) struct Slot<T>(Rc<RefCell<Shared<T>>>);
 
 /// The sending end. Only the first value is kept.
-pub(crate) struct Waker<T>(Rc<RefCell<Shared<T>>>);
+pub(crate) struct SlotSender<T>(Rc<RefCell<Shared<T>>>);
 
-impl<T> Clone for Waker<T> {
+impl<T> Clone for SlotSender<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-/// Creates an empty slot and its sending end.
-pub(crate) fn slot<T>() -> (Slot<T>, Waker<T>) {
+pub(crate) fn slot<T>() -> (Slot<T>, SlotSender<T>) {
     let shared = Rc::new(RefCell::new(Shared {
         value: None,
         waker: None,
     }));
-    (Slot(shared.clone()), Waker(shared))
+    (Slot(shared.clone()), SlotSender(shared))
 }
 
-impl<T> Waker<T> {
+impl<T> SlotSender<T> {
     pub(crate) fn set(&self, value: T) {
         if is_poisoned() {
             return;

@@ -25,10 +25,10 @@ pub(crate) struct KeepAlive;
 
 impl KeepAlive {
     pub(crate) fn new() -> Self {
-        let before = IN_FLIGHT.with(|count| count.replace(count.get() + 1));
+        let before = IN_FLIGHT.replace(IN_FLIGHT.get() + 1);
         if before == 0 && IS_NODE.with(|is_node| *is_node) {
             let timer = NOOP.with(|noop| set_interval(noop, f64::from(i32::MAX)));
-            TIMER.with(|slot| *slot.borrow_mut() = Some(timer));
+            TIMER.set(Some(timer));
         }
         Self
     }
@@ -36,12 +36,9 @@ impl KeepAlive {
 
 impl Drop for KeepAlive {
     fn drop(&mut self) {
-        let remaining = IN_FLIGHT.with(|count| {
-            count.set(count.get() - 1);
-            count.get()
-        });
-        if remaining == 0
-            && let Some(timer) = TIMER.with(|slot| slot.borrow_mut().take())
+        IN_FLIGHT.set(IN_FLIGHT.get() - 1);
+        if IN_FLIGHT.get() == 0
+            && let Some(timer) = TIMER.take()
         {
             clear_interval(&timer);
         }

@@ -18,7 +18,7 @@ extern "C" {
         name: &str,
         options: &Object,
         callback: &JsValue,
-    ) -> std::result::Result<Promise, JsValue>;
+    ) -> Result<Promise, JsValue>;
 }
 
 const OPERATION: &str = "locking the store";
@@ -47,11 +47,8 @@ impl WebLock {
                 // The previous owner's release may still be in flight.
                 LockOutcome::Busy if retries < MAX_RETRIES => retries += 1,
                 LockOutcome::Busy => {
-                    return Err(Error::new(
-                        ErrorKind::Locked,
-                        OPERATION,
-                        "the store is already open in another tab or worker, or elsewhere in this one",
-                    ));
+                    let detail = "the store is already open in another tab or worker, or elsewhere in this one";
+                    return Err(Error::new(ErrorKind::Locked, OPERATION, detail));
                 }
             }
             Sleep::new(RETRY_INTERVAL).await;
@@ -63,21 +60,21 @@ enum LockOutcome {
     /// The lock is held until this function is called.
     Acquired(Function),
     Busy,
-    /// Web Locks are unavailable wherever storage is, as in an opaque origin.
+    /// The Web Locks API is denied, as in an opaque origin. Storage is then unavailable too.
     Unavailable,
 }
 
 async fn request(locks: &LockManager, name: &str) -> LockOutcome {
-    let (outcome, waker) = slot();
-    let on_error = waker.clone();
+    let (outcome, sender) = slot();
+    let on_error = sender.clone();
     let on_lock = Closure::once_into_js(move |lock: JsValue| -> JsValue {
         if lock.is_null() {
-            waker.set(LockOutcome::Busy);
+            sender.set(LockOutcome::Busy);
             return JsValue::UNDEFINED;
         }
         let mut release = None;
         let promise = Promise::new(&mut |resolve, _| release = Some(resolve));
-        waker.set(release.map_or(LockOutcome::Unavailable, LockOutcome::Acquired));
+        sender.set(release.map_or(LockOutcome::Unavailable, LockOutcome::Acquired));
         promise.into()
     });
     let options = Object::new();

@@ -9,7 +9,7 @@ pub(crate) mod runtime;
 
 use wasm_bindgen::prelude::*;
 
-pub(crate) use event::{Slot, Waker as SlotWaker, slot};
+pub(crate) use event::{Slot, SlotSender, slot};
 pub(crate) use keep_alive::KeepAlive;
 pub(crate) use lock::WebLock;
 pub(crate) use quota::free_bytes;

@@ -1,13 +1,14 @@
 //! The engine's `Runtime` on JavaScript: clocks, random numbers, timers and task scheduling.
 
 use std::cell::{Cell, RefCell};
-
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use trilith::{Runtime, Work};
 use wasm_bindgen::prelude::*;
 
-use super::{Slot, SlotWaker, global, slot};
+use super::{Slot, SlotSender, global, slot};
 
 #[wasm_bindgen]
 extern "C" {
@@ -104,13 +105,11 @@ pub(crate) struct Sleep {
 
 impl Sleep {
     pub(crate) fn new(time: Duration) -> Self {
-        let (done, waker) = slot();
-        let callback = Closure::<dyn FnMut()>::new(move || waker.set(()));
+        let (done, sender) = slot();
+        let callback = Closure::<dyn FnMut()>::new(move || sender.set(()));
         // Clamped to the maximum timer delay, about 24 days.
-        let ms = (time.as_secs_f64() * 1000.0)
-            .ceil()
-            .min(f64::from(i32::MAX));
-        let timer = set_timeout(callback.as_ref(), ms);
+        let ms = (time.as_secs_f64() * 1000.0).ceil();
+        let timer = set_timeout(callback.as_ref(), ms.min(f64::from(i32::MAX)));
         if super::property(&timer, "unref").is_function() {
             timer.unchecked_ref::<Timer>().unref();
         }
@@ -125,11 +124,8 @@ impl Sleep {
 impl Future for Sleep {
     type Output = ();
 
-    fn poll(
-        mut self: std::pin::Pin<&mut Self>,
-        context: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<()> {
-        std::pin::Pin::new(&mut self.done).poll(context)
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        Pin::new(&mut self.done).poll(context)
     }
 }
 
@@ -146,7 +142,7 @@ struct YieldQueue {
     has_immediate: bool,
     /// The port whose pending message triggers the wake-up. Unlike a page's timers, messages have no minimum delay of 4 ms.
     port: RefCell<Option<MessagePort>>,
-    waiting: RefCell<Vec<SlotWaker<()>>>,
+    waiting: RefCell<Vec<SlotSender<()>>>,
     is_scheduled: Cell<bool>,
 }
 
@@ -165,7 +161,7 @@ impl YieldQueue {
                 queue.is_scheduled.set(false);
                 queue.waiting.take()
             });
-            waiting.into_iter().for_each(|waker| waker.set(()));
+            waiting.into_iter().for_each(|sender| sender.set(()));
         });
         Self {
             callback: callback.into_js_value(),
@@ -194,9 +190,9 @@ impl YieldQueue {
 
 /// Returns a future that completes in the next iteration of the event loop.
 fn yield_now() -> Slot<()> {
-    let (done, waker) = slot();
+    let (done, sender) = slot();
     YIELD_QUEUE.with(|queue| {
-        queue.waiting.borrow_mut().push(waker);
+        queue.waiting.borrow_mut().push(sender);
         queue.schedule();
     });
     done

@@ -46,9 +46,8 @@ impl Server {
     /// Opens a server's store, or creates one. `name` is what CONFIG GET reports as `dir`.
     pub async fn open(name: String, options: StoreOptions) -> Result<Server, JsValue> {
         let _keep_alive = KeepAlive::new();
-        let (host, shared) = open::open(name, &options)
-            .await
-            .map_err(|error| to_js(&error))?;
+        let opened = open::open(name, &options).await;
+        let (host, shared) = opened.map_err(|error| to_js(&error))?;
         spawn_local(lifecycle::maintain(host.clone(), Arc::clone(&shared)));
         Ok(Self { host, shared })
     }
@@ -64,8 +63,8 @@ impl Server {
     pub fn set_password(&self, password: String) -> Promise {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
         future_to_promise(async move {
-            let (_keep_alive, edit) =
-                (KeepAlive::new(), UserEdit::DefaultPassword(password.into()));
+            let _keep_alive = KeepAlive::new();
+            let edit = UserEdit::DefaultPassword(password.into());
             match access::change_all(&shared, &host, &edit).await {
                 Ok(_) => Ok(JsValue::UNDEFINED),
                 Err(Reply::Error(reason)) => {

@@ -19,29 +19,20 @@ use crate::options::{create_storage, parse_options};
 /// The node's address in its cluster map. The native server replaces it with its own.
 const ADDRESS: &str = "127.0.0.1:6379";
 
-pub(super) async fn open(
-    name: String,
-    js_options: &JsValue,
-) -> Result<(WebHost, Arc<Shared<WebHost>>)> {
+pub(super) async fn open(name: String, js: &JsValue) -> Result<(WebHost, Arc<Shared<WebHost>>)> {
     trilith_lua::set_clock(|| ServerRuntime.monotonic());
     // The native server's default, which applies if nodes join it later.
-    let quorum = Quorum::new(3, 2, 2)
-        .map_err(|error| startup_error(ErrorKind::Invalid, &error.to_string()))?;
+    let quorum = Quorum::new(3, 2, 2).map_err(|error| invalid(&error.to_string()))?;
     let options = DriverOptions {
-        store: parse_options(js_options)?,
+        store: parse_options(js)?,
         mode: Mode::Standalone,
         ..DriverOptions::new(ADDRESS, StartMode::Bootstrap { quorum })
     };
-    let store = OpenedStore::open(
-        create_storage(js_options)?,
-        ServerRuntime,
-        options.store.clone(),
-    )
-    .await?;
+    let storage = create_storage(js)?;
+    let store = OpenedStore::open(storage, ServerRuntime, options.store.clone()).await?;
     if store.mode() == Some(Mode::Cluster) {
         store.close().await?;
-        return Err(startup_error(
-            ErrorKind::Invalid,
+        return Err(invalid(
             "its data is in cluster mode, which only the native server can open; data for both needs `trilith serve --mode standalone`",
         ));
     }
@@ -68,12 +59,8 @@ fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
         sync: options.sync,
         port: 0.into(),
     };
-    Shared::new(
-        Box::new(ServerRuntime),
-        live,
-        default_user_rules(b""),
-        extension,
-    )
+    let rules = default_user_rules(b"");
+    Shared::new(Box::new(ServerRuntime), live, rules, extension)
 }
 
 /// Checks that this node is healthy and the only member. Once it has caught up, its cluster map, users and function
@@ -85,13 +72,12 @@ fn check_single_node(host: &WebHost) -> Result<()> {
     match (&host.view().map, host.transient_error()) {
         (Some(map), _) if map.members.len() == 1 && map.members.contains_key(&host.id()) => Ok(()),
         (None, Some(error)) => Err(error),
-        _ => Err(startup_error(
-            ErrorKind::Invalid,
+        _ => Err(invalid(
             "its data belongs to a cluster of several nodes, which only the native server can join",
         )),
     }
 }
 
-fn startup_error(kind: ErrorKind, detail: &str) -> Error {
-    Error::new(kind, "starting the server", detail)
+fn invalid(detail: &str) -> Error {
+    Error::new(ErrorKind::Invalid, "starting the server", detail)
 }

@@ -120,6 +120,7 @@ use js_sys::{Array, Float64Array, Reflect, Uint8Array};
 use serde::{Deserialize, Serialize};
 use trilith::{Error, ErrorKind};
 use trilith_cluster::ring::Quorum;
+use trilith_cluster::ring::driver::Consistency;
 use trilith_sim::live::{
     Action, COLUMNS, Load, Pattern, Ring as Inner, RingOptions, kinds, message_kinds,
 };
@@ -207,11 +208,8 @@ fn to_js_error(error: Error) -> JsValue {
 }
 
 fn invalid(detail: impl ToString) -> JsValue {
-    to_js_error(Error::new(
-        ErrorKind::Invalid,
-        "calling the ring",
-        detail.to_string(),
-    ))
+    let error = Error::new(ErrorKind::Invalid, "calling the ring", detail.to_string());
+    to_js_error(error)
 }
 
 fn from_js<T: for<'a> Deserialize<'a> + Default>(value: JsValue) -> Result<T, JsValue> {
@@ -319,19 +317,19 @@ impl Ring {
     pub fn ask(&mut self, node: u32, words: &Array, how: JsValue) -> Result<f64, JsValue> {
         let args = parse_args(words)?;
         let ConsistencyOptions { w, r, weak } = from_js(how)?;
-        let consistency = trilith_cluster::ring::driver::Consistency {
+        let consistency = Consistency {
             w,
             r,
             weak,
             accepts_streaming: false,
             author: None,
         };
-        self.perform(Action::Request {
+        let id = self.perform(Action::Request {
             node,
             consistency,
             args,
-        })
-        .map(|id| id.unwrap_or(0.0))
+        })?;
+        Ok(id.unwrap_or(0.0))
     }
 
     /// Sends a command to a node under EXPLAIN.

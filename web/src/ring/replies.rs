@@ -2,6 +2,7 @@
 
 use js_sys::{Array, Object, Reflect, Uint8Array};
 use trilith_redis::command::Reply;
+use trilith_redis::double;
 use trilith_sim::live::ClientReply;
 use wasm_bindgen::JsValue;
 
@@ -13,7 +14,6 @@ fn set(object: &Object, name: &str, value: &JsValue) {
     let _ = Reflect::set(object, &name.into(), value);
 }
 
-/// Converts a completed request and its reply to a JavaScript object.
 pub(super) fn completed_to_js(completed: &ClientReply) -> JsValue {
     let object = Object::new();
     set(&object, "id", &(completed.id as f64).into());
@@ -43,9 +43,7 @@ fn reply_to_js(reply: &Reply) -> JsValue {
         Reply::Array(replies) | Reply::Set(replies) => {
             replies.iter().map(reply_to_js).collect::<Array>().into()
         }
-        Reply::Double(text) => trilith_redis::double::parse(text)
-            .unwrap_or(f64::NAN)
-            .into(),
+        Reply::Double(text) => double::parse(text).unwrap_or(f64::NAN).into(),
         // Simulated requests never enable paged replies.
         Reply::Long(_) | Reply::Paged(_) | Reply::Encoded(..) => JsValue::UNDEFINED,
         Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Keyed(pairs) => {

@@ -5,13 +5,15 @@
 
 mod files;
 mod indexed_db;
-mod vec_map;
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use trilith::storage::{MemoryReader, MemoryWriter};
-use trilith::{Contents, Durability, MemoryStorage, Object, Reader, Result, Storage, Writer};
+use trilith::{
+    Contents, Durability, Error, ErrorKind, MemoryStorage, Object, Reader, Result, Storage, Writer,
+};
 
 pub use files::{FileHost, HostFiles};
 pub use indexed_db::IndexedDb;
@@ -90,13 +92,11 @@ impl Storage for WebStorage {
         })
     }
 
-    async fn resume(&self, object: Object, truncate_at: u64) -> Result<WebWriter> {
+    async fn resume(&self, object: Object, len: u64) -> Result<WebWriter> {
         Ok(match self {
-            Self::Memory(memory) => WebWriter::Memory(memory.resume(object, truncate_at).await?),
-            Self::IndexedDb(database) => {
-                WebWriter::IndexedDb(database.resume(object, truncate_at).await?)
-            }
-            Self::Files(files) => WebWriter::Files(files.resume(object, truncate_at).await?),
+            Self::Memory(memory) => WebWriter::Memory(memory.resume(object, len).await?),
+            Self::IndexedDb(database) => WebWriter::IndexedDb(database.resume(object, len).await?),
+            Self::Files(files) => WebWriter::Files(files.resume(object, len).await?),
         })
     }
 
@@ -126,8 +126,8 @@ impl Storage for WebStorage {
 
     async fn checkpoint(&self, to: String, objects: Vec<(Object, u64)>, meta: Bytes) -> Result<()> {
         match self {
-            Self::Memory(_) => Err(trilith::Error::new(
-                trilith::ErrorKind::Invalid,
+            Self::Memory(_) => Err(Error::new(
+                ErrorKind::Invalid,
                 "creating a checkpoint",
                 "not supported for in-memory stores; export the store instead",
             )),
@@ -167,41 +167,39 @@ impl Writer for WebWriter {
 
     fn settle(
         &self,
-        offset: u64,
+        upto: u64,
         durability: Durability,
     ) -> impl Future<Output = Result<()>> + use<> {
-        enum DurabilityFuture {
-            Ready(Option<Result<()>>),
-            IndexedDb(indexed_db::DurabilityFuture),
-            Files(files::DurabilityFuture),
-        }
-        impl Future for DurabilityFuture {
-            type Output = Result<()>;
-            fn poll(
-                mut self: Pin<&mut Self>,
-                context: &mut std::task::Context<'_>,
-            ) -> std::task::Poll<Result<()>> {
-                match &mut *self {
-                    Self::Ready(result) => std::task::Poll::Ready(result.take().unwrap_or(Ok(()))),
-                    Self::IndexedDb(future) => Pin::new(future).poll(context),
-                    Self::Files(future) => Pin::new(future).poll(context),
-                }
-            }
-        }
         match self {
             Self::Memory(writer) => {
                 // The in-memory writer's future is always ready on the first poll.
-                let mut future = std::pin::pin!(writer.settle(offset, durability));
-                let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-                DurabilityFuture::Ready(match future.as_mut().poll(&mut context) {
-                    std::task::Poll::Ready(result) => Some(result),
-                    std::task::Poll::Pending => None,
+                let mut context = Context::from_waker(Waker::noop());
+                let polled = pin!(writer.settle(upto, durability)).poll(&mut context);
+                DurabilityFuture::Ready(match polled {
+                    Poll::Ready(result) => Some(result),
+                    Poll::Pending => None,
                 })
             }
-            Self::IndexedDb(writer) => {
-                DurabilityFuture::IndexedDb(writer.settle(offset, durability))
-            }
-            Self::Files(writer) => DurabilityFuture::Files(writer.settle(offset, durability)),
+            Self::IndexedDb(writer) => DurabilityFuture::IndexedDb(writer.settle(upto, durability)),
+            Self::Files(writer) => DurabilityFuture::Files(writer.settle(upto, durability)),
+        }
+    }
+}
+
+enum DurabilityFuture {
+    Ready(Option<Result<()>>),
+    IndexedDb(indexed_db::DurabilityFuture),
+    Files(files::DurabilityFuture),
+}
+
+impl Future for DurabilityFuture {
+    type Output = Result<()>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
+        match &mut *self {
+            Self::Ready(result) => Poll::Ready(result.take().unwrap_or(Ok(()))),
+            Self::IndexedDb(future) => Pin::new(future).poll(context),
+            Self::Files(future) => Pin::new(future).poll(context),
         }
     }
 }

@@ -9,7 +9,9 @@ use wasm_bindgen::prelude::*;
 use super::call::{CallResult, bytes, value_or_promise};
 use super::change_feed::ChangeFeed;
 use super::cursor::Cursor;
-use super::encoding::{deadline_of, decode_batch, decode_keys, put_pair, put_value};
+use super::encoding::{
+    DELETE, PUT, PUT_WITH_TTL, deadline_of, decode_batch, decode_keys, put_pair, put_value,
+};
 use super::transfer::{Exporter, Importer};
 use super::{WebDb, reports};
 use crate::host::KeepAlive;
@@ -31,7 +33,7 @@ fn to_js_error(error: trilith::Error) -> JsValue {
     error::to_js(&error)
 }
 
-fn check_not_poisoned() -> std::result::Result<(), JsValue> {
+fn check_not_poisoned() -> Result<(), JsValue> {
     match is_poisoned() {
         true => Err(error::poisoned()),
         false => Ok(()),
@@ -62,7 +64,7 @@ pub struct Store {
 #[wasm_bindgen]
 impl Store {
     /// Opens a store, or creates one.
-    pub async fn open(options: StoreOptions) -> std::result::Result<Store, JsValue> {
+    pub async fn open(options: StoreOptions) -> Result<Store, JsValue> {
         check_not_poisoned()?;
         let _keep_alive = KeepAlive::new();
         let js_options = JsValue::from(options);
@@ -127,11 +129,7 @@ impl Store {
         value_or_promise(async move {
             let keys = decode_keys(&keys)?;
             let values = db.get_many(&keys).await?;
-            let len = values
-                .iter()
-                .flatten()
-                .map(|value| value.len())
-                .sum::<usize>();
+            let len: usize = values.iter().flatten().map(|value| value.len()).sum();
             let mut flat = Vec::with_capacity(len + 4 * values.len());
             for value in &values {
                 put_value(&mut flat, value.as_deref());
@@ -150,7 +148,7 @@ impl Store {
     ) -> CallResult {
         let deadline_ms = deadline_of(ttl_ms, WebRuntime.wall_ms());
         if deadline_ms != 0 || self.feed.is_enabled() {
-            let mut operations = vec![if deadline_ms == 0 { 1 } else { 2 }];
+            let mut operations = vec![if deadline_ms == 0 { PUT } else { PUT_WITH_TTL }];
             if deadline_ms != 0 {
                 operations.extend_from_slice(&ttl_ms.unwrap_or_default().to_le_bytes());
             }
@@ -167,7 +165,7 @@ impl Store {
     /// Removes a key.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
     pub fn delete(&self, key: Vec<u8>) -> CallResult {
-        let mut operations = vec![3];
+        let mut operations = vec![DELETE];
         put_value(&mut operations, Some(&key));
         self.write(operations)
     }
@@ -177,8 +175,8 @@ impl Store {
     pub fn write(&self, operations: Vec<u8>) -> CallResult {
         let (db, feed) = (self.db.clone(), self.feed.clone());
         value_or_promise(async move {
-            db.write(decode_batch(&operations, WebRuntime.wall_ms())?)
-                .await?;
+            let batch = decode_batch(&operations, WebRuntime.wall_ms())?;
+            db.write(batch).await?;
             feed.notify(&operations);
             Ok(JsValue::UNDEFINED)
         })
@@ -198,11 +196,10 @@ impl Store {
         value_or_promise(async move {
             let deadline_ms = deadline_of(ttl_ms, WebRuntime.wall_ms());
             let (expected, value) = (expected.as_deref(), value.as_deref());
-            let swapped = db
-                .compare_and_set(&key, expected, value, deadline_ms)
-                .await?;
+            let swap = db.compare_and_set(&key, expected, value, deadline_ms);
+            let swapped = swap.await?;
             if swapped && feed.is_enabled() {
-                let mut operations = vec![if value.is_some() { 1 } else { 3 }];
+                let mut operations = vec![if value.is_some() { PUT } else { DELETE }];
                 match value {
                     Some(value) => put_pair(&mut operations, &key, value),
                     None => put_value(&mut operations, Some(&key)),
@@ -220,33 +217,22 @@ impl Store {
         end: Option<Vec<u8>>,
         reverse: bool,
         fields: u8,
-    ) -> std::result::Result<Cursor, JsValue> {
+    ) -> Result<Cursor, JsValue> {
         check_not_poisoned()?;
-        let scan = self
-            .db
-            .scan(range_of(start, end, reverse))
-            .map_err(to_js_error)?;
-        Ok(Cursor::new(scan, fields))
+        let scan = self.db.scan(range_of(start, end, reverse));
+        Ok(Cursor::new(scan.map_err(to_js_error)?, fields))
     }
 
     /// Opens a cursor over the keys that start with `prefix`.
     #[wasm_bindgen(js_name = scanPrefix)]
-    pub fn scan_prefix(
-        &self,
-        prefix: &[u8],
-        reverse: bool,
-        fields: u8,
-    ) -> std::result::Result<Cursor, JsValue> {
+    pub fn scan_prefix(&self, prefix: &[u8], reverse: bool, fields: u8) -> Result<Cursor, JsValue> {
         check_not_poisoned()?;
-        let scan = self
-            .db
-            .scan(prefix_range(prefix, reverse))
-            .map_err(to_js_error)?;
-        Ok(Cursor::new(scan, fields))
+        let scan = self.db.scan(prefix_range(prefix, reverse));
+        Ok(Cursor::new(scan.map_err(to_js_error)?, fields))
     }
 
     /// Creates a point-in-time view of the store.
-    pub fn snapshot(&self) -> std::result::Result<Snapshot, JsValue> {
+    pub fn snapshot(&self) -> Result<Snapshot, JsValue> {
         check_not_poisoned()?;
         Ok(Snapshot(self.db.snapshot()))
     }
@@ -276,11 +262,8 @@ impl Store {
             WebStorage::IndexedDb(database) => Some(database.committed()),
             _ => None,
         };
-        Ok(reports::stats(
-            &self.db.stats(),
-            self.db.access(),
-            transactions,
-        ))
+        let stats = self.db.stats();
+        Ok(reports::stats(&stats, self.db.access(), transactions))
     }
 
     /// Reads a key and returns the path of the read.
@@ -327,14 +310,14 @@ impl Store {
 
     /// Starts exporting the store's current state as an RDB snapshot.
     #[wasm_bindgen(js_name = exportRdb)]
-    pub fn export_rdb(&self) -> std::result::Result<Exporter, JsValue> {
+    pub fn export_rdb(&self) -> Result<Exporter, JsValue> {
         check_not_poisoned()?;
         Exporter::begin(&self.db).map_err(to_js_error)
     }
 
     /// Starts importing an RDB snapshot.
     #[wasm_bindgen(js_name = importRdb)]
-    pub async fn import_rdb(&self) -> std::result::Result<Importer, JsValue> {
+    pub async fn import_rdb(&self) -> Result<Importer, JsValue> {
         check_not_poisoned()?;
         let db = self.db.clone();
         Importer::begin(db).await.map_err(to_js_error)
@@ -393,29 +376,18 @@ impl Snapshot {
         end: Option<Vec<u8>>,
         reverse: bool,
         fields: u8,
-    ) -> std::result::Result<Cursor, JsValue> {
+    ) -> Result<Cursor, JsValue> {
         check_not_poisoned()?;
-        let scan = self
-            .0
-            .scan(range_of(start, end, reverse))
-            .map_err(to_js_error)?;
-        Ok(Cursor::new(scan, fields))
+        let scan = self.0.scan(range_of(start, end, reverse));
+        Ok(Cursor::new(scan.map_err(to_js_error)?, fields))
     }
 
     /// As [`Store::scan_prefix`].
     #[wasm_bindgen(js_name = scanPrefix)]
-    pub fn scan_prefix(
-        &self,
-        prefix: &[u8],
-        reverse: bool,
-        fields: u8,
-    ) -> std::result::Result<Cursor, JsValue> {
+    pub fn scan_prefix(&self, prefix: &[u8], reverse: bool, fields: u8) -> Result<Cursor, JsValue> {
         check_not_poisoned()?;
-        let scan = self
-            .0
-            .scan(prefix_range(prefix, reverse))
-            .map_err(to_js_error)?;
-        Ok(Cursor::new(scan, fields))
+        let scan = self.0.scan(prefix_range(prefix, reverse));
+        Ok(Cursor::new(scan.map_err(to_js_error)?, fields))
     }
 
     /// Returns the sequence number of the snapshot.

@@ -13,24 +13,24 @@ use crate::host::KeepAlive;
 use crate::panic::is_poisoned;
 
 /// A value or promise to return to JavaScript, or an error to throw.
-pub(crate) type CallResult = std::result::Result<JsValue, JsValue>;
+pub(crate) type CallResult = Result<JsValue, JsValue>;
 
-/// Polls `future` once, and returns its value if it is ready, or else a promise of the value.
+/// Polls `call` once, and returns its value if it is ready, or else a promise of the value.
 pub(crate) fn value_or_promise(
-    future: impl Future<Output = Result<JsValue>> + 'static,
+    call: impl Future<Output = Result<JsValue>> + 'static,
 ) -> CallResult {
     if is_poisoned() {
         return Err(error::poisoned());
     }
-    let mut future: Pin<Box<dyn Future<Output = Result<JsValue>>>> = Box::pin(future);
+    let mut call: Pin<Box<dyn Future<Output = Result<JsValue>>>> = Box::pin(call);
     let mut context = Context::from_waker(Waker::noop());
-    match future.as_mut().poll(&mut context) {
+    match call.as_mut().poll(&mut context) {
         Poll::Ready(result) => result.map_err(|error| error::to_js(&error)),
         // The spawned task polls the future again when it starts, so no wake-up is missed.
         Poll::Pending => {
             let promise = future_to_promise(async move {
                 let _keep_alive = KeepAlive::new();
-                future.await.map_err(|error| error::to_js(&error))
+                call.await.map_err(|error| error::to_js(&error))
             });
             Ok(promise.into())
         }

@@ -71,10 +71,9 @@ impl Cursor {
             let mut state = state.borrow_mut();
             // The cursor may have been closed meanwhile.
             if matches!(*state, CursorState::Busy) {
-                *state = if is_done {
-                    CursorState::Done
-                } else {
-                    CursorState::Idle(scan)
+                *state = match is_done {
+                    true => CursorState::Done,
+                    false => CursorState::Idle(scan),
                 };
             }
             page.map(|(page, _)| bytes(&page))

@@ -5,17 +5,14 @@ use trilith::{Batch, Error, ErrorKind, Result};
 /// The sentinel length of a missing value.
 pub(crate) const NONE: u32 = u32::MAX;
 
-const PUT: u8 = 1;
-const PUT_WITH_TTL: u8 = 2;
-const DELETE: u8 = 3;
+pub(super) const PUT: u8 = 1;
+pub(super) const PUT_WITH_TTL: u8 = 2;
+pub(super) const DELETE: u8 = 3;
 const DELETE_RANGE: u8 = 4;
 
 fn invalid(at: usize) -> Error {
-    Error::new(
-        ErrorKind::Invalid,
-        "decoding a flat array",
-        format!("malformed or truncated input at byte {at}"),
-    )
+    let detail = format!("malformed or truncated input at byte {at}");
+    Error::new(ErrorKind::Invalid, "decoding a flat array", detail)
 }
 
 /// Decodes a flat array from JavaScript.
@@ -108,7 +105,6 @@ pub(crate) fn deadline_of(ttl_ms: Option<f64>, now_ms: u64) -> u64 {
     }
 }
 
-/// Decodes a flat array of keys.
 pub(crate) fn decode_keys(keys: &[u8]) -> Result<Vec<&[u8]>> {
     let mut decoder = FlatDecoder::new(keys);
     let mut decoded = Vec::new();
@@ -129,7 +125,6 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: Option<&[u8]>) {
     }
 }
 
-/// Appends a key and a value.
 pub(crate) fn put_pair(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     out.reserve(8 + key.len() + value.len());
     out.extend_from_slice(&(key.len() as u32).to_le_bytes());
@@ -176,23 +171,16 @@ mod tests {
     #[test]
     fn malformed_input_is_rejected_without_panicking() {
         let flat = operations();
-        let valid_lengths: Vec<_> = (0..=flat.len())
-            .filter(|&len| decode_batch(&flat[..len], 0).is_ok())
-            .collect();
-        assert_eq!(
-            valid_lengths.len(),
-            6,
-            "only prefixes that end at an operation boundary are valid"
-        );
+        // Only the prefixes that end at an operation boundary are valid.
+        let is_valid = |&len: &usize| decode_batch(&flat[..len], 0).is_ok();
+        assert_eq!((0..=flat.len()).filter(is_valid).count(), 6);
         for at in 0..flat.len() {
             let mut flat = flat.clone();
             flat[at] ^= 0xff;
             let _ = decode_batch(&flat, 0);
         }
-        assert_eq!(
-            decode_batch(&[9], 0).unwrap_err().kind(),
-            ErrorKind::Invalid
-        );
+        let error = decode_batch(&[9], 0).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Invalid);
     }
 
     #[test]

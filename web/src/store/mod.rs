@@ -14,13 +14,11 @@ mod bindings;
 #[cfg(target_arch = "wasm32")]
 mod call;
 #[cfg(target_arch = "wasm32")]
+mod change_feed;
+#[cfg(target_arch = "wasm32")]
 mod cursor;
 #[cfg(target_arch = "wasm32")]
 mod reports;
-
-#[cfg(target_arch = "wasm32")]
-mod change_feed;
-
 #[cfg(target_arch = "wasm32")]
 mod transfer;
 

@@ -1,7 +1,7 @@
 //! Statistics and reports of a store as JavaScript objects.
 
 use js_sys::{Array, Object, Reflect};
-use trilith::{Error, Explanation, Stats};
+use trilith::{Explanation, Stats};
 use trilith_store::db::{Access, Step, Verified};
 use wasm_bindgen::prelude::*;
 
@@ -98,7 +98,6 @@ export interface Verified {
 }
 "#;
 
-/// A builder for a JavaScript object.
 struct ObjectBuilder(Object);
 
 impl ObjectBuilder {
@@ -117,25 +116,16 @@ impl ObjectBuilder {
     }
 }
 
-fn errors<'a>(errors: impl Iterator<Item = &'a Error>) -> Array {
-    errors.map(error::to_js).collect()
-}
-
 pub(super) fn stats(stats: &Stats, access: Access, transactions: Option<u64>) -> JsValue {
-    let levels: Array = stats
-        .levels
-        .iter()
-        .map(|level| {
-            let builder = ObjectBuilder::new().count("tables", level.tables as u64);
-            builder.count("bytes", level.bytes).0
-        })
-        .collect();
-    let background = stats
-        .background_errors
-        .iter()
-        .fold(ObjectBuilder::new(), |builder, (name, error)| {
-            builder.set(name, error::to_js(error))
-        });
+    let levels = stats.levels.iter().map(|level| {
+        let builder = ObjectBuilder::new().count("tables", level.tables as u64);
+        builder.count("bytes", level.bytes).0
+    });
+    let levels: Array = levels.collect();
+    let mut background = ObjectBuilder::new();
+    for (name, error) in &stats.background_errors {
+        background = background.set(name, error::to_js(error));
+    }
     let counts = [
         ("recordsEstimate", stats.records_estimate),
         ("sequence", stats.seq),
@@ -155,14 +145,12 @@ pub(super) fn stats(stats: &Stats, access: Access, transactions: Option<u64>) ->
         ("delayedWrites", stats.delayed_writes),
         ("stoppedWrites", stats.stopped_writes),
     ];
-    let mut builder = ObjectBuilder::new().set(
-        "access",
-        match access {
-            Access::ReadWrite => "read-write",
-            Access::DeleteOnly => "delete-only",
-            Access::ReadOnly => "read-only",
-        },
-    );
+    let access = match access {
+        Access::ReadWrite => "read-write",
+        Access::DeleteOnly => "delete-only",
+        Access::ReadOnly => "read-only",
+    };
+    let mut builder = ObjectBuilder::new().set("access", access);
     for (name, value) in counts {
         builder = builder.count(name, value);
     }
@@ -180,13 +168,14 @@ pub(super) fn stats(stats: &Stats, access: Access, transactions: Option<u64>) ->
 }
 
 pub(super) fn verified(verified: &Verified) -> JsValue {
+    let problems: Array = verified.problems.iter().map(error::to_js).collect();
     ObjectBuilder::new()
         .count("tables", verified.tables as u64)
         .count("valuesFiles", verified.values_files as u64)
         .count("segments", verified.segments as u64)
         .count("records", verified.records)
         .count("entries", verified.entries)
-        .set("problems", errors(verified.problems.iter()))
+        .set("problems", problems)
         .0
         .into()
 }

@@ -116,7 +116,7 @@ impl Importer {
 #[wasm_bindgen]
 impl Importer {
     /// Appends a chunk of the file, of any size.
-    pub fn push(&self, piece: &[u8]) -> std::result::Result<(), JsValue> {
+    pub fn push(&self, piece: &[u8]) -> Result<(), JsValue> {
         if let Some((_, writer)) = &mut *self.file.borrow_mut() {
             let pushed = writer.append(piece);
             pushed.map_err(|error| crate::error::to_js(&error))?;
@@ -132,11 +132,8 @@ impl Importer {
         value_or_promise(async move {
             let file = file.borrow_mut().take();
             let (storage, writer) = file.ok_or_else(|| {
-                Error::new(
-                    ErrorKind::Invalid,
-                    "importing",
-                    "finish() has already been called",
-                )
+                let detail = "finish() has already been called";
+                Error::new(ErrorKind::Invalid, "importing", detail)
             })?;
             drop(writer);
             // The checksum is at the end, so a first pass only verifies the file.

@@ -109,7 +109,6 @@ struct Failures {
     sync: Option<Error>,
 }
 
-/// The initial state of an [`AppendFile`].
 pub(super) struct AppendFileInit {
     /// Distinguishes this writer from other writers of the same object.
     pub id: u64,
@@ -123,26 +122,15 @@ pub(super) struct AppendFileInit {
 }
 
 impl AppendFile {
-    pub(super) fn new(
-        init: AppendFileInit,
-        directory: Arc<Directory>,
-        sync_queue: Arc<Queue>,
-    ) -> Self {
-        let AppendFileInit {
-            id,
-            file,
-            object,
-            dir,
-            parent,
-            len,
-        } = init;
-        let allocator = SpaceAllocator::new(&file, len, &object);
+    pub(super) fn new(init: AppendFileInit, directory: Arc<Directory>, queue: Arc<Queue>) -> Self {
+        let len = init.len;
+        let allocator = SpaceAllocator::new(&init.file, len, &init.object);
         Self {
-            id,
-            object,
-            file,
-            dir,
-            parent,
+            id: init.id,
+            object: init.object,
+            file: init.file,
+            dir: init.dir,
+            parent: init.parent,
             pending: Mutex::new(Pending {
                 bytes: Vec::new(),
                 end: len,
@@ -157,7 +145,7 @@ impl AppendFile {
             has_failed: AtomicBool::new(false),
             failures: Mutex::default(),
             directory,
-            sync_queue,
+            sync_queue: queue,
         }
     }
 
@@ -239,9 +227,8 @@ impl AppendFile {
             return Err(self.roll_back(state, from, &error));
         }
         self.written.store(end, Ordering::Release);
-        state
-            .allocator
-            .on_write(&self.file, end, self.group.synced());
+        let synced = self.group.synced();
+        state.allocator.on_write(&self.file, end, synced);
         Ok(())
     }
 
@@ -261,11 +248,8 @@ impl AppendFile {
     pub(super) fn retire(&self) {
         // Wait for any write in progress.
         let _guard = self.write_state.lock();
-        let error = Error::new(
-            ErrorKind::Closed,
-            "writing",
-            "the file was reopened or replaced by another writer",
-        );
+        let detail = "the file was reopened or replaced by another writer";
+        let error = Error::new(ErrorKind::Closed, "writing", detail);
         let mut failures = self.failures.lock();
         failures.write.get_or_insert(error.on(self.object.clone()));
         self.has_failed.store(true, Ordering::Release);
@@ -299,6 +283,19 @@ impl AppendFile {
             self.failures.lock().sync = Some(error.clone());
             self.has_failed.store(true, Ordering::Release);
             error
+        })
+    }
+
+    /// Writes and syncs on a thread of the file's queue.
+    #[cold]
+    fn spawn_persist(self: &Arc<Self>, upto: u64, durability: Durability) -> Completion<()> {
+        let file = Arc::clone(self);
+        self.sync_queue.run(move || {
+            file.ensure_written(upto, file.write_state.lock())?;
+            match durability {
+                Durability::Written => Ok(()),
+                Durability::Synced => file.sync_blocking(upto),
+            }
         })
     }
 
@@ -342,25 +339,6 @@ struct DurabilityFuture {
     job: Option<Completion<()>>,
 }
 
-impl AppendFile {
-    /// Writes and syncs on a thread of the file's queue.
-    #[cold]
-    fn persist_in_background(
-        self: &Arc<Self>,
-        upto: u64,
-        durability: Durability,
-    ) -> Completion<()> {
-        let file = Arc::clone(self);
-        self.sync_queue.run(move || {
-            file.ensure_written(upto, file.write_state.lock())?;
-            match durability {
-                Durability::Written => Ok(()),
-                Durability::Synced => file.sync_blocking(upto),
-            }
-        })
-    }
-}
-
 impl Future for DurabilityFuture {
     type Output = Result<()>;
 
@@ -374,7 +352,7 @@ impl Future for DurabilityFuture {
             job,
         } = &mut *self;
         if is_archive(&file.object) || job.is_some() {
-            let job = job.get_or_insert_with(|| file.persist_in_background(*upto, *durability));
+            let job = job.get_or_insert_with(|| file.spawn_persist(*upto, *durability));
             return Pin::new(job).poll(context);
         }
         if file.group.synced() >= *upto {
@@ -385,7 +363,7 @@ impl Future for DurabilityFuture {
         }
         if file.written() < *upto {
             let Some(state) = file.lock_for_write() else {
-                let job = job.insert(file.persist_in_background(*upto, *durability));
+                let job = job.insert(file.spawn_persist(*upto, *durability));
                 return Pin::new(job).poll(context);
             };
             file.ensure_written(*upto, state)?;
@@ -405,7 +383,6 @@ mod tests {
     use std::sync::mpsc;
     use std::task::Waker;
     use std::thread;
-    use std::time::Duration;
 
     use super::Durability::{Synced, Written};
     use super::*;

@@ -13,8 +13,8 @@ use trilith::{
     Contents, Durability, Error, ErrorKind, MaybeSend, Object, Reader, Result, Storage, Writer,
 };
 
-use crate::embedded::files::durable::rename_durably;
-use crate::embedded::files::failure;
+use super::durable::rename_durably;
+use super::failure;
 use crate::embedded::sys;
 
 /// A plain directory of AOF and RDB files, as a `Storage`.
@@ -31,17 +31,16 @@ impl ArchiveDir {
 
     fn path_of(&self, object: &Object) -> Result<PathBuf> {
         object.check_name()?;
-        match object {
-            Object::Archive(name) => Ok(self.root.join(&**name)),
-            _ => Err(invalid(
-                "resolving the path",
-                "an archive directory holds only AOF and RDB files",
-            )),
-        }
+        let Object::Archive(name) = object else {
+            let detail = "an archive directory holds only AOF and RDB files";
+            return Err(Error::new(ErrorKind::Invalid, "resolving the path", detail));
+        };
+        Ok(self.root.join(&**name))
     }
 }
 
-fn invalid(context: &'static str, detail: &str) -> Error {
+fn unsupported(context: &'static str) -> Error {
+    let detail = "an archive directory is not a data directory";
     Error::new(ErrorKind::Invalid, context, detail)
 }
 
@@ -51,17 +50,11 @@ impl Storage for ArchiveDir {
     type Place = PathBuf;
 
     async fn load(&self) -> Result<Contents> {
-        Err(invalid(
-            "loading",
-            "an archive directory is not a data directory",
-        ))
+        Err(unsupported("loading"))
     }
 
     async fn commit(&self, _meta: Bytes) -> Result<()> {
-        Err(invalid(
-            "committing",
-            "an archive directory is not a data directory",
-        ))
+        Err(unsupported("committing"))
     }
 
     async fn create(&self, object: Object) -> Result<ArchiveDirWriter> {
@@ -114,16 +107,8 @@ impl Storage for ArchiveDir {
         Ok(())
     }
 
-    async fn checkpoint(
-        &self,
-        _to: PathBuf,
-        _objects: Vec<(Object, u64)>,
-        _meta: Bytes,
-    ) -> Result<()> {
-        Err(invalid(
-            "creating a checkpoint",
-            "an archive directory is not a data directory",
-        ))
+    async fn checkpoint(&self, _: PathBuf, _: Vec<(Object, u64)>, _: Bytes) -> Result<()> {
+        Err(unsupported("creating a checkpoint"))
     }
 
     async fn room(&self) -> Result<Option<u64>> {
@@ -141,11 +126,8 @@ pub struct ArchiveDirWriter {
 
 impl Writer for ArchiveDirWriter {
     fn append(&mut self, bytes: &[u8]) -> Result<u64> {
-        sys::write_all_at(&self.file, bytes, self.len).map_err(|error| {
-            failure("writing", &error)
-                .on(self.object.clone())
-                .at(self.len)
-        })?;
+        let fail = |error: io::Error| failure("writing", &error).on(self.object.clone());
+        sys::write_all_at(&self.file, bytes, self.len).map_err(|error| fail(error).at(self.len))?;
         self.len += bytes.len() as u64;
         Ok(self.len)
     }

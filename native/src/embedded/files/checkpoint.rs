@@ -7,7 +7,6 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use trilith::{Error, ErrorKind, Object, Result};
 
 use super::data_dir::DataDir;
@@ -20,27 +19,30 @@ use crate::embedded::sys::{self, OpenMode};
 
 const CONTEXT: &str = "creating a checkpoint";
 
+fn fail(error: io::Error) -> Error {
+    failure(CONTEXT, &error)
+}
+
+fn invalid(detail: String) -> Error {
+    Error::new(ErrorKind::Invalid, CONTEXT, detail)
+}
+
 pub(super) fn create(
     source: &Directory,
     to: &Path,
     objects: &[(Object, u64)],
-    meta: &Bytes,
+    meta: &[u8],
 ) -> Result<()> {
-    let fail = |error: io::Error| failure(CONTEXT, &error);
-    // The destination may be within the directory, which must not be created again.
-    source
-        .readable_dir()
-        .and_then(|dir| dir.check())
-        .map_err(fail)?;
+    // The destination may be inside the source directory, which must not be recreated if it was removed.
+    source.readable_dir().map_err(fail)?.check().map_err(fail)?;
     let staging = staging_path(to)?;
     check_vacant(to)?;
     if staging.symlink_metadata().is_ok() {
         names::remove_unfinished_store(&staging).map_err(|error| {
-            let detail = format!(
-                "cannot remove the temporary directory {}: {error}",
-                staging.display()
-            );
-            Error::new(ErrorKind::Invalid, CONTEXT, detail)
+            let path = staging.display();
+            invalid(format!(
+                "cannot remove the temporary directory {path}: {error}"
+            ))
         })?;
     }
     let result = build(source, &staging, objects, meta);
@@ -57,7 +59,7 @@ pub(super) fn create(
 fn staging_path(to: &Path) -> Result<PathBuf> {
     let Some(name) = to.file_name() else {
         let detail = format!("{} is not a valid directory name", to.display());
-        return Err(Error::new(ErrorKind::Invalid, CONTEXT, detail));
+        return Err(invalid(detail));
     };
     let mut name = name.to_owned();
     name.push(".new");
@@ -68,12 +70,8 @@ fn staging_path(to: &Path) -> Result<PathBuf> {
 fn check_vacant(to: &Path) -> Result<()> {
     let is_vacant = match to.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-        Err(error) => return Err(failure(CONTEXT, &error)),
-        Ok(metadata) if !metadata.is_dir() => false,
-        Ok(_) => {
-            let mut entries = fs::read_dir(to).map_err(|error| failure(CONTEXT, &error))?;
-            entries.next().is_none()
-        }
+        Err(error) => return Err(fail(error)),
+        Ok(metadata) => metadata.is_dir() && fs::read_dir(to).map_err(fail)?.next().is_none(),
     };
     if is_vacant {
         return Ok(());
@@ -82,16 +80,10 @@ fn check_vacant(to: &Path) -> Result<()> {
         "{} already exists and is not an empty directory",
         to.display()
     );
-    Err(Error::new(ErrorKind::Invalid, CONTEXT, detail))
+    Err(invalid(detail))
 }
 
-fn build(
-    source: &Directory,
-    staging: &Path,
-    objects: &[(Object, u64)],
-    meta: &Bytes,
-) -> Result<()> {
-    let fail = |error: io::Error| failure(CONTEXT, &error);
+fn build(source: &Directory, staging: &Path, objects: &[(Object, u64)], meta: &[u8]) -> Result<()> {
     let dir = source.readable_dir().map_err(fail)?;
     create_dir_durably(staging).map_err(fail)?;
     let mut dirs_to_sync = vec![staging.to_owned()];
@@ -113,7 +105,6 @@ fn build(
 }
 
 fn link_or_copy(dir: &DataDir, object: &Object, from: &Path, to: &Path, len: u64) -> Result<()> {
-    let fail = |error: io::Error| failure(CONTEXT, &error);
     // Windows can sync only files that are open for writing.
     let mode = match cfg!(windows) {
         true => OpenMode::ReadWrite,

@@ -137,11 +137,10 @@ impl DataDir {
 
     fn is_owned(&self) -> bool {
         let now_ms = sys::coarse_wall_ms();
-        let is_lock_file_gone =
-            |file: &Arc<File>| self.dir.is_file_replaced(names::LOCK.as_ref(), file);
+        let is_replaced = |file: &Arc<File>| self.dir.is_file_replaced(names::LOCK.as_ref(), file);
         if self.is_lost.load(SeqCst)
             || self.dir.is_moved_from(&self.path)
-            || self.lock_file.as_ref().is_some_and(is_lock_file_gone)
+            || self.lock_file.as_ref().is_some_and(is_replaced)
         {
             self.is_lost.store(true, SeqCst);
             return false;

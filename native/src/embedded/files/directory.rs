@@ -22,7 +22,7 @@ use super::kill_point::{self, KillPoint};
 use super::operations::Operations;
 use super::read::{FileReader, Source};
 use super::tables::{Tables, open_file, with_descriptor_retry};
-use super::{lock, names};
+use super::{is_archive, lock, names};
 use crate::embedded::io_pool::Queue;
 use crate::embedded::sys::{self, OpenDir, OpenMode};
 
@@ -160,7 +160,7 @@ impl Directory {
         let fail = |error: io::Error| failure("creating the file", &error).on(object.clone());
         let _operation = self.operations.begin("creating the file", Some(&object));
         self.retire_writer(&object);
-        if matches!(object, Object::Archive(_)) {
+        if is_archive(&object) {
             dir.run(|dir| create_dir_in(dir, parent_dir(&name)))
                 .map_err(fail)?;
         }
@@ -189,9 +189,8 @@ impl Directory {
         let len = file.metadata().map_err(fail)?.len();
         if len < cut_at {
             let detail = format!("file is truncated: expected {cut_at} bytes, found {len}");
-            return Err(Error::corrupt("reopening the file", detail)
-                .on(object)
-                .at(len));
+            let error = Error::corrupt("reopening the file", detail);
+            return Err(error.on(object).at(len));
         }
         file.set_len(cut_at).map_err(fail)?;
         // Sync the whole file, not only the truncation: data that an earlier process left unsynced now counts as synced.
@@ -243,11 +242,8 @@ impl Directory {
     /// while `trim` runs.
     pub(super) fn unregister_writer(&self, object: &Object, id: u64, trim: impl FnOnce()) {
         let mut writers = self.writers.lock();
-        if writers
-            .by_object
-            .get(object)
-            .is_some_and(|(current, _)| *current == id)
-        {
+        let current = writers.by_object.get(object);
+        if current.is_some_and(|(current, _)| *current == id) {
             trim();
             writers.by_object.remove(object);
         }
@@ -268,15 +264,8 @@ impl Directory {
         let fail = |error: io::Error| failure("opening the file", &error).on(object.clone());
         let dir = self.readable_dir().map_err(fail)?;
         // Space that a writer has preallocated is not part of the object.
-        let writer = self
-            .writers
-            .lock()
-            .by_object
-            .get(&object)
-            .map(|(_, file)| file.clone());
-        let written = writer
-            .and_then(|file| file.upgrade())
-            .map(|file| file.written());
+        let writer = self.writers.lock().by_object.get(&object).cloned();
+        let written = writer.and_then(|(_, file)| Some(file.upgrade()?.written()));
         let source = match object {
             Object::Table(id) => Source::Table(self.tables.get(id, dir, path)),
             Object::Segment(_) | Object::Archive(_) => {
@@ -289,13 +278,8 @@ impl Directory {
             Some(written) => written,
             None => file.metadata().map_err(fail)?.len(),
         };
-        Ok(FileReader::new(
-            source,
-            object,
-            len,
-            read_queue,
-            Arc::clone(&self.operations),
-        ))
+        let operations = Arc::clone(&self.operations);
+        Ok(FileReader::new(source, object, len, read_queue, operations))
     }
 
     pub(super) fn replace(&self, from: Object, to: Object) -> Result<()> {
@@ -306,7 +290,7 @@ impl Directory {
         self.retire_writer(&to);
         // The writer of `from` continues with the same file under its new name.
         self.writers.lock().by_object.remove(&from);
-        if matches!(to, Object::Archive(_)) {
+        if is_archive(&to) {
             dir.run(|dir| create_dir_in(dir, parent_dir(&new)))
                 .map_err(fail)?;
         }

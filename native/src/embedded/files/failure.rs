@@ -21,10 +21,8 @@ pub(crate) fn failure(context: &'static str, error: &io::Error) -> Error {
 }
 
 fn kind_of(error: &io::Error) -> ErrorKind {
-    if error
-        .get_ref()
-        .is_some_and(|cause| cause.is::<DirectoryLost>())
-    {
+    let cause = error.get_ref();
+    if cause.is_some_and(|cause| cause.is::<DirectoryLost>()) {
         return ErrorKind::Lost;
     }
     if sys::is_out_of_descriptors(error) {

@@ -147,8 +147,8 @@ impl AppendFile {
 
 impl State {
     fn register(&mut self, upto: u64, ticket: &mut Option<u64>, waker: &Waker) {
-        let existing = *ticket;
-        if let Some(waiter) = self.waiters.iter_mut().find(|w| Some(w.ticket) == existing) {
+        let is_registered = |waiter: &&mut Waiter| Some(waiter.ticket) == *ticket;
+        if let Some(waiter) = self.waiters.iter_mut().find(is_registered) {
             waiter.waker.clone_from(waker);
             return;
         }

@@ -115,10 +115,8 @@ mod tests {
     #[test]
     fn a_plan_is_a_point_and_a_count() {
         let plan = parse("commit:3").unwrap();
-        assert_eq!(
-            (plan.point, plan.remaining.into_inner()),
-            (KillPoint::Commit, 3)
-        );
+        assert_eq!(plan.point, KillPoint::Commit);
+        assert_eq!(plan.remaining.into_inner(), 3);
         for text in ["", "commit", "commit:", "commit:x", "lunch:1"] {
             assert!(parse(text).is_none(), "{text:?}");
         }

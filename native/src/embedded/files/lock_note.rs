@@ -25,18 +25,15 @@ pub(super) fn holder(root: &Path) -> Option<Holder> {
     let text = fs::read_to_string(&path).ok()?;
     let note = LockNote::parse(&text)?;
     if note.is_local_pid() {
-        let is_running =
-            sys::is_running(note.pid) && process_start_time(note.pid) == note.start_time;
-        return is_running.then_some(Holder {
-            pid: Some(note.pid),
-        });
+        let pid = note.pid;
+        let is_running = sys::is_running(pid) && process_start_time(pid) == note.start_time;
+        return is_running.then_some(Holder { pid: Some(pid) });
     }
     let modified = fs::metadata(&path).and_then(|metadata| metadata.modified());
     let is_stale = modified.ok()?.elapsed().is_ok_and(|age| age >= STALE_AFTER);
     (!is_stale).then_some(Holder { pid: None })
 }
 
-/// The parsed contents of LOCK.node.
 pub(super) struct LockNote<'a> {
     pid: u32,
     /// The start time of the process, to detect PID reuse.
@@ -97,7 +94,7 @@ mod tests {
     fn is_held(note: &str, age: Duration) -> bool {
         let directory = tempfile::tempdir().unwrap();
         let file = fs::File::create(directory.path().join(names::LOCK_NOTE)).unwrap();
-        crate::embedded::sys::write_all_at(&file, note.as_bytes(), 0).unwrap();
+        sys::write_all_at(&file, note.as_bytes(), 0).unwrap();
         file.set_modified(SystemTime::now() - age).unwrap();
         holder(directory.path()).is_some()
     }
@@ -106,21 +103,18 @@ mod tests {
     #[test]
     fn a_running_process_without_the_lock_holds_the_store() {
         let (pid, day) = (std::process::id(), Duration::from_secs(86_400));
-        let start_time = process_start_time(pid);
+        let start = process_start_time(pid);
         let scope = pid_scope();
-        assert!(is_held(&format!("{pid} {start_time} x\n"), day));
-        assert!(is_held(&format!("{pid} {start_time} x {scope}\n"), day));
+        assert!(is_held(&format!("{pid} {start} x\n"), day));
+        assert!(is_held(&format!("{pid} {start} x {scope}\n"), day));
         // Before a reboot, the PID belonged to another process.
         let earlier_boot = scope.replace(|digit: char| digit.is_ascii_digit(), "x");
-        assert!(!is_held(
-            &format!("{pid} {start_time} x {earlier_boot}\n"),
-            day
-        ));
+        assert!(!is_held(&format!("{pid} {start} x {earlier_boot}\n"), day));
         // The writer held the lock, which this process now holds.
-        assert!(!is_held(&format!("{pid} {start_time} x LOCK\n"), day));
+        assert!(!is_held(&format!("{pid} {start} x LOCK\n"), day));
         // The PID has been reused, or no longer exists.
-        assert!(!is_held(&format!("{pid} {start_time}0 x\n"), day));
-        assert!(!is_held(&format!("{} {start_time} x\n", i32::MAX), day));
+        assert!(!is_held(&format!("{pid} {start}0 x\n"), day));
+        assert!(!is_held(&format!("{} {start} x\n", i32::MAX), day));
     }
 
     #[test]

@@ -171,14 +171,11 @@ impl FileStorage {
     }
 
     fn queue_for(&self, is_archive: bool, default: &Workers) -> Arc<Queue> {
-        Arc::clone(
-            if is_archive {
-                &self.0.archive_workers
-            } else {
-                default
-            }
-            .queue(),
-        )
+        let workers = match is_archive {
+            true => &self.0.archive_workers,
+            false => default,
+        };
+        Arc::clone(workers.queue())
     }
 }
 
@@ -228,10 +225,8 @@ impl Storage for FileStorage {
 
     fn open(&self, object: Object) -> impl Future<Output = Result<FileReader>> + Send {
         let is_archive = is_archive(&object);
-        let read_queue = self.queue_for(is_archive, &self.0.io_workers);
-        self.run_for(is_archive, move |directory| {
-            directory.open(object, read_queue)
-        })
+        let queue = self.queue_for(is_archive, &self.0.io_workers);
+        self.run_for(is_archive, move |directory| directory.open(object, queue))
     }
 
     fn replace(&self, from: Object, to: Object) -> impl Future<Output = Result<()>> + Send {

@@ -58,12 +58,13 @@ pub(super) fn removed_path(path: &Path, serial: u64) -> PathBuf {
 }
 
 fn is_removed(name: &str) -> bool {
-    let parts = name
-        .strip_suffix(REMOVED_SUFFIX)
-        .and_then(|name| name.rsplit_once('.'));
-    parts.is_some_and(|(table, serial)| {
-        parse_object(table).is_some() && serial.parse::<u64>().is_ok()
-    })
+    let stem = name.strip_suffix(REMOVED_SUFFIX);
+    stem.and_then(|stem| stem.rsplit_once('.'))
+        .is_some_and(|(table, serial)| is_object(table) && serial.parse::<u64>().is_ok())
+}
+
+fn is_object(name: &str) -> bool {
+    parse_object(name).is_some()
 }
 
 fn parse_object(name: &str) -> Option<Object> {
@@ -83,9 +84,8 @@ fn parse_object(name: &str) -> Option<Object> {
 /// Lists the names of the store's own files in `root`: META, SSTables and WAL segments.
 pub(super) fn store_files(root: &Path) -> io::Result<Vec<String>> {
     let names = entries(root)?.into_iter().map(|(name, _)| name);
-    Ok(names
-        .filter(|name| name == META || parse_object(name).is_some())
-        .collect())
+    let names = names.filter(|name| name == META || is_object(name));
+    Ok(names.collect())
 }
 
 /// Whether a tool has begun to write a store to `root`, and has not committed it.
@@ -104,12 +104,8 @@ pub(super) fn list(root: &Path) -> io::Result<Vec<(Object, u64)>> {
             objects.push((object, metadata.len()));
         }
     }
-    list_archive(
-        &root.join(ARCHIVE),
-        "",
-        Object::ARCHIVE_DEPTH_MAX,
-        &mut objects,
-    )?;
+    let archive = root.join(ARCHIVE);
+    list_archive(&archive, "", Object::ARCHIVE_DEPTH_MAX, &mut objects)?;
     sort_cold(&mut objects, Ord::cmp);
     Ok(objects)
 }
@@ -141,11 +137,8 @@ fn list_archive(
 /// Removes the leftovers of a crash: temporary files such as META.new, and removed SSTables.
 pub(super) fn remove_unfinished(root: &Path) -> io::Result<()> {
     for (name, entry) in entries(root)? {
-        let is_leftover = name == META_NEW
-            || is_removed(&name)
-            || name
-                .strip_suffix(TEMP_SUFFIX)
-                .is_some_and(|name| parse_object(name).is_some());
+        let is_temporary = name.strip_suffix(TEMP_SUFFIX).is_some_and(is_object);
+        let is_leftover = name == META_NEW || is_removed(&name) || is_temporary;
         if is_leftover && entry.metadata()?.is_file() {
             fs::remove_file(entry.path())?;
         }

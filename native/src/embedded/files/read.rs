@@ -134,9 +134,8 @@ impl ReadFile {
             return Ok(());
         }
         let detail = format!("cannot read {len} bytes: file ends at {}", self.len);
-        Err(Error::corrupt("reading", detail)
-            .on(self.object.clone())
-            .at(offset))
+        let error = Error::corrupt("reading", detail);
+        Err(error.on(self.object.clone()).at(offset))
     }
 
     fn read_error(&self, offset: u64, error: &io::Error) -> Error {

@@ -72,17 +72,19 @@ impl StoreSwap {
     /// # Errors
     /// Fails on an I/O error. If the old files have started to move, the next open of the directory completes the swap.
     pub fn finish(self, backup_name: &str, report: &str) -> Result<()> {
-        // Building the new store may have taken a long time.
-        self.lock.dir().check().map_err(install_error)?;
-        let staging = self.staging_dir();
-        let written = write_synced(&staging.join(REPORT_FILE), report.as_bytes());
-        let written = written
-            .and_then(|()| write_synced(&staging.join(BACKUP_NAME_FILE), backup_name.as_bytes()));
-        let written = written.and_then(|()| sys::sync_dir(&staging));
-        written.map_err(install_error)?;
-        self.rename(UNFINISHED_DIR, COMPLETE_DIR)
-            .map_err(install_error)?;
+        self.commit(backup_name, report).map_err(install_error)?;
         self.roll_forward().map(drop)
+    }
+
+    /// Marks the new store as complete. From then on, the swap survives a crash.
+    fn commit(&self, backup_name: &str, report: &str) -> io::Result<()> {
+        // Building the new store may have taken a long time.
+        self.lock.dir().check()?;
+        let staging = self.staging_dir();
+        write_synced(&staging.join(REPORT_FILE), report.as_bytes())?;
+        write_synced(&staging.join(BACKUP_NAME_FILE), backup_name.as_bytes())?;
+        sys::sync_dir(&staging)?;
+        self.rename(UNFINISHED_DIR, COMPLETE_DIR)
     }
 
     /// Rolls a committed swap forward, including one that a crash interrupted. Returns whether there was one.
@@ -138,9 +140,8 @@ impl StoreSwap {
     }
 
     fn backup_dir(&self, phase_dir: &Path) -> io::Result<PathBuf> {
-        Ok(self
-            .root
-            .join(fs::read_to_string(phase_dir.join(BACKUP_NAME_FILE))?))
+        let name = fs::read_to_string(phase_dir.join(BACKUP_NAME_FILE))?;
+        Ok(self.root.join(name))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -150,11 +151,8 @@ impl StoreSwap {
     }
 
     fn remove_unfinished(&self) -> io::Result<()> {
-        names::ignore_missing(
-            self.lock
-                .dir()
-                .run(|_| fs::remove_dir_all(self.staging_dir())),
-        )
+        let dir = self.lock.dir();
+        names::ignore_missing(dir.run(|_| fs::remove_dir_all(self.staging_dir())))
     }
 }
 
@@ -170,10 +168,7 @@ impl Drop for StoreSwap {
 /// # Errors
 /// As for [`StoreSwap::begin`].
 pub fn resume_swap(root: &Path) -> Result<bool> {
-    let is_pending = [COMPLETE_DIR, INSTALLING_DIR]
-        .iter()
-        .any(|name| root.join(name).is_dir());
-    if !is_pending {
+    if !root.join(COMPLETE_DIR).is_dir() && !root.join(INSTALLING_DIR).is_dir() {
         return Ok(false);
     }
     let swap = StoreSwap {
@@ -252,18 +247,10 @@ mod tests {
             assert!(!root.join(name).exists(), "{name}");
         }
         assert_eq!(read(&root.join("aside").join(REPORT_FILE)), "report");
-        assert_eq!(
-            read(&root.join("notes")),
-            "old",
-            "unrelated files stay in place"
-        );
-        for name in [
-            UNFINISHED_DIR,
-            COMPLETE_DIR,
-            INSTALLING_DIR,
-            "archive",
-            "cluster.json",
-        ] {
+        let notes = read(&root.join("notes"));
+        assert_eq!(notes, "old", "unrelated files stay in place");
+        let phases = [UNFINISHED_DIR, COMPLETE_DIR, INSTALLING_DIR];
+        for name in phases.into_iter().chain(["archive", "cluster.json"]) {
             assert!(!root.join(name).exists(), "{name}");
         }
     }
@@ -305,7 +292,7 @@ mod tests {
             write(&complete.join(BACKUP_NAME_FILE), "aside");
             write(&complete.join(REPORT_FILE), "report");
             create_dir_durably(&root.join("aside")).unwrap();
-            for name in ["META", "archive", "cluster.json"].iter().take(moved) {
+            for name in &["META", "archive", "cluster.json"][..moved] {
                 move_into(root, name, &root.join("aside")).unwrap();
             }
             assert!(resume_swap(root).unwrap());
@@ -320,10 +307,7 @@ mod tests {
             write_new_store(&installing);
             write(&installing.join(BACKUP_NAME_FILE), "aside");
             write(&installing.join(REPORT_FILE), "report");
-            for name in ["000001.table", "000002.segment", "META"]
-                .iter()
-                .take(moved)
-            {
+            for name in &["000001.table", "000002.segment", "META"][..moved] {
                 move_into(&installing, name, root).unwrap();
             }
             assert!(resume_swap(root).unwrap());

@@ -133,10 +133,8 @@ struct Location {
 impl TableFile {
     /// Returns the file if it is already open. Never blocks on the disk.
     pub(super) fn if_open(&self) -> Option<Arc<File>> {
-        self.pinned
-            .get()
-            .cloned()
-            .or_else(|| OPEN_FILES.get(&self.key))
+        let pinned = self.pinned.get().cloned();
+        pinned.or_else(|| OPEN_FILES.get(&self.key))
     }
 
     /// Returns the file, and opens it if necessary.

@@ -87,19 +87,17 @@ impl NativeRuntime {
     ///
     /// This waits for polls in progress to return, unless it is called from one of the runtime's tasks.
     pub fn shutdown(&self) {
-        let Shared {
-            ring,
-            archive,
-            dump,
-            warm,
-            upkeep,
-            copies,
-            compaction,
-            flush,
-            ..
-        } = &*self.0;
-        for pool in [ring, archive, dump, warm, upkeep, copies, compaction, flush] {
-            pool.close();
+        for work in [
+            Work::Ring,
+            Work::Archive,
+            Work::Dump,
+            Work::Warm,
+            Work::Upkeep,
+            Work::Copies,
+            Work::Compaction,
+            Work::Flush,
+        ] {
+            self.pool(work).close();
         }
     }
 
@@ -345,7 +343,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn release_zeroes_only_whole_pages_within_the_region() {
-        use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+        use std::sync::atomic::AtomicU8;
 
         let region: Vec<AtomicU8> = (0..5 << 20).map(|_| AtomicU8::new(7)).collect();
         let released = &region[1..4 << 20];
@@ -353,15 +351,11 @@ mod tests {
         unsafe { NativeRuntime::new().release(released.as_ptr().cast(), released.len()) };
         let equals = |value: u8| move |byte: &&AtomicU8| byte.load(Relaxed) == value;
         let zeroes = region.iter().filter(equals(0)).count();
-        assert!(
-            ((4 << 20) - (128 << 10)..4 << 20).contains(&zeroes),
-            "{zeroes}"
-        );
+        let expected = (4 << 20) - (128 << 10)..4 << 20;
+        assert!(expected.contains(&zeroes), "{zeroes}");
         assert_eq!(released.iter().filter(equals(0)).count(), zeroes);
-        assert_eq!(
-            region.iter().filter(equals(7)).count(),
-            region.len() - zeroes
-        );
+        let intact = region.iter().filter(equals(7)).count();
+        assert_eq!(intact, region.len() - zeroes);
     }
 
     #[test]

@@ -64,9 +64,8 @@ pub(super) fn init_background(urgency: Arc<Urgency>) {
 }
 
 fn init(deferral: Option<Deferral>) {
-    let resumed_at = Instant::now();
     PACER.set(Some(Pacer {
-        resumed_at,
+        resumed_at: Instant::now(),
         deferral,
     }));
 }
@@ -84,10 +83,8 @@ pub(super) fn update_policy() {
 /// would otherwise delay the thread's other tasks for a long time.
 pub(super) fn pause() -> bool {
     PACER.with_borrow_mut(|pacer| {
-        let Some(pacer) = pacer
-            .as_mut()
-            .filter(|current| current.resumed_at.elapsed() >= TIME_SLICE)
-        else {
+        let is_due = |pacer: &&mut Pacer| pacer.resumed_at.elapsed() >= TIME_SLICE;
+        let Some(pacer) = pacer.as_mut().filter(is_due) else {
             return false;
         };
         thread::sleep((pacer.deferral.as_mut()).map_or(MIN_PAUSE, Deferral::next_pause));
@@ -135,10 +132,8 @@ mod tests {
     #[test]
     fn only_contention_lengthens_a_pause() {
         assert_eq!(pause_after(TIME_SLICE, TIME_SLICE / 20), MIN_PAUSE);
-        assert_eq!(
-            pause_after(TIME_SLICE, TIME_SLICE * 5),
-            TIME_SLICE * PAUSE_RATIO
-        );
+        let contended = pause_after(TIME_SLICE, TIME_SLICE * 5);
+        assert_eq!(contended, TIME_SLICE * PAUSE_RATIO);
         assert_eq!(pause_after(TIME_SLICE * 1000, TIME_SLICE * 1000), MAX_PAUSE);
     }
 
@@ -187,12 +182,10 @@ mod tests {
             assert_eq!(scheduling_of(work), background, "{work:?}");
         }
         // A thread that is spawned from background work does not inherit the background policy.
-        let (handle, task_sender) = (runtime.clone(), sender.clone());
-        runtime.spawn(Work::Copies, async move {
-            handle.spawn(Work::Ring, async move {
-                task_sender.send(scheduling()).unwrap()
-            });
-        });
+        let (handle, sender) = (runtime.clone(), sender.clone());
+        let report = async move { sender.send(scheduling()).unwrap() };
+        let parent = async move { handle.spawn(Work::Ring, report) };
+        runtime.spawn(Work::Copies, parent);
         assert_eq!(receiver.recv().unwrap(), normal);
         for work in [Work::Flush, Work::Upkeep, Work::Archive] {
             assert_eq!(scheduling_of(work), normal, "{work:?}");

@@ -125,13 +125,11 @@ impl Pool {
     /// existing threads.
     fn start_thread(&self) -> Option<JoinHandle<()>> {
         let queue = self.queue.clone();
-        match threads::start(queue.name, move || queue.run_worker()) {
-            Ok(thread) => Some(thread),
-            Err(error) => {
-                tracing::error!(%error, name = self.queue.name, "cannot start a thread");
-                None
-            }
+        let started = threads::start(queue.name, move || queue.run_worker());
+        if let Err(error) = &started {
+            tracing::error!(%error, name = self.queue.name, "cannot start a thread");
         }
+        started.ok()
     }
 
     /// Cancels the tasks and joins the threads.

@@ -66,11 +66,8 @@ impl Timer {
             }
             let next = state.sleepers.first_key_value().map(|(key, _)| key.0);
             let deadline = next.unwrap_or(now + IDLE_TIMEOUT);
-            let timed_out = self
-                .deadline_changed
-                .wait_until(&mut state, deadline)
-                .timed_out();
-            if timed_out && state.sleepers.is_empty() {
+            let wait = self.deadline_changed.wait_until(&mut state, deadline);
+            if wait.timed_out() && state.sleepers.is_empty() {
                 state.is_running = false;
                 return;
             }
@@ -81,9 +78,8 @@ impl Timer {
 impl State {
     fn take_due(&mut self, now: Instant) -> Vec<Waker> {
         let later = self.sleepers.split_off(&(now, u64::MAX));
-        std::mem::replace(&mut self.sleepers, later)
-            .into_values()
-            .collect()
+        let due = std::mem::replace(&mut self.sleepers, later);
+        due.into_values().collect()
     }
 }
 

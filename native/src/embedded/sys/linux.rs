@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, OFlags};
+use rustix::io::Errno;
 use rustix::mm::Advice;
 
 /// Whether the peer has closed its side of a socket, even if input is left to read.
@@ -73,9 +74,7 @@ pub(crate) fn skip_access_times(file: &File) {
 pub(crate) fn preallocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
     match rustix::fs::fallocate(file, FallocateFlags::empty(), offset, len) {
         Ok(()) => Ok(()),
-        Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => {
-            Err(io::ErrorKind::Unsupported.into())
-        }
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Err(io::ErrorKind::Unsupported.into()),
         Err(error) => Err(error.into()),
     }
 }
@@ -233,7 +232,5 @@ pub(crate) fn kill_on_parent_exit(command: &mut std::process::Command) {
         }
     };
     // SAFETY: between fork and exec, the closure makes two system calls, takes no lock and allocates nothing.
-    unsafe {
-        command.pre_exec(set_death_signal);
-    }
+    unsafe { command.pre_exec(set_death_signal) };
 }

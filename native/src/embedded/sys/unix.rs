@@ -1,8 +1,6 @@
 //! File and process operations on Unix.
 
 use std::fs::File;
-#[cfg(feature = "server")]
-use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::FileExt;
 #[cfg(feature = "server")]
@@ -19,7 +17,7 @@ use rustix::process::{Resource, getrlimit};
 /// Opens an existing file. Rejects a symbolic link.
 #[cfg(feature = "server")]
 pub(crate) fn open(path: &Path, writable: bool) -> io::Result<File> {
-    OpenOptions::new()
+    File::options()
         .read(true)
         .write(writable)
         .custom_flags(OFlags::NOFOLLOW.bits() as i32)
@@ -29,7 +27,7 @@ pub(crate) fn open(path: &Path, writable: bool) -> io::Result<File> {
 /// Creates or truncates a file. A new file is accessible only to its owner. Rejects a symbolic link.
 #[cfg(feature = "server")]
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    OpenOptions::new()
+    File::options()
         .write(true)
         .create(true)
         .truncate(true)
@@ -104,10 +102,8 @@ pub(crate) fn descriptor_limit() -> u64 {
 
 /// Whether the process, or the system, has too many open files.
 pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
-    matches!(
-        Errno::from_io_error(error),
-        Some(Errno::MFILE | Errno::NFILE)
-    )
+    let errno = Errno::from_io_error(error);
+    matches!(errno, Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// Returns the bytes available to this process on the file system that holds `path`.
@@ -127,12 +123,7 @@ pub(crate) fn is_running(pid: u32) -> bool {
     use rustix::process::{Pid, test_kill_process};
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     // EPERM means that the process exists, but belongs to another user.
-    pid.is_some_and(|pid| {
-        matches!(
-            test_kill_process(pid),
-            Ok(()) | Err(rustix::io::Errno::PERM)
-        )
-    })
+    pid.is_some_and(|pid| matches!(test_kill_process(pid), Ok(()) | Err(Errno::PERM)))
 }
 
 /// Kills this process with SIGKILL.

@@ -30,11 +30,8 @@ impl OpenDir {
             #[cfg(feature = "server")]
             OpenMode::CreatePrivate => (create, 0o600),
         };
-        self.open_at(
-            name,
-            flags | OFlags::NOFOLLOW,
-            Mode::from_raw_mode(permissions),
-        )
+        let permissions = Mode::from_raw_mode(permissions);
+        self.open_at(name, flags | OFlags::NOFOLLOW, permissions)
     }
 
     fn open_at(&self, name: &Path, flags: OFlags, mode: Mode) -> io::Result<File> {
@@ -101,11 +98,9 @@ impl OpenDir {
 
 /// Whether the `stat` of a path certainly shows no file, or one other than `open`, whose inode number cannot be reused.
 /// Other errors, such as a revoked permission, prove nothing.
-fn is_different_file(open: &File, path_stat: rustix::io::Result<Stat>) -> bool {
-    match (fs::fstat(open), path_stat) {
-        (Ok(open), Ok(path_stat)) => {
-            (open.st_dev, open.st_ino) != (path_stat.st_dev, path_stat.st_ino)
-        }
+fn is_different_file(open: &File, stat: rustix::io::Result<Stat>) -> bool {
+    match (fs::fstat(open), stat) {
+        (Ok(open), Ok(stat)) => (open.st_dev, open.st_ino) != (stat.st_dev, stat.st_ino),
         (Err(Errno::STALE), _) | (_, Err(Errno::NOENT | Errno::NOTDIR | Errno::STALE)) => true,
         _ => false,
     }

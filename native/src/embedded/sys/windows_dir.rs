@@ -52,8 +52,8 @@ impl OpenDir {
         fs::hard_link(self.0.join(name), to)
     }
 
-    pub(crate) fn sync(&self, folder: &Path) -> io::Result<()> {
-        super::sync_dir(&self.0.join(folder))
+    pub(crate) fn sync(&self, subdirectory: &Path) -> io::Result<()> {
+        super::sync_dir(&self.0.join(subdirectory))
     }
 
     /// Returns `None`: std cannot query free space.
@@ -82,7 +82,6 @@ pub(crate) fn open_lock_file(path: &Path) -> io::Result<File> {
     const FILE_SHARE_WRITE: u32 = 2;
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(false);
-    options
-        .share_mode(FILE_SHARE_READ | FILE_SHARE_WRITE)
-        .open(path)
+    options.share_mode(FILE_SHARE_READ | FILE_SHARE_WRITE);
+    options.open(path)
 }

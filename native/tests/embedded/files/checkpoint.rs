@@ -9,8 +9,7 @@ fn a_checkpoint_is_an_independent_store() {
     put(&storage, archive("dumps/dump.rdb"), b"dump");
     let mut log = block_on(storage.create(Object::Segment(2))).unwrap();
     let len = log.append(b"log").unwrap();
-    let longer_len = log.append(b" and more").unwrap();
-    block_on(log.settle(longer_len, Written)).unwrap();
+    write(&mut log, b" and more", Written);
 
     let to = directory.path().join("copies/first");
     let objects = vec![
@@ -21,15 +20,14 @@ fn a_checkpoint_is_an_independent_store() {
     fs::create_dir_all(&to).unwrap();
     block_on(storage.checkpoint(to.clone(), objects.clone(), Bytes::from_static(b"copy"))).unwrap();
 
-    let end = log.append(b" again").unwrap();
-    block_on(log.settle(end, Written)).unwrap();
+    write(&mut log, b" again", Written);
     let (copy, contents) = load_storage(&to);
     assert_eq!(contents.meta.as_deref(), Some(&b"copy"[..]));
     assert_eq!(contents.objects, objects);
-    assert_eq!(read_object(&copy, Object::Table(1)).unwrap(), "table");
-    assert_eq!(read_object(&copy, Object::Segment(2)).unwrap(), "log");
+    assert_eq!(read(&copy, Object::Table(1)).unwrap(), "table");
+    assert_eq!(read(&copy, Object::Segment(2)).unwrap(), "log");
     put(&copy, Object::Table(1), b"changed in the copy");
-    assert_eq!(read_object(&storage, Object::Table(1)).unwrap(), "table");
+    assert_eq!(read(&storage, Object::Table(1)).unwrap(), "table");
 }
 
 #[test]
@@ -38,13 +36,9 @@ fn a_checkpoint_overwrites_nothing() {
     let to = directory.path().join("copy");
     fs::create_dir(&to).unwrap();
     fs::write(to.join("precious"), b"x").unwrap();
-    let checkpoint =
-        |to: &Path| block_on(storage.checkpoint(to.to_owned(), Vec::new(), Bytes::new()));
-    assert_eq!(checkpoint(&to).unwrap_err().kind(), ErrorKind::Invalid);
-    assert_eq!(
-        checkpoint(&to.join("precious")).unwrap_err().kind(),
-        ErrorKind::Invalid
-    );
+    let checkpoint = |to: &Path| block_on(storage.checkpoint(to.into(), Vec::new(), Bytes::new()));
+    assert_fails(checkpoint(&to), ErrorKind::Invalid);
+    assert_fails(checkpoint(&to.join("precious")), ErrorKind::Invalid);
 
     let half_built = directory.path().join("next.new");
     fs::create_dir(&half_built).unwrap();
@@ -55,8 +49,10 @@ fn a_checkpoint_overwrites_nothing() {
     let unrelated = directory.path().join("third.new");
     fs::create_dir(&unrelated).unwrap();
     fs::write(unrelated.join("precious"), b"x").unwrap();
-    let error = checkpoint(&directory.path().join("third")).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Invalid);
+    assert_fails(
+        checkpoint(&directory.path().join("third")),
+        ErrorKind::Invalid,
+    );
     assert!(unrelated.join("precious").exists());
 }
 
@@ -66,7 +62,7 @@ fn a_checkpoint_of_missing_data_fails_and_cleans_up() {
     put(&storage, Object::Table(1), b"table");
     let to = directory.path().join("copy");
     let objects = vec![(Object::Table(1), 6)];
-    let error = block_on(storage.checkpoint(to.clone(), objects, Bytes::new())).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Corrupt);
+    let result = block_on(storage.checkpoint(to.clone(), objects, Bytes::new()));
+    assert_fails(result, ErrorKind::Corrupt);
     assert!(!to.exists() && !directory.path().join("copy.new").exists());
 }

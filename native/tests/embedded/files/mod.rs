@@ -8,18 +8,20 @@ mod tables;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::future::Future;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, mpsc};
-use std::task::{Context, Poll, Wake};
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tempfile::TempDir;
-use trilith::Durability::{Synced, Written};
+use trilith::Durability::{self, Synced, Written};
 use trilith::{Contents, ErrorKind, Object, Reader, Result, Storage, Writer};
+use trilith_server::files::FileWriter;
 use trilith_server::{FileStorage, block_on};
 
 /// Polls a future to completion without allowing blocking I/O, as a worker of an async runtime would.
@@ -53,15 +55,33 @@ fn temp_storage() -> (TempDir, FileStorage) {
     (directory, storage)
 }
 
-fn put(storage: &FileStorage, object: Object, bytes: &[u8]) {
-    let mut writer = block_on(storage.create(object)).unwrap();
+/// Appends `bytes`, waits until they reach `durability`, and returns the new length.
+fn write(writer: &mut FileWriter, bytes: &[u8], durability: Durability) -> u64 {
     let end = writer.append(bytes).unwrap();
-    block_on(writer.settle(end, Synced)).unwrap();
+    block_on(writer.settle(end, durability)).unwrap();
+    end
 }
 
-fn read_object(storage: &FileStorage, object: Object) -> Result<Bytes> {
+fn put(storage: &FileStorage, object: Object, bytes: &[u8]) {
+    let mut writer = block_on(storage.create(object)).unwrap();
+    write(&mut writer, bytes, Synced);
+}
+
+fn read(storage: &FileStorage, object: Object) -> Result<Bytes> {
     let reader = block_on(storage.open(object))?;
     block_on(reader.read_at(0, reader.len() as u32))
+}
+
+#[track_caller]
+fn assert_fails<T>(result: Result<T>, kind: ErrorKind) {
+    assert_eq!(result.err().unwrap().kind(), kind);
+}
+
+#[track_caller]
+fn assert_fails_at<T>(result: Result<T>, kind: ErrorKind, offset: u64) -> trilith::Error {
+    let error = result.err().unwrap();
+    assert_eq!((error.kind(), error.offset()), (kind, Some(offset)));
+    error
 }
 
 fn archive(name: &str) -> Object {
@@ -89,10 +109,8 @@ fn persisted_objects_survive_a_reload() {
         (archive("appendonlydir/base.rdb"), 7),
     ];
     assert_eq!(contents.objects, expected);
-    assert_eq!(
-        read_object(&storage, archive("appendonlydir/base.rdb")).unwrap(),
-        "archive"
-    );
+    let base = read(&storage, archive("appendonlydir/base.rdb"));
+    assert_eq!(base.unwrap(), "archive");
     if cfg!(target_os = "linux") {
         assert!(contents.host_epoch.is_some());
     }
@@ -113,17 +131,8 @@ fn everything_works_without_blocking_the_caller() {
         storage.commit(Bytes::from_static(b"meta")).await?;
         let reader = storage.open(Object::Segment(1)).await?;
         assert_eq!(reader.read_at(245, 5).await?, "12345");
-        let error = reader.read_at(246, 5).await.unwrap_err();
-        assert_eq!(
-            (error.kind(), error.offset()),
-            (ErrorKind::Corrupt, Some(246))
-        );
-        assert!(
-            storage
-                .room()
-                .await?
-                .is_none_or(|free_bytes| free_bytes > 0)
-        );
+        assert_fails_at(reader.read_at(246, 5).await, ErrorKind::Corrupt, 246);
+        assert!(storage.room().await?.is_none_or(|bytes| bytes > 0));
         Ok::<(), trilith::Error>(())
     })
     .unwrap();
@@ -133,13 +142,9 @@ fn everything_works_without_blocking_the_caller() {
 fn a_reader_sees_written_data_but_not_preallocated_space() {
     let (_directory, storage) = temp_storage();
     let mut writer = block_on(storage.create(Object::Segment(1))).unwrap();
-    let end = writer.append(b"settled").unwrap();
-    block_on(writer.settle(end, Written)).unwrap();
+    write(&mut writer, b"settled", Written);
     writer.append(b"not settled").unwrap();
-    assert_eq!(
-        read_object(&storage, Object::Segment(1)).unwrap(),
-        "settled"
-    );
+    assert_eq!(read(&storage, Object::Segment(1)).unwrap(), "settled");
 }
 
 #[test]
@@ -149,15 +154,13 @@ fn one_persist_writes_all_pending_appends() {
     let first = writer.append(b"one").unwrap();
     writer.append(b"two").unwrap();
     block_on(writer.settle(first, Written)).unwrap();
-    assert_eq!(
-        fs::read(directory.path().join("000001.table")).unwrap(),
-        b"onetwo"
-    );
+    let table = fs::read(directory.path().join("000001.table")).unwrap();
+    assert_eq!(table, b"onetwo");
 }
 
 #[test]
 fn all_waiters_are_served_whether_they_block_or_not() {
-    type PersistFuture = std::pin::Pin<Box<dyn Future<Output = Result<()>> + Send>>;
+    type PersistFuture = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
     let blocking = block_on as fn(PersistFuture) -> Result<()>;
     for wait_fns in [
         [blocking, blocking],
@@ -195,11 +198,8 @@ fn a_dropped_persist_future_does_not_block_later_waiters() {
     let mut writer = block_on(storage.create(Object::Segment(1))).unwrap();
     for _ in 0..20 {
         let end = writer.append(b"x").unwrap();
-        let noop = std::task::Waker::noop();
-        {
-            let mut dropped = pin!(writer.settle(end, Synced));
-            let _ = dropped.as_mut().poll(&mut Context::from_waker(noop));
-        }
+        let mut context = Context::from_waker(Waker::noop());
+        let _ = pin!(writer.settle(end, Synced)).poll(&mut context);
         run_nonblocking(writer.settle(end, Synced)).unwrap();
     }
 }
@@ -209,14 +209,11 @@ fn a_segment_is_preallocated_and_truncated_when_its_writer_is_dropped() {
     let (directory, storage) = temp_storage();
     let path = directory.path().join("000001.segment");
     let mut writer = block_on(storage.create(Object::Segment(1))).unwrap();
-    let end = writer.append(b"log").unwrap();
-    block_on(writer.settle(end, Synced)).unwrap();
+    write(&mut writer, b"log", Synced);
     let preallocated = fs::read(&path).unwrap();
     assert!(preallocated.starts_with(b"log"));
     assert!(preallocated[3..].iter().all(|byte| *byte == 0));
-    let big = vec![7; 6 << 20];
-    let end = writer.append(&big).unwrap();
-    block_on(writer.settle(end, Written)).unwrap();
+    let end = write(&mut writer, &vec![7; 6 << 20], Written);
     drop(writer);
     assert_eq!(fs::metadata(&path).unwrap().len(), end);
 }
@@ -233,8 +230,7 @@ fn a_table_is_written_to_the_page_cache_during_appends() {
     }
     let len_before_persist = fs::metadata(&path).unwrap().len();
     assert!(end - len_before_persist <= 1 << 20, "{len_before_persist}");
-    let end = writer.append(b"end").unwrap();
-    block_on(writer.settle(end, Synced)).unwrap();
+    let end = write(&mut writer, b"end", Synced);
     let table = fs::read(&path).unwrap();
     assert!(table.len() as u64 == end && table.ends_with(b"\x07end"));
 }
@@ -248,9 +244,7 @@ fn resume_truncates_and_appends_at_the_new_end() {
     let truncated = fs::read(&path).unwrap();
     assert!(truncated.starts_with(b"whole ") && truncated[6..].iter().all(|byte| *byte == 0));
     block_on(writer.settle(6, Synced)).unwrap();
-    let end = writer.append(b"again").unwrap();
-    assert_eq!(end, 11);
-    block_on(writer.settle(end, Synced)).unwrap();
+    assert_eq!(write(&mut writer, b"again", Synced), 11);
     drop(writer);
     assert_eq!(fs::read(&path).unwrap(), b"whole again");
 }
@@ -259,14 +253,14 @@ fn resume_truncates_and_appends_at_the_new_end() {
 fn resuming_closes_the_previous_writer() {
     let (directory, storage) = temp_storage();
     let mut old = block_on(storage.create(Object::Segment(1))).unwrap();
-    let end = old.append(b"old").unwrap();
-    block_on(old.settle(end, Written)).unwrap();
+    write(&mut old, b"old", Written);
     let unpersisted = old.append(b" lost").unwrap();
     let mut new = block_on(storage.resume(Object::Segment(1), 3)).unwrap();
-    let error = block_on(old.settle(unpersisted, Written)).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Closed);
-    let end = new.append(b" and new").unwrap();
-    block_on(new.settle(end, Written)).unwrap();
+    assert_fails(
+        block_on(old.settle(unpersisted, Written)),
+        ErrorKind::Closed,
+    );
+    write(&mut new, b" and new", Written);
     drop(old);
     drop(new);
     let log = fs::read(directory.path().join("000001.segment")).unwrap();
@@ -277,16 +271,9 @@ fn resuming_closes_the_previous_writer() {
 fn resuming_a_short_or_missing_object_fails() {
     let (_directory, storage) = temp_storage();
     put(&storage, Object::Segment(1), b"short");
-    let error = block_on(storage.resume(Object::Segment(1), 9))
-        .err()
-        .unwrap();
-    assert_eq!(
-        (error.kind(), error.offset()),
-        (ErrorKind::Corrupt, Some(5))
-    );
-    let error = block_on(storage.resume(Object::Segment(2), 0))
-        .err()
-        .unwrap();
+    let resume = |id, cut_at| block_on(storage.resume(Object::Segment(id), cut_at));
+    assert_fails_at(resume(1, 9), ErrorKind::Corrupt, 5);
+    let error = resume(2, 0).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Missing);
     assert_eq!(error.object(), Some(&Object::Segment(2)));
 }
@@ -297,12 +284,11 @@ fn create_replaces_an_object_but_open_readers_keep_the_old_data() {
     put(&storage, Object::Table(1), b"old");
     let reader = block_on(storage.open(Object::Table(1))).unwrap();
     put(&storage, Object::Table(1), b"newer");
-    assert_eq!(read_object(&storage, Object::Table(1)).unwrap(), "newer");
+    assert_eq!(read(&storage, Object::Table(1)).unwrap(), "newer");
     assert_eq!(block_on(reader.read_at(0, 3)).unwrap(), "old");
     block_on(storage.remove(vec![Object::Table(1), Object::Table(2)])).unwrap();
     assert_eq!(block_on(reader.read_at(0, 3)).unwrap(), "old");
-    let error = read_object(&storage, Object::Table(1)).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Missing);
+    assert_fails(read(&storage, Object::Table(1)), ErrorKind::Missing);
 }
 
 #[test]
@@ -311,12 +297,8 @@ fn replace_overwrites_an_existing_object() {
     put(&storage, archive("temp.rdb"), b"new");
     put(&storage, archive("dumps/dump.rdb"), b"old");
     block_on(storage.replace(archive("temp.rdb"), archive("dumps/dump.rdb"))).unwrap();
-    assert_eq!(
-        read_object(&storage, archive("dumps/dump.rdb")).unwrap(),
-        "new"
-    );
-    let error = read_object(&storage, archive("temp.rdb")).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Missing);
+    assert_eq!(read(&storage, archive("dumps/dump.rdb")).unwrap(), "new");
+    assert_fails(read(&storage, archive("temp.rdb")), ErrorKind::Missing);
 }
 
 #[test]
@@ -346,7 +328,7 @@ fn symlinks_are_not_followed() {
     let outside = tempfile::NamedTempFile::new().unwrap();
     fs::write(outside.path(), b"precious").unwrap();
     std::os::unix::fs::symlink(outside.path(), directory.path().join("000001.table")).unwrap();
-    assert!(read_object(&storage, Object::Table(1)).is_err());
+    assert!(read(&storage, Object::Table(1)).is_err());
     assert!(block_on(storage.resume(Object::Table(1), 0)).is_err());
     put(&storage, Object::Table(1), b"our own");
     assert_eq!(fs::read(outside.path()).unwrap(), b"precious");
@@ -356,29 +338,25 @@ fn symlinks_are_not_followed() {
 fn a_storage_that_was_not_loaded_writes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let storage = FileStorage::new(directory.path());
-    let error = block_on(storage.create(Object::Table(1))).err().unwrap();
-    assert_eq!(error.kind(), ErrorKind::Invalid);
-    let error = block_on(storage.commit(Bytes::new())).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Invalid);
+    assert_fails(
+        block_on(storage.create(Object::Table(1))),
+        ErrorKind::Invalid,
+    );
+    assert_fails(block_on(storage.commit(Bytes::new())), ErrorKind::Invalid);
 }
 
 #[test]
 fn a_store_cannot_be_opened_twice_in_one_process() {
     let (directory, storage) = temp_storage();
-    let error = block_on(FileStorage::new(directory.path()).load()).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Locked);
-    let error = block_on(storage.load()).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Locked);
+    let load_again = || block_on(FileStorage::new(directory.path()).load());
+    assert_fails(load_again(), ErrorKind::Locked);
+    assert_fails(block_on(storage.load()), ErrorKind::Locked);
     let writer = block_on(storage.create(Object::Segment(1))).unwrap();
     drop(storage);
-    let error = block_on(FileStorage::new(directory.path()).load()).unwrap_err();
-    assert_eq!(
-        error.kind(),
-        ErrorKind::Locked,
-        "a live writer keeps the lock"
-    );
+    // A live writer keeps the lock.
+    assert_fails(load_again(), ErrorKind::Locked);
     drop(writer);
-    block_on(FileStorage::new(directory.path()).load()).unwrap();
+    load_again().unwrap();
 }
 
 /// The environment variable that passes the store's path to a test that reruns in a child process.
@@ -408,10 +386,8 @@ fn the_lock_error_names_the_process_that_holds_the_store() {
     } else {
         format!("is open in process {}", std::process::id())
     };
-    assert!(
-        stdout.contains("locked") && stdout.contains(&expected),
-        "{stdout}"
-    );
+    assert!(stdout.contains("locked"), "{stdout}");
+    assert!(stdout.contains(&expected), "{stdout}");
 }
 
 #[test]
@@ -430,8 +406,7 @@ fn a_killed_process_keeps_its_writes_and_releases_the_lock() {
     if let Some(path) = std::env::var_os(CHILD_ENV_VAR) {
         let (storage, _) = load_storage(Path::new(&path));
         let mut writer = block_on(storage.create(Object::Segment(1))).unwrap();
-        let end = writer.append(b"written").unwrap();
-        block_on(writer.settle(end, Written)).unwrap();
+        write(&mut writer, b"written", Written);
         println!("\nsettled");
         loop {
             thread::park();
@@ -441,17 +416,14 @@ fn a_killed_process_keeps_its_writes_and_releases_the_lock() {
     let name = "a_killed_process_keeps_its_writes_and_releases_the_lock";
     let mut command = child_test_command(name, directory.path());
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-    let lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));
-    assert!(
-        lines
-            .map_while(std::io::Result::ok)
-            .any(|line| line == "settled")
-    );
+    let stdout = BufReader::new(child.stdout.take().unwrap());
+    let mut lines = stdout.lines().map_while(Result::ok);
+    assert!(lines.any(|line| line == "settled"));
     child.kill().unwrap();
     child.wait().unwrap();
     let (storage, contents) = load_storage(directory.path());
     assert_eq!(contents.objects[0].0, Object::Segment(1));
-    let found = read_object(&storage, Object::Segment(1)).unwrap();
+    let found = read(&storage, Object::Segment(1)).unwrap();
     assert!(found.starts_with(b"written") && found[7..].iter().all(|byte| *byte == 0));
 }
 
@@ -469,14 +441,10 @@ fn a_write_to_a_full_disk_is_truncated_and_can_be_resumed() {
     let (storage, _) = load_storage(Path::new(&path));
     limit_file_size(LIMIT);
     let mut writer = block_on(storage.create(Object::Segment(1))).unwrap();
-    let persisted = writer.append(&vec![1; 1_000_000]).unwrap();
-    block_on(writer.settle(persisted, Written)).unwrap();
+    let persisted = write(&mut writer, &vec![1; 1_000_000], Written);
     let end = writer.append(&vec![2; 100_000]).unwrap();
-    let error = block_on(writer.settle(end, Written)).unwrap_err();
-    assert_eq!(
-        (error.kind(), error.offset()),
-        (ErrorKind::Full, Some(persisted))
-    );
+    let result = block_on(writer.settle(end, Written));
+    assert_fails_at(result, ErrorKind::Full, persisted);
     let file = Path::new(&path).join("000001.segment");
     assert_eq!(fs::metadata(file).unwrap().len(), persisted);
     block_on(writer.settle(persisted, Synced)).unwrap();
@@ -484,8 +452,7 @@ fn a_write_to_a_full_disk_is_truncated_and_can_be_resumed() {
 
     limit_file_size(LIMIT * 2);
     let mut writer = block_on(storage.resume(Object::Segment(1), persisted)).unwrap();
-    let end = writer.append(&vec![2; 100_000]).unwrap();
-    block_on(writer.settle(end, Synced)).unwrap();
+    write(&mut writer, &vec![2; 100_000], Synced);
 }
 
 /// Simulates a small disk with a file size limit. Ignores SIGXFSZ, so that the write returns an error.
@@ -511,20 +478,10 @@ fn read_now_returns_the_bytes_or_none() {
     if let Some(bytes) = reader.read_now(2, 3) {
         assert_eq!(bytes.unwrap(), "234");
     }
-    assert_eq!(
-        reader
-            .read_now(10, 0)
-            .map(Result::unwrap)
-            .unwrap_or_default(),
-        ""
-    );
-    let past_end = reader.read_now(8, 3).unwrap().unwrap_err();
-    assert_eq!(
-        (past_end.kind(), past_end.offset()),
-        (ErrorKind::Corrupt, Some(8))
-    );
-    let overflow = reader.read_now(u64::MAX, 3).unwrap().unwrap_err();
-    assert_eq!(overflow.kind(), ErrorKind::Corrupt);
+    let empty = reader.read_now(10, 0).map(Result::unwrap);
+    assert_eq!(empty.unwrap_or_default(), "");
+    assert_fails_at(reader.read_now(8, 3).unwrap(), ErrorKind::Corrupt, 8);
+    assert_fails(reader.read_now(u64::MAX, 3).unwrap(), ErrorKind::Corrupt);
     // On a thread that may block, `read_now` never returns `None`.
     let bytes = block_on(async { reader.read_now(2, 3) });
     assert_eq!(bytes.unwrap().unwrap(), "234");
@@ -535,16 +492,11 @@ fn a_file_truncated_under_an_open_reader_is_corrupt() {
     let (directory, storage) = temp_storage();
     put(&storage, Object::Table(1), b"0123456789");
     let reader = block_on(storage.open(Object::Table(1))).unwrap();
-    let file = File::options()
-        .write(true)
-        .open(directory.path().join("000001.table"));
-    file.unwrap().set_len(4).unwrap();
+    let path = directory.path().join("000001.table");
+    let file = File::options().write(true).open(path).unwrap();
+    file.set_len(4).unwrap();
     assert!(reader.read_now(2, 6).is_none());
-    let error = run_nonblocking(reader.read_at(2, 6)).unwrap_err();
-    assert_eq!(
-        (error.kind(), error.offset()),
-        (ErrorKind::Corrupt, Some(2))
-    );
+    let error = assert_fails_at(run_nonblocking(reader.read_at(2, 6)), ErrorKind::Corrupt, 2);
     assert_eq!(error.object(), Some(&Object::Table(1)));
 }
 
@@ -552,8 +504,7 @@ fn a_file_truncated_under_an_open_reader_is_corrupt() {
 fn handles_still_work_after_the_storage_is_dropped() {
     let (_directory, storage) = temp_storage();
     let mut writer = block_on(storage.create(Object::Segment(1))).unwrap();
-    let end = writer.append(b"log").unwrap();
-    block_on(writer.settle(end, Written)).unwrap();
+    let end = write(&mut writer, b"log", Written);
     let reader = block_on(storage.open(Object::Segment(1))).unwrap();
     drop(storage);
     run_nonblocking(writer.settle(end, Synced)).unwrap();
@@ -575,11 +526,8 @@ fn a_storage_may_be_dropped_by_a_waker_it_calls() {
     let (send, receive) = mpsc::channel();
     let waker = Arc::new(DropOnWake(Some(storage).into(), send)).into();
     let mut persist = pin!(writer.settle(end, Synced));
-    if persist
-        .as_mut()
-        .poll(&mut Context::from_waker(&waker))
-        .is_pending()
-    {
+    let mut context = Context::from_waker(&waker);
+    if persist.as_mut().poll(&mut context).is_pending() {
         receive.recv_timeout(Duration::from_secs(10)).unwrap();
     }
 }

@@ -10,7 +10,7 @@ use trilith::Durability::Written;
 use trilith::{ErrorKind, Object, Result, Storage, Writer};
 use trilith_server::{block_on, open};
 
-use super::load_storage;
+use super::{load_storage, write};
 
 /// `rm -rf data`, `mv data moved` and `rm -rf data/*`.
 const REMOVALS: [fn(&Path); 3] = [
@@ -50,8 +50,7 @@ fn no_operation_of_a_former_owner_reaches_its_successor() {
         block_on(storage.commit(Bytes::from_static(text))).unwrap();
         for object in [&table, &archived] {
             let mut writer = block_on(storage.create(object.clone())).unwrap();
-            let end = writer.append(text).unwrap();
-            block_on(writer.settle(end, Written)).unwrap();
+            write(&mut writer, text, Written);
         }
     };
     for remove in REMOVALS {

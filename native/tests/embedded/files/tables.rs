@@ -19,20 +19,15 @@ fn open_readers(storage: &FileStorage) -> Vec<FileReader> {
 
 fn assert_readable(readers: &[FileReader]) {
     for (id, reader) in (0_u64..).zip(readers) {
-        assert_eq!(
-            run_nonblocking(reader.read_at(0, 8)).unwrap(),
-            id.to_le_bytes()[..]
-        );
+        let bytes = run_nonblocking(reader.read_at(0, 8)).unwrap();
+        assert_eq!(bytes, id.to_le_bytes()[..]);
     }
 }
 
 fn count_table_files(directory: &Path) -> usize {
-    let names = fs::read_dir(directory)
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name());
-    names
-        .filter(|name| name.to_string_lossy().contains(".table"))
-        .count()
+    let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
+    let is_table = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().contains(".table");
+    entries.filter(is_table).count()
 }
 
 fn remove_all(storage: &FileStorage) {
@@ -65,8 +60,7 @@ fn closed_tables_stay_readable_after_removal_until_their_readers_are_dropped() {
     put(&storage, Object::Table(0), b"another table");
     block_on(storage.replace(Object::Table(1), Object::Table(2))).unwrap();
     remove_all(&storage);
-    let error = read_object(&storage, Object::Table(3)).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Missing);
+    assert_fails(read(&storage, Object::Table(3)), ErrorKind::Missing);
     assert_readable(&readers);
     drop(readers);
     assert_eq!(count_table_files(directory.path()), 0);
@@ -77,8 +71,6 @@ fn removed_tables_left_by_a_crash_are_cleaned_up() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("000012.table.7.removed"), b"x").unwrap();
     let (_storage, contents) = load_storage(directory.path());
-    assert_eq!(
-        (contents.objects.len(), count_table_files(directory.path())),
-        (0, 0)
-    );
+    assert!(contents.objects.is_empty());
+    assert_eq!(count_table_files(directory.path()), 0);
 }

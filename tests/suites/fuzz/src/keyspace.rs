@@ -83,16 +83,14 @@ pub static KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
             filled_keyspace(add, TINY_LIMITS, count),
         ]
     };
-    let plain = COMMANDS
-        .into_iter()
-        .flat_map(|(add, _)| packed_and_large(add, 30));
+    let plain = COMMANDS.map(|(add, _)| packed_and_large(add, 30));
     let variants = VARIANTS.into_iter().flat_map(|(row, change, _)| {
         packed_and_large(COMMANDS[row].0, 80).map(|mut keyspace| {
             assert!(run(&mut keyspace, change), "{change}");
             keyspace
         })
     });
-    plain.chain(variants).collect()
+    plain.into_iter().flatten().chain(variants).collect()
 });
 
 fn filled_keyspace(add: &str, limits: Limits, count: u32) -> MemoryKeyspace {
@@ -159,9 +157,9 @@ fn apply(keyspace: &mut MemoryKeyspace, payload: &Bytes) -> bool {
 /// Whether a key holds a string that is too long to be read whole in every run. A few bytes of input can describe a valid
 /// string of 512 MiB, because missing extents are zeros.
 pub(crate) fn is_long_string(keyspace: &mut MemoryKeyspace, key: &Bytes) -> bool {
-    parse_command(vec!["STRLEN".into(), key.clone()]).is_some_and(
-        |strlen| matches!(keyspace.run(&strlen, NOW_MS), Reply::Int(len) if len > 256 << 10),
-    )
+    let strlen = parse_command(vec!["STRLEN".into(), key.clone()]);
+    let reply = strlen.map(|strlen| keyspace.run(&strlen, NOW_MS));
+    matches!(reply, Some(Reply::Int(len)) if len > 256 << 10)
 }
 
 /// Runs all commands for one row of [`KEYSPACES`] on `k`. Returns whether the key's records are intact.
@@ -197,13 +195,10 @@ pub fn records(data: &[u8]) -> bool {
     let mut records = fuzz::records(&mut keyspace);
     let record = records.swap_remove(usize::from(record_index) % records.len());
     let mask = bytes.iter().chain(std::iter::repeat(&0));
+    let patched = record.iter().zip(mask).map(|(byte, mask)| byte ^ mask);
     *record = match selector & PATCH_FLAG {
         0 => Bytes::copy_from_slice(bytes),
-        _ => record
-            .iter()
-            .zip(mask)
-            .map(|(byte, mask)| byte ^ mask)
-            .collect(),
+        _ => patched.collect(),
     };
     let is_intact = exercise(keyspace, index / 2);
     // Any client can store any string.
@@ -216,8 +211,8 @@ pub fn records(data: &[u8]) -> bool {
 pub fn dump(data: &[u8]) -> bool {
     let (selector, content) = split_first_byte(data);
     // The RDB versions of Redis 7.0 to 7.4, Valkey 9, and Redis 8.8.
-    let payload =
-        fuzz::with_dump_footer(content, [10, 11, 12, 80, 14][usize::from(selector / 4 % 5)]);
+    let version = [10, 11, 12, 80, 14][usize::from(selector / 4 % 5)];
+    let payload = fuzz::with_dump_footer(content, version);
     if selector % 4 == 0 {
         let check_round_trip = |codes: Vec<Bytes>| {
             assert_eq!(read_libraries(&dump_libraries(&codes)).ok(), Some(codes))
@@ -228,12 +223,8 @@ pub fn dump(data: &[u8]) -> bool {
     if selector % 4 == 1 {
         keyspace.limits = TINY_LIMITS;
     }
-    let Some(restore) = parse_command(vec![
-        "RESTORE".into(),
-        "k".into(),
-        "0".into(),
-        payload.into(),
-    ]) else {
+    let args = vec!["RESTORE".into(), "k".into(), "0".into(), payload.into()];
+    let Some(restore) = parse_command(args) else {
         return false;
     };
     let reply = keyspace.run(&restore, NOW_MS);
@@ -270,7 +261,7 @@ pub fn build_increment(increments: u64) -> Bytes {
 /// Applies the input, as a log entry's payload, to the large form of each of [`VARIANTS`] while a value is being built.
 /// Commands get a fixed quota, because a payload can specify any amount of memory.
 pub fn payload(data: &[u8]) -> bool {
-    static MID_BUILD_KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
+    static MID_BUILD: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
         let large = KEYSPACES[2 * COMMANDS.len() + 1..].iter().step_by(2);
         let begin = |mut keyspace| {
             assert!(apply(&mut keyspace, &build_increment(0)));
@@ -281,7 +272,7 @@ pub fn payload(data: &[u8]) -> bool {
     let payload = Bytes::copy_from_slice(data);
     inspect(&payload);
     let command = command_in(&payload);
-    MID_BUILD_KEYSPACES
+    MID_BUILD
         .iter()
         .cloned()
         .all(|mut keyspace| match &command {

@@ -17,12 +17,16 @@ use bytes::{Bytes, BytesMut};
 use futures_lite::future::block_on;
 use trilith::{Object, Result};
 use trilith_cluster::restore::{Options, Sink, load_aof};
-use trilith_cluster::ring::mux::Packet;
+use trilith_cluster::ring::mux::{Packet, PeerMessage};
+use trilith_redis::archive::{aof, rdb};
 use trilith_redis::command::{Command, Reply};
 use trilith_server::resp::{RequestReader, Requests};
 use trilith_server::server::bus::fuzz as wire;
+use trilith_store::db::warm;
 use trilith_store::lsm::manifest::Manifest;
+use trilith_store::lsm::sstable;
 use trilith_store::lsm::values::{ValueRef, ValuesReader};
+use trilith_store::{log, ranges};
 
 use input::{SliceReader, split_first_byte};
 pub use keyspace::{dump, payload, records};
@@ -89,11 +93,9 @@ pub fn command_decode(data: &[u8]) -> bool {
 pub fn aof(data: &[u8]) -> bool {
     let (selector, data) = split_first_byte(data);
     if selector % 4 == 0 {
-        return trilith_redis::archive::aof::fuzz::manifest(data);
+        return aof::fuzz::manifest(data);
     }
-    let scanned = block_on(trilith_redis::archive::aof::fuzz::file(SliceReader::new(
-        data,
-    )));
+    let scanned = block_on(aof::fuzz::file(SliceReader::new(data)));
     let options = Options {
         skip_unsupported: selector % 2 == 0,
         until: None,
@@ -103,7 +105,7 @@ pub fn aof(data: &[u8]) -> bool {
     let reader = SliceReader::new(data);
     let loaded = block_on(load_aof(reader, object, options, &mut NullSink, |_| {}));
     // Only the loader reads a file that begins with a snapshot.
-    scanned.is_ok() || (trilith_redis::archive::rdb::is_rdb(data) && loaded.is_ok())
+    scanned.is_ok() || (rdb::is_rdb(data) && loaded.is_ok())
 }
 
 /// A sink that discards all commands and replies null to each.
@@ -122,10 +124,7 @@ pub fn bus(data: &[u8]) -> bool {
     match selector % 3 {
         0 => wire::is_hello(data),
         1 => check_stream(data, usize::from(selector / 3)),
-        _ => check_stream(
-            &wire::encode_frames(split_frames(data)),
-            usize::from(selector),
-        ),
+        _ => check_stream(&wire::encode_frames(split_frames(data)), selector.into()),
     }
 }
 
@@ -142,15 +141,11 @@ fn check_stream(bytes: &[u8], split_at: usize) -> bool {
 }
 
 /// Encodes a packet, as several packets if it is long, and returns the decoded messages.
-fn round_trip(packet: &Packet) -> Vec<trilith_cluster::ring::mux::PeerMessage> {
+fn round_trip(packet: &Packet) -> Vec<PeerMessage> {
     let pieces = wire::encode_packet(packet.clone()).into_iter();
-    pieces
-        .flat_map(|bytes| {
-            wire::decode_packet(&bytes)
-                .expect("an encoded packet decodes")
-                .messages
-        })
-        .collect()
+    let decoded =
+        pieces.map(|bytes| wire::decode_packet(&bytes).expect("an encoded packet decodes"));
+    decoded.flat_map(|packet| packet.messages).collect()
 }
 
 /// Splits arbitrary bytes into frames: a kind byte, a two-byte payload length, and the payload.
@@ -171,9 +166,9 @@ pub fn manifest(data: &[u8]) -> bool {
     let mut checksummed = data.to_vec();
     if let Some((crc, rest)) = checksummed
         .get_mut(8..)
-        .and_then(|tail| tail.split_at_mut_checked(4))
+        .and_then(<[u8]>::split_first_chunk_mut)
     {
-        crc.copy_from_slice(&crc32fast::hash(rest).to_le_bytes());
+        *crc = crc32fast::hash(rest).to_le_bytes();
         is_valid |= check_manifest(&checksummed);
     }
     is_valid
@@ -186,23 +181,18 @@ fn check_manifest(blob: &[u8]) -> bool {
     let decoded = Manifest::decode(&manifest.encode()).expect("an encoded manifest decodes");
     assert_eq!(manifest, decoded);
     // The `ranges` layer decodes the settings and the staging progress. An embedded store has neither.
-    let has_settings = trilith_store::ranges::fuzz::settings(&manifest.settings);
+    let has_settings = ranges::fuzz::settings(&manifest.settings);
     let mut staged = manifest.staged.iter();
-    staged.all(|staged| trilith_store::ranges::fuzz::progress(&staged.progress) && has_settings)
+    staged.all(|staged| ranges::fuzz::progress(&staged.progress) && has_settings)
 }
 
 /// Decodes the input as a whole SSTable, as one block without its checksum, and as the table's small structures.
 pub fn sstable(data: &[u8]) -> bool {
     let (key_len, data) = split_first_byte(data);
     let (key, file) = data.split_at(usize::from(key_len % 16).min(data.len()));
-    trilith_store::lsm::sstable::fuzz::small_decoders(file);
-    trilith_store::lsm::sstable::fuzz::block(file, key);
-    block_on(trilith_store::lsm::sstable::fuzz::table(
-        SliceReader::new(file),
-        FILE_ID,
-        key,
-    ))
-    .is_ok()
+    sstable::fuzz::small_decoders(file);
+    sstable::fuzz::block(file, key);
+    block_on(sstable::fuzz::table(SliceReader::new(file), FILE_ID, key)).is_ok()
 }
 
 /// Opens and verifies a value file, and reads the value that a reference in the input points to.
@@ -229,28 +219,22 @@ pub fn values(data: &[u8]) -> bool {
 /// Decodes the input as a hot-keys file, and as one section with a valid checksum added.
 pub fn hot_keys(data: &[u8]) -> bool {
     let (kind, body) = split_first_byte(data);
-    let _ = block_on(trilith_store::db::warm::fuzz::section(kind % 4, body));
-    block_on(trilith_store::db::warm::fuzz::keys(SliceReader::new(data))).is_ok()
+    let _ = block_on(warm::fuzz::section(kind % 4, body));
+    block_on(warm::fuzz::keys(SliceReader::new(data))).is_ok()
 }
 
 /// Replays a WAL segment both as the last segment, whose torn tail is truncated, and as an earlier one, which must be
 /// complete.
 pub fn log_replay(data: &[u8]) -> bool {
-    trilith_store::log::fuzz::record_body(data);
+    log::fuzz::record_body(data);
     let [is_valid_as_last, _] = [true, false].map(|is_last| {
         let reader = SliceReader::new(data);
-        block_on(trilith_store::log::fuzz::replay(
-            reader, FILE_ID, STORE_ID, is_last,
-        ))
-        .is_ok()
+        block_on(log::fuzz::replay(reader, FILE_ID, STORE_ID, is_last)).is_ok()
     });
     is_valid_as_last
 }
 
 /// Reads an RDB file, both in large reads and byte by byte.
 pub fn rdb(data: &[u8]) -> bool {
-    block_on(trilith_redis::archive::rdb::fuzz::read(SliceReader::new(
-        data,
-    )))
-    .is_ok()
+    block_on(rdb::fuzz::read(SliceReader::new(data))).is_ok()
 }

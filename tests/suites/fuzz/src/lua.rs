@@ -73,9 +73,8 @@ pub fn lua(data: &[u8]) -> bool {
     match selector % 6 {
         4 => Program::compile(data).is_ok_and(|program| run(&program).is_ok()),
         5 => Library::load(data).is_ok_and(|library| {
-            library
-                .run(0, &[], &arguments, &mut EchoHost, &limits)
-                .is_ok()
+            let result = library.run(0, &[], &arguments, &mut EchoHost, &limits);
+            result.is_ok()
         }),
         index => run(&PROGRAMS[usize::from(index)]).is_ok_and(|reply| {
             assert!(!reply.is_error(), "{reply:?}");

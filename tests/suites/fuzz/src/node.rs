@@ -4,18 +4,16 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use trilith_cluster::restore::to_client_form;
-use trilith_cluster::ring::Quorum;
-use trilith_cluster::ring::driver;
 use trilith_cluster::ring::membership::Configuration;
 use trilith_cluster::ring::meta::{ClusterMap, Proposal, apply_entry, decode_map, encode_map};
-use trilith_cluster::ring::{Mode, NodeId};
+use trilith_cluster::ring::{Mode, NodeId, Quorum, driver};
 use trilith_frontend::{live_settings, scripting};
 use trilith_redis::archive::aof;
 use trilith_redis::command::{Reply, parse};
 use trilith_server::files;
 use trilith_server::resp::read_reply;
 use trilith_server::server::{self, bus};
-use trilith_server::tools::{backup::fuzz as backup_files, client};
+use trilith_server::tools::{backup::fuzz as backup_files, client, follow::fuzz as follower};
 use trilith_store::db::{Content, Entry};
 
 use crate::input::split_first_byte;
@@ -37,14 +35,10 @@ pub fn cluster_map(members: u64) -> ClusterMap {
 pub fn cluster(data: &[u8]) -> bool {
     let (selector, data) = split_first_byte(data);
     match selector % 13 {
-        0 => decode_map(data)
-            .ok()
-            .flatten()
-            .inspect(assert_round_trip)
-            .is_some(),
+        0 => decode_map(data).is_ok_and(|map| map.inspect(assert_round_trip).is_some()),
         1 => proposal(data),
         2 => serde_json::from_slice(data)
-            .inspect(assert_round_trip)
+            .map(|map| assert_round_trip(&map))
             .is_ok(),
         3 => Configuration::decode(data).is_ok(),
         4 => bus::fuzz::is_gossip(data),
@@ -115,15 +109,11 @@ pub fn backup(data: &[u8]) -> bool {
 pub fn follow(data: &[u8]) -> bool {
     let (selector, mut data) = split_first_byte(data);
     if selector % 4 == 0 {
-        return trilith_server::tools::follow::fuzz::state(data);
+        return follower::state(data);
     }
     if selector % 4 == 2 {
         let piece_bytes = 1 << (selector / 8 % 16);
-        return trilith_server::tools::follow::fuzz::handshake(
-            data,
-            piece_bytes,
-            selector & 4 != 0,
-        );
+        return follower::handshake(data, piece_bytes, selector & 4 != 0);
     }
     let mut is_valid = false;
     while let Ok(Some((message, len))) = read_reply(data) {

@@ -62,9 +62,9 @@ pub(crate) fn call(data: &[u8]) -> bool {
 
 /// Decodes the result of a forwarded WATCH of two keys.
 pub(crate) fn watch_result(data: &[u8]) -> bool {
-    round_trip::<(NodeId, Reply)>(data).is_some_and(|(_, reply)| {
-        WatchedKey::from_reply(0, &["a".into(), "b".into()], reply).is_ok()
-    })
+    let result = round_trip::<(NodeId, Reply)>(data);
+    let keys = ["a".into(), "b".into()];
+    result.is_some_and(|(_, reply)| WatchedKey::from_reply(0, &keys, reply).is_ok())
 }
 
 /// Decodes a sequence of broadcasts, because a subscriber announcement depends on the earlier ones.

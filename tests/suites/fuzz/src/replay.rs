@@ -18,13 +18,10 @@ pub struct ReplayStats {
 }
 
 fn corpus_files(name: &str) -> Vec<PathBuf> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("corpus")
-        .join(name);
-    let entries = std::fs::read_dir(&directory).expect("every target has a corpus");
-    let mut files: Vec<_> = entries
-        .map(|entry| entry.expect("the corpus can be listed").path())
-        .collect();
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
+    let entries = std::fs::read_dir(corpus.join(name)).expect("every target has a corpus");
+    let paths = entries.map(|entry| entry.expect("the corpus can be listed").path());
+    let mut files: Vec<_> = paths.collect();
     files.sort();
     files
 }
@@ -75,6 +72,7 @@ pub fn mutate(name: &str, target: impl Fn(&[u8]) -> bool, seeds: Range<u64>) -> 
 fn mutate_once(input: &mut Vec<u8>, other: &[u8], random: &mut Random) {
     let at = random.index(input.len() + 1);
     let end = input.len().min(at + 1);
+    let byte = input.get(at).copied().unwrap_or(0);
     let (end, bytes) = match random.below(8) {
         0 => (input.len(), Vec::new()),
         1 => (input.len().min(at + random.index(8)), Vec::new()),
@@ -86,10 +84,7 @@ fn mutate_once(input: &mut Vec<u8>, other: &[u8], random: &mut Random) {
             (at, piece.take(random.index(24)).copied().collect())
         }
         5 => (end, vec![random.below(8) as u8]),
-        _ => (
-            end,
-            vec![input.get(at).copied().unwrap_or(0) ^ (1_u8 << random.below(8))],
-        ),
+        _ => (end, vec![byte ^ (1_u8 << random.below(8))]),
     };
     input.splice(at..end, bytes);
 }

@@ -26,6 +26,7 @@ pub(super) struct Appender {
     is_name_synced: Cell<bool>,
 }
 
+#[derive(Default)]
 struct State {
     pending: Vec<u8>,
     end: u64,
@@ -44,14 +45,9 @@ impl HostWriter {
         Self(Rc::new(Appender {
             file,
             state: RefCell::new(State {
-                pending: Vec::new(),
                 end: len,
                 synced: len,
-                sync_target: 0,
-                is_syncing: false,
-                waiting: Vec::new(),
-                write_error: None,
-                sync_error: None,
+                ..State::default()
             }),
             is_name_synced: Cell::new(len > 0),
         }))
@@ -76,10 +72,7 @@ impl Writer for HostWriter {
         Ok(state.end)
     }
 
-    #[allow(
-        refining_impl_trait,
-        reason = "`WebWriter` needs the concrete future type"
-    )]
+    #[allow(refining_impl_trait, reason = "`WebWriter` needs the concrete type")]
     fn settle(&self, offset: u64, durability: Durability) -> DurabilityFuture {
         DurabilityFuture {
             appender: self.0.clone(),
@@ -92,16 +85,11 @@ impl Writer for HostWriter {
 impl Appender {
     /// Invalidates this writer, because its object was reopened, replaced or removed.
     pub(super) fn retire(&self) {
-        let error = Error::new(
-            ErrorKind::Closed,
-            "writing",
-            "the file was reopened or removed",
-        );
+        let detail = "the file was reopened or removed";
+        let error = Error::new(ErrorKind::Closed, "writing", detail).on(self.file.object());
         let waiting = {
             let state = &mut *self.state.borrow_mut();
-            state
-                .write_error
-                .get_or_insert(error.on(self.file.object()));
+            state.write_error.get_or_insert(error);
             std::mem::take(&mut state.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
@@ -160,9 +148,8 @@ impl Appender {
     async fn sync_once(&self) -> Result<()> {
         let fail = |thrown| host_error("syncing", &thrown);
         if !self.is_name_synced.get() {
-            resolve(self.file.host().sync_name(&self.file.name()))
-                .await
-                .map_err(fail)?;
+            let synced = resolve(self.file.host().sync_name(&self.file.name())).await;
+            synced.map_err(fail)?;
             self.is_name_synced.set(true);
         }
         self.file.sync().await.map_err(fail)
@@ -206,12 +193,9 @@ impl Future for DurabilityFuture {
             return Poll::Ready(Err(error.clone()));
         }
         state.sync_target = state.sync_target.max(this.offset);
-        if !state
-            .waiting
-            .iter()
-            .any(|waker| waker.will_wake(context.waker()))
-        {
-            state.waiting.push(context.waker().clone());
+        let waker = context.waker();
+        if !state.waiting.iter().any(|other| other.will_wake(waker)) {
+            state.waiting.push(waker.clone());
         }
         this.appender.begin_sync(state);
         Poll::Pending

@@ -1,6 +1,7 @@
 //! An open file, shared by its readers and its writer.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use bytes::Bytes;
 use trilith::{Error, ErrorKind, Object, Reader, Result};
@@ -8,7 +9,6 @@ use wasm_bindgen::prelude::*;
 
 use super::host::{FileHost, host_error, resolve};
 use super::names::name_of;
-use std::rc::Rc;
 
 /// A file handle, closed when its last user drops it.
 pub(super) struct HostFile {
@@ -107,11 +107,8 @@ impl HostReader {
             return Err(fail(Error::corrupt(OPERATION, detail)));
         }
         if self.file.abandoned.get() {
-            return Err(fail(Error::new(
-                ErrorKind::Closed,
-                OPERATION,
-                "the storage has been released",
-            )));
+            let detail = "the storage has been released";
+            return Err(fail(Error::new(ErrorKind::Closed, OPERATION, detail)));
         }
         let host = &self.file.host;
         let bytes = host.read(&self.file.handle, offset as f64, len);

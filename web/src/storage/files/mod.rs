@@ -12,13 +12,14 @@ use std::rc::{Rc, Weak};
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
 use trilith::{Contents, Error, ErrorKind, Object, Result, Storage as _, Writer as _};
+use trilith_store::sorted::SortedMap;
 use wasm_bindgen::prelude::*;
 
 pub use append::{DurabilityFuture, HostWriter};
 pub use file::HostReader;
 pub use host::FileHost;
 
-use super::vec_map::VecMap;
+use super::WebStorage;
 use crate::host::property;
 use append::Appender;
 use file::HostFile;
@@ -33,16 +34,14 @@ struct Shared {
     host: FileHost,
     loaded: Cell<bool>,
     abandoned: Rc<Cell<bool>>,
-    objects: RefCell<VecMap<Object, Rc<Entry>>>,
+    objects: RefCell<SortedMap<Object, Rc<Entry>>>,
 }
 
-/// The state of one stored object.
 #[derive(Default)]
 struct Entry {
     len: Rc<Cell<u64>>,
     /// The open file, while a reader or writer uses it.
     file: RefCell<Weak<HostFile>>,
-    /// The current writer, if any.
     writer: RefCell<Weak<Appender>>,
 }
 
@@ -98,13 +97,8 @@ impl HostFiles {
 
     fn register_file(&self, handle: JsValue, object: Object, entry: &Entry) -> Rc<HostFile> {
         let (host, abandoned) = (self.0.host.clone(), self.0.abandoned.clone());
-        let file = Rc::new(HostFile::new(
-            host,
-            handle,
-            object,
-            entry.len.clone(),
-            abandoned,
-        ));
+        let len = entry.len.clone();
+        let file = Rc::new(HostFile::new(host, handle, object, len, abandoned));
         *entry.file.borrow_mut() = Rc::downgrade(&file);
         file
     }
@@ -143,11 +137,8 @@ impl HostFiles {
     pub(super) async fn load(&self) -> Result<Contents> {
         const OPERATION: &str = "opening the store";
         if self.0.loaded.get() {
-            return Err(Error::new(
-                ErrorKind::Locked,
-                OPERATION,
-                "it is already open",
-            ));
+            let detail = "it is already open";
+            return Err(Error::new(ErrorKind::Locked, OPERATION, detail));
         }
         let contents = resolve(self.0.host.load()).await;
         let contents = contents.map_err(|thrown| host_error(OPERATION, &thrown))?;
@@ -175,9 +166,8 @@ impl HostFiles {
     pub(super) async fn commit(&self, meta: Bytes) -> Result<()> {
         self.check_loaded()?;
         let result = resolve(self.0.host.commit(&Uint8Array::from(&meta[..]))).await;
-        result
-            .map(drop)
-            .map_err(|thrown| host_error("writing the manifest", &thrown))
+        result.map_err(|thrown| host_error("writing the manifest", &thrown))?;
+        Ok(())
     }
 
     pub(super) async fn create(&self, object: Object) -> Result<HostWriter> {
@@ -190,10 +180,8 @@ impl HostFiles {
         let handle =
             handle.map_err(|thrown| host_error("creating the file", &thrown).on(object.clone()))?;
         let entry = Rc::new(Entry::default());
-        self.0
-            .objects
-            .borrow_mut()
-            .insert(object.clone(), entry.clone());
+        let objects = &self.0.objects;
+        objects.borrow_mut().insert(object.clone(), entry.clone());
         let file = self.register_file(handle, object, &entry);
         Ok(self.writer(file, &entry, 0))
     }
@@ -213,9 +201,8 @@ impl HostFiles {
         // Sync the whole file, not only the truncation: bytes that an earlier process left unsynced count as synced from
         // now on.
         file.sync().await.map_err(fail)?;
-        resolve(self.0.host.sync_name(&file.name()))
-            .await
-            .map_err(fail)?;
+        let synced = resolve(self.0.host.sync_name(&file.name())).await;
+        synced.map_err(fail)?;
         Ok(self.writer(file, &entry, truncate_at))
     }
 
@@ -265,9 +252,9 @@ impl HostFiles {
     }
 
     pub(super) async fn free_space(&self) -> Result<Option<u64>> {
-        let free_space = resolve(self.0.host.room()).await;
-        let free_space = free_space.map_err(|thrown| host_error("checking free space", &thrown))?;
-        Ok(free_space.as_f64().map(|free_space| free_space as u64))
+        let free = resolve(self.0.host.room()).await;
+        let free = free.map_err(|thrown| host_error("checking free space", &thrown))?;
+        Ok(free.as_f64().map(|bytes| bytes as u64))
     }
 
     /// Copies the objects to another directory, and writes its manifest last.
@@ -280,28 +267,18 @@ impl HostFiles {
         const OPERATION: &str = "creating a checkpoint";
         const COPY_BUFFER_BYTES: u64 = 1 << 20;
         let host = self.0.host.beside(&to);
-        let copy = Self::new(
-            host.map_err(|thrown| host_error(OPERATION, &thrown))?,
-            &Array::new(),
-        );
+        let host = host.map_err(|thrown| host_error(OPERATION, &thrown))?;
+        let copy = Self::new(host, &Array::new());
         let existing = copy.load().await?;
         if existing.meta.is_some() {
             let detail = format!("{to:?} already contains a store");
             return Err(Error::new(ErrorKind::Invalid, OPERATION, detail));
         }
-        copy.remove(
-            existing
-                .objects
-                .into_iter()
-                .map(|(object, _)| object)
-                .collect(),
-        )
-        .await?;
+        let leftovers = existing.objects.into_iter().map(|(object, _)| object);
+        copy.remove(leftovers.collect()).await?;
         for (object, len) in objects {
             let reader = self.open(&object).await?;
-            let mut writer = super::WebStorage::Files(copy.clone())
-                .create(object.clone())
-                .await?;
+            let mut writer = WebStorage::Files(copy.clone()).create(object).await?;
             let mut at = 0;
             while at < len {
                 let count = (len - at).min(COPY_BUFFER_BYTES);

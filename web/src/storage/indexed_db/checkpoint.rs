@@ -25,25 +25,15 @@ impl IndexedDb {
         let copy = Self::new(to, 0, self.0.open_timeout, releases, JsValue::UNDEFINED);
         let existing = copy.load().await?;
         if existing.meta.is_some() {
-            return Err(Error::new(
-                ErrorKind::Invalid,
-                OPERATION,
-                format!("{:?} already contains a store", copy.0.name),
-            ));
+            let detail = format!("{:?} already contains a store", copy.0.name);
+            return Err(Error::new(ErrorKind::Invalid, OPERATION, detail));
         }
         // Objects without a manifest are left over from an incomplete checkpoint.
-        copy.remove(
-            existing
-                .objects
-                .into_iter()
-                .map(|(object, _)| object)
-                .collect(),
-        )
-        .await?;
+        let leftovers = existing.objects.into_iter().map(|(object, _)| object);
+        copy.remove(leftovers.collect()).await?;
         for (object, len) in objects {
-            self.copy_object(&copy, &object, len)
-                .await
-                .map_err(|error| error.on(object))?;
+            let copied = self.copy_object(&copy, &object, len).await;
+            copied.map_err(|error| error.on(object))?;
         }
         copy.commit(meta).await
     }
@@ -77,9 +67,8 @@ impl IndexedDb {
                 });
             }
             if requests.len() >= ROWS_PER_TRANSACTION || at == len {
-                let written = copy
-                    .submit(std::mem::take(&mut requests), Mode::Relaxed)
-                    .await;
+                let batch = std::mem::take(&mut requests);
+                let written = copy.submit(batch, Mode::Relaxed).await;
                 written.map_err(|failure| failure.into_error(OPERATION))?;
             }
             if at == len {

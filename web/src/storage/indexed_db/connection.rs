@@ -1,7 +1,9 @@
 //! The database connection: opening, reconnecting after failures, and closing permanently.
 
 use std::cell::{Cell, RefCell};
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use js_sys::{Array, Uint8Array};
@@ -9,10 +11,11 @@ use trilith::{Error, ErrorKind, Result, Runtime as _};
 use wasm_bindgen::prelude::*;
 use web_sys::{IdbDatabase, IdbFactory, IdbOpenDbRequest, IdbVersionChangeEvent};
 
-use super::failure::{Failure, operation};
+use super::failure::Failure;
+use super::failure::operation::{BLOCKED, DELETED, REJECTED, VERSION_CHANGE};
 use super::observer::Observer;
-use super::transaction::{METADATA, Mode, OBJECTS, ROWS, Transaction, result_of};
-use crate::host::{Slot, SlotWaker, WebRuntime, global, runtime::Sleep, slot};
+use super::transaction::{Mode, STORE_NAMES, Transaction, result_of};
+use crate::host::{Slot, SlotSender, WebRuntime, global, property, runtime::Sleep, slot};
 
 /// The database's schema version. It must never be raised, because other open tabs could not follow an upgrade.
 const VERSION: u32 = 1;
@@ -32,7 +35,7 @@ pub(super) struct Connection {
     fatal_error: RefCell<Option<Error>>,
     identity: Cell<Option<u128>>,
     /// Tasks waiting for the reconnection in progress.
-    reopening: RefCell<Vec<SlotWaker<Result<(), Failure>>>>,
+    reopening: RefCell<Vec<SlotSender<Result<(), Failure>>>>,
     pub(super) observer: Observer,
 }
 
@@ -111,17 +114,17 @@ impl Connection {
 
     /// Reopens the same database. Concurrent callers share one attempt, which continues even if none of them awaits it.
     pub(super) fn reopen(self: &Rc<Self>) -> Slot<Result<(), Failure>> {
-        let (done, waker) = slot();
+        let (done, sender) = slot();
         let mut waiting = self.reopening.borrow_mut();
-        waiting.push(waker);
+        waiting.push(sender);
         if waiting.len() == 1 {
             self.observer.reconnecting();
             let this = self.clone();
             wasm_bindgen_futures::spawn_local(async move {
                 let result = this.retry_opening().await;
                 this.observer.reconnected();
-                for waker in this.reopening.take() {
-                    waker.set(result.clone());
+                for sender in this.reopening.take() {
+                    sender.set(result.clone());
                 }
             });
         }
@@ -141,10 +144,9 @@ impl Connection {
             let Err(error) = self.reconnect().await else {
                 return Ok(());
             };
-            let is_rejected =
-                error.doing() == operation::REJECTED && error.kind() == ErrorKind::Failed;
+            let is_rejected = error.doing() == REJECTED && error.kind() == ErrorKind::Failed;
             if !is_rejected || runtime.monotonic() + backoff > deadline {
-                if error.doing() == operation::DELETED {
+                if error.doing() == DELETED {
                     self.mark_lost(&error);
                 }
                 return Err(Failure::Fatal(error));
@@ -165,11 +167,11 @@ impl Connection {
 
     async fn connect(self: &Rc<Self>, may_create: bool) -> Result<()> {
         let request = open_request(&self.name)?;
-        let (opened, waker) = slot();
+        let (opened, sender) = slot();
         let is_new = Rc::new(Cell::new(false));
         let on_success = {
-            let (request, waker) = (request.clone(), waker.clone());
-            Closure::<dyn FnMut()>::new(move || waker.set(Ok(request.result())))
+            let (request, sender) = (request.clone(), sender.clone());
+            Closure::<dyn FnMut()>::new(move || sender.set(Ok(request.result())))
         };
         let on_error = {
             let request = request.clone();
@@ -177,7 +179,7 @@ impl Connection {
                 // The error is handled here, and must not reach the page's handlers.
                 event.prevent_default();
                 let error = request.error().ok().flatten();
-                waker.set(Err(error));
+                sender.set(Err(error));
             })
         };
         let on_upgrade = {
@@ -194,16 +196,10 @@ impl Connection {
         request.set_onsuccess(Some(on_success.as_ref().unchecked_ref()));
         request.set_onerror(Some(on_error.as_ref().unchecked_ref()));
         request.set_onupgradeneeded(Some(on_upgrade.as_ref().unchecked_ref()));
-        let opened = match with_timeout(opened, self.open_timeout).await {
-            Some(opened) => opened,
-            None => {
-                close_when_opened(&request);
-                return Err(Error::new(
-                    ErrorKind::Locked,
-                    operation::BLOCKED,
-                    format!("timed out after {} ms", self.open_timeout.as_millis()),
-                ));
-            }
+        let Some(opened) = with_timeout(opened, self.open_timeout).await else {
+            close_when_opened(&request);
+            let detail = format!("timed out after {} ms", self.open_timeout.as_millis());
+            return Err(Error::new(ErrorKind::Locked, BLOCKED, detail));
         };
         let database = match opened {
             Ok(Ok(database)) => database.unchecked_into::<IdbDatabase>(),
@@ -223,21 +219,13 @@ impl Connection {
         let on_close = handler(|this| drop(this.reopen()));
         let on_version_change = handler(|this| {
             let detail = "the connection was closed after a versionchange event";
-            this.mark_lost(&Error::new(
-                ErrorKind::Lost,
-                operation::VERSION_CHANGE,
-                detail,
-            ));
+            this.mark_lost(&Error::new(ErrorKind::Lost, VERSION_CHANGE, detail));
         });
         database.set_onclose(Some(on_close.as_ref().unchecked_ref()));
         database.set_onversionchange(Some(on_version_change.as_ref().unchecked_ref()));
         let names = database.object_store_names();
-        let has_stores = [METADATA, OBJECTS, ROWS]
-            .iter()
-            .all(|name| names.contains(name));
-        let close: js_sys::Function = js_sys::Reflect::get(&database, &"close".into())
-            .unwrap_or_default()
-            .unchecked_into();
+        let has_stores = STORE_NAMES.iter().all(|name| names.contains(name));
+        let close: js_sys::Function = property(&database, "close").unchecked_into();
         self.releases.push(&close.bind0(&database));
         let open = OpenDatabase {
             database,
@@ -247,14 +235,9 @@ impl Connection {
             return Err(error.clone());
         }
         if !has_stores {
-            return Err(Error::new(
-                ErrorKind::Invalid,
-                operation::REJECTED,
-                format!(
-                    "the IndexedDB database {:?} is not a Trilith store",
-                    self.name
-                ),
-            ));
+            let name = &self.name;
+            let detail = format!("the IndexedDB database {name:?} is not a Trilith store");
+            return Err(Error::new(ErrorKind::Invalid, REJECTED, detail));
         }
         *self.database.borrow_mut() = Some(open);
         Ok(())
@@ -268,7 +251,7 @@ impl Connection {
             result_of(&request)
         };
         let found: Result<JsValue, Failure> = read.await;
-        let found = found.map_err(|failure| failure.into_error(operation::REJECTED))?;
+        let found = found.map_err(|failure| failure.into_error(REJECTED))?;
         let bytes = found.dyn_ref::<Uint8Array>().map(Uint8Array::to_vec);
         Ok(bytes.and_then(|bytes| Some(u128::from_le_bytes(bytes.try_into().ok()?))))
     }
@@ -281,33 +264,30 @@ impl Connection {
             transaction.commit().await
         };
         let written: Result<(), Failure> = write.await;
-        written.map_err(|failure| failure.into_error(operation::REJECTED))?;
+        written.map_err(|failure| failure.into_error(REJECTED))?;
         Ok(identity)
     }
 }
 
 fn deleted_error() -> Error {
-    Error::new(
-        ErrorKind::Lost,
-        operation::DELETED,
-        "the database and all its data were deleted while the store was open",
-    )
+    let detail = "the database and all its data were deleted while the store was open";
+    Error::new(ErrorKind::Lost, DELETED, detail)
 }
 
 fn open_error(error: Option<&web_sys::DomException>) -> Error {
     let Some(error) = error else {
-        return Error::new(ErrorKind::Failed, operation::REJECTED, "access was denied");
+        return Error::new(ErrorKind::Failed, REJECTED, "access was denied");
     };
     match error.name().as_str() {
         "VersionError" => Error::new(
             ErrorKind::Newer,
-            operation::REJECTED,
+            REJECTED,
             "the database was created by a newer version of this package, or by another application",
         ),
-        "QuotaExceededError" => Failure::Quota.into_error(operation::REJECTED),
+        "QuotaExceededError" => Failure::Quota.into_error(REJECTED),
         name => Error::new(
             ErrorKind::Failed,
-            operation::REJECTED,
+            REJECTED,
             format!(
                 "the browser rejected the request, as some do in private windows ({name}: {})",
                 error.message()
@@ -317,13 +297,9 @@ fn open_error(error: Option<&web_sys::DomException>) -> Error {
 }
 
 fn open_request(name: &str) -> Result<IdbOpenDbRequest> {
-    let factory = global("indexedDB");
-    let Ok(factory) = factory.dyn_into::<IdbFactory>() else {
-        return Err(Error::new(
-            ErrorKind::Failed,
-            operation::REJECTED,
-            "IndexedDB is not available in this environment",
-        ));
+    let Ok(factory) = global("indexedDB").dyn_into::<IdbFactory>() else {
+        let detail = "IndexedDB is not available in this environment";
+        return Err(Error::new(ErrorKind::Failed, REJECTED, detail));
     };
     factory
         .open_with_u32(name, VERSION)
@@ -332,7 +308,7 @@ fn open_request(name: &str) -> Result<IdbOpenDbRequest> {
 
 fn create_stores(request: &IdbOpenDbRequest) -> Result<(), JsValue> {
     let database = request.result()?.unchecked_into::<IdbDatabase>();
-    for name in [METADATA, OBJECTS, ROWS] {
+    for name in STORE_NAMES {
         database.create_object_store(name)?;
     }
     Ok(())
@@ -360,11 +336,9 @@ fn close_when_opened(request: &IdbOpenDbRequest) {
     request.set_onupgradeneeded(Some(abort.unchecked_ref()));
 }
 
-async fn with_timeout<T>(wait: Slot<T>, timeout: Duration) -> Option<T> {
-    let (mut wait, mut sleep) = (wait, Sleep::new(timeout));
+async fn with_timeout<T>(mut wait: Slot<T>, timeout: Duration) -> Option<T> {
+    let mut sleep = Sleep::new(timeout);
     std::future::poll_fn(|context| {
-        use std::pin::Pin;
-        use std::task::Poll;
         if let Poll::Ready(value) = Pin::new(&mut wait).poll(context) {
             return Poll::Ready(Some(value));
         }

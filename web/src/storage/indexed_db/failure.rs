@@ -31,6 +31,12 @@ pub(super) enum Failure {
     Fatal(Error),
 }
 
+impl From<JsValue> for Failure {
+    fn from(error: JsValue) -> Self {
+        Self::from_js(&error)
+    }
+}
+
 impl Failure {
     pub(super) fn from_js(error: &JsValue) -> Self {
         let Some(exception) = error.dyn_ref::<DomException>() else {

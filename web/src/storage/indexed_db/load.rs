@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
 use trilith::{Contents, Object, Result};
+use trilith_store::sorted::SortedMap;
 use wasm_bindgen::prelude::*;
 
-use super::super::vec_map::VecMap;
 use super::failure::Failure;
 use super::queue::{META, Request};
 use super::rows::File;
-use super::transaction::{METADATA, Mode, OBJECTS, ROWS, list_of, result_of, row_key};
+use super::transaction::{Mode, OBJECTS, ROWS, list_of, number_pair, result_of};
 use super::{IndexedDb, object_of};
 
 const OPERATION: &str = "loading the store";
@@ -20,15 +20,15 @@ struct Catalog {
     names: Array,
     values: Array,
     /// The start offsets of each file's rows.
-    starts: VecMap<u64, Vec<u64>>,
+    starts: SortedMap<u64, Vec<u64>>,
 }
 
 impl IndexedDb {
     pub(super) async fn read_contents(&self) -> Result<Contents> {
-        let catalog = self.read_catalog().await;
-        let mut catalog = catalog.map_err(|failure| failure.into_error(OPERATION))?;
+        let fail = |failure: Failure| failure.into_error(OPERATION);
+        let mut catalog = self.read_catalog().await.map_err(fail)?;
         let mut files = Vec::new();
-        let mut last_file = catalog.starts.iter().last().map_or(0, |(file, _)| *file);
+        let mut last_file = catalog.starts.keys().last().copied().unwrap_or(0);
         for (name, value) in catalog.names.iter().zip(catalog.values.iter()) {
             let (Some(object), Some((file, len))) = (parse_object_name(&name), pair(&value)) else {
                 continue;
@@ -38,20 +38,24 @@ impl IndexedDb {
             files.push(self.new_file(object, file, starts, len));
         }
         self.0.next_file.set(last_file + 1);
-        self.load_segment_lengths(&files)
-            .await
-            .map_err(|failure| failure.into_error(OPERATION))?;
-        self.remove_orphans(catalog.starts.iter().map(|(file, _)| *file).collect());
+        self.load_segment_lengths(&files).await.map_err(fail)?;
+        // The remaining rows belong to no object.
+        let orphans = catalog.starts.keys();
+        let requests: Vec<_> = orphans
+            .map(|&file| Request::DeleteRows { file, from: 0 })
+            .collect();
+        if !requests.is_empty() {
+            // If this fails, the next load retries.
+            drop(self.submit(requests, Mode::Relaxed));
+        }
         let mut objects = self.0.objects.borrow_mut();
         for file in files {
             let object = file.object.borrow().clone();
             objects.insert(object, file);
         }
+        let meta = catalog.meta.dyn_ref::<Uint8Array>();
         Ok(Contents {
-            meta: catalog
-                .meta
-                .dyn_ref::<Uint8Array>()
-                .map(|meta| Bytes::from(meta.to_vec())),
+            meta: meta.map(|meta| Bytes::from(meta.to_vec())),
             objects: objects
                 .iter()
                 .map(|(object, file)| (object.clone(), file.len.get()))
@@ -63,17 +67,13 @@ impl IndexedDb {
 
     async fn read_catalog(&self) -> Result<Catalog, Failure> {
         let transaction = self.0.connection.begin(Mode::Read)?;
-        let fail = |error: JsValue| Failure::from_js(&error);
         let objects = transaction.store(OBJECTS)?;
-        let meta = transaction
-            .store(METADATA)?
-            .get(&META.into())
-            .map_err(fail)?;
-        let names = objects.get_all_keys().map_err(fail)?;
-        let values = objects.get_all().map_err(fail)?;
-        let rows = transaction.store(ROWS)?.get_all_keys().map_err(fail)?;
+        let meta = transaction.get(META)?;
+        let names = objects.get_all_keys()?;
+        let values = objects.get_all()?;
+        let rows = transaction.store(ROWS)?.get_all_keys()?;
         transaction.await_results(&rows).await?;
-        let mut starts = VecMap::default();
+        let mut starts = SortedMap::default();
         let mut current = (0, Vec::new());
         // Keys are sorted by file ID.
         for key in list_of(&rows)?.iter() {
@@ -106,12 +106,7 @@ impl IndexedDb {
             let is_segment = matches!(*file.object.borrow(), Object::Segment(_));
             let last = file.starts.borrow().last().copied();
             if let Some(last) = last.filter(|_| is_segment) {
-                let request = rows.get(&row_key(file.id, last));
-                requests.push((
-                    file,
-                    last,
-                    request.map_err(|error| Failure::from_js(&error))?,
-                ));
+                requests.push((file, last, rows.get(&number_pair(file.id, last))?));
             }
         }
         let Some((_, _, last)) = requests.last() else {
@@ -124,17 +119,6 @@ impl IndexedDb {
             file.len.set(last + u64::from(len));
         }
         Ok(())
-    }
-
-    fn remove_orphans(&self, files: Vec<u64>) {
-        let requests: Vec<_> = files
-            .into_iter()
-            .map(|file| Request::DeleteRows { file, from: 0 })
-            .collect();
-        if !requests.is_empty() {
-            // If this fails, the next load retries.
-            drop(self.submit(requests, Mode::Relaxed));
-        }
     }
 }
 

@@ -34,14 +34,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
 use trilith::{Contents, Error, ErrorKind, Object, Result};
+use trilith_store::sorted::SortedMap;
 use wasm_bindgen::JsValue;
 
 pub(crate) use failure::operation;
 pub use read::RowReader;
 pub use write::{DurabilityFuture, RowWriter};
 
-use super::vec_map::VecMap;
-use crate::host::{Slot, SlotWaker, WebLock, slot};
+use crate::host::{Slot, SlotSender, WebLock, slot};
 use connection::Connection;
 use failure::Failure;
 use observer::Observer;
@@ -62,7 +62,7 @@ struct Shared {
     releases: Array,
     lock: RefCell<Option<WebLock>>,
     loaded: Cell<bool>,
-    objects: RefCell<VecMap<Object, Rc<File>>>,
+    objects: RefCell<SortedMap<Object, Rc<File>>>,
     next_file: Cell<u64>,
 }
 
@@ -89,7 +89,7 @@ fn object_of(name: &str) -> Option<Object> {
 struct Change {
     requests: Vec<Request>,
     mode: Mode,
-    done: SlotWaker<Result<(), Failure>>,
+    done: SlotSender<Result<(), Failure>>,
 }
 
 impl Job for Change {
@@ -115,12 +115,9 @@ impl IndexedDb {
         observer: JsValue,
     ) -> Self {
         let name = name.into();
-        let connection = Rc::new(Connection::new(
-            name.clone(),
-            open_timeout,
-            releases.clone(),
-            Observer(observer),
-        ));
+        let observer = Observer(observer);
+        let connection = Connection::new(name.clone(), open_timeout, releases.clone(), observer);
+        let connection = Rc::new(connection);
         Self(Rc::new(Shared {
             name,
             open_timeout,
@@ -149,13 +146,13 @@ impl IndexedDb {
     }
 
     fn submit(&self, requests: Vec<Request>, mode: Mode) -> Slot<Result<(), Failure>> {
-        let (done, waker) = slot();
+        let (result, done) = slot();
         self.0.queue.add(Rc::new(Change {
             requests,
             mode,
-            done: waker,
+            done,
         }));
-        done
+        result
     }
 
     fn new_file(&self, object: Object, id: u64, starts: Vec<u64>, len: u64) -> Rc<File> {
@@ -173,32 +170,17 @@ impl IndexedDb {
 
     fn find(&self, object: &Object, operation: &'static str) -> Result<Rc<File>> {
         let found = self.0.objects.borrow().get(object).cloned();
-        found.ok_or_else(|| missing(operation, object))
+        found.ok_or_else(|| {
+            Error::new(ErrorKind::Missing, operation, "no such file").on(object.clone())
+        })
     }
 
     fn check_loaded(&self) -> Result<()> {
         if self.0.loaded.get() {
             return Ok(());
         }
-        let detail = "the storage is not loaded";
-        Err(Error::new(
-            ErrorKind::Invalid,
-            "writing to the store",
-            detail,
-        ))
-    }
-
-    /// Marks a file as orphaned, and invalidates its writer.
-    fn drop_file(&self, file: &Rc<File>) {
-        file.removed.set(true);
-        self.retire(file);
-    }
-
-    fn retire(&self, file: &File) {
-        let writer = file.writer.take();
-        if let Some(writer) = writer.upgrade() {
-            writer.retire();
-        }
+        let (context, detail) = ("writing to the store", "the storage is not loaded");
+        Err(Error::new(ErrorKind::Invalid, context, detail))
     }
 
     fn writer(&self, file: Rc<File>, row_start: u64, tail: Vec<u8>, synced: u64) -> RowWriter {
@@ -207,18 +189,15 @@ impl IndexedDb {
         // The object was removed or replaced while the caller waited, so no transaction would ever complete this writer's
         // appends.
         if file.removed.get() {
-            self.retire(&file);
+            file.retire_writer();
         }
         writer
     }
 
     pub(super) async fn load(&self) -> Result<Contents> {
         if self.0.loaded.get() || self.0.lock.borrow().is_some() {
-            return Err(Error::new(
-                ErrorKind::Locked,
-                "loading the store",
-                "it is already open",
-            ));
+            let detail = "it is already open";
+            return Err(Error::new(ErrorKind::Locked, "loading the store", detail));
         }
         let connection = &self.0.connection;
         let fail = |failure: Failure| failure.into_error(operation::REJECTED);
@@ -256,19 +235,16 @@ impl IndexedDb {
             file: id,
             len: 0,
         };
-        let previous = self
-            .0
-            .objects
-            .borrow_mut()
-            .insert(object.clone(), file.clone());
+        let objects = &self.0.objects;
+        let previous = objects.borrow_mut().insert(object.clone(), file.clone());
         if let Some(previous) = previous {
-            self.drop_file(&previous);
+            previous.orphan();
         }
         let result = self.submit(vec![request], Mode::Relaxed).await;
         result.map_err(|failure| {
             // If the file was removed, its name is already gone or belongs to a newer file.
             if !file.removed.get() {
-                self.0.objects.borrow_mut().remove(&object);
+                objects.borrow_mut().remove(&object);
             }
             failure.into_error("creating the file").on(object)
         })?;
@@ -279,7 +255,7 @@ impl IndexedDb {
         const OPERATION: &str = "reopening the file";
         self.check_loaded()?;
         let file = self.find(&object, OPERATION)?;
-        self.retire(&file);
+        file.retire_writer();
         // A barrier: once this empty change completes, all earlier ones have committed or failed.
         let _ = self.submit(Vec::new(), Mode::Relaxed).await;
         let len = file.len.get();
@@ -334,9 +310,7 @@ impl IndexedDb {
             len: file.len.get(),
         }];
         if from != to {
-            requests.push(Request::DeleteObject {
-                name: name_of(&from),
-            });
+            requests.push(Request::DeleteObject(name_of(&from)));
         }
         let result = self.submit(requests, Mode::Strict).await;
         result.map_err(|failure| failure.into_error(OPERATION).on(from.clone()))?;
@@ -347,7 +321,7 @@ impl IndexedDb {
             objects.insert(to, file.clone())
         };
         if let Some(previous) = previous.filter(|previous| previous.id != file.id) {
-            self.drop_file(&previous);
+            previous.orphan();
         }
         Ok(())
     }
@@ -355,13 +329,12 @@ impl IndexedDb {
     pub(super) async fn remove(&self, objects: Vec<Object>) -> Result<()> {
         self.check_loaded()?;
         let mut requests = Vec::new();
+        // Dropping a file deletes its rows, so the files are kept until their names are deleted.
         let mut removed = Vec::new();
         for object in objects {
             if let Some(file) = self.0.objects.borrow_mut().remove(&object) {
-                requests.push(Request::DeleteObject {
-                    name: name_of(&object),
-                });
-                self.drop_file(&file);
+                requests.push(Request::DeleteObject(name_of(&object)));
+                file.orphan();
                 removed.push(file);
             }
         }
@@ -372,8 +345,4 @@ impl IndexedDb {
     pub(super) async fn free_space(&self) -> Result<Option<u64>> {
         Ok(crate::host::free_bytes().await)
     }
-}
-
-fn missing(operation: &'static str, object: &Object) -> Error {
-    Error::new(ErrorKind::Missing, operation, "no such file").on(object.clone())
 }

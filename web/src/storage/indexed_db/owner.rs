@@ -117,8 +117,8 @@ impl Owner {
         transaction.commit_with(issue).await?;
         if !self.is_within(self.lease_start.get(), LEASE_EXPIRY) {
             // The commit outlasted the lease, so a successor may have missed it.
-            self.check_token(&self.connection.begin(Mode::Read)?)
-                .await?;
+            let transaction = self.connection.begin(Mode::Read)?;
+            self.check_token(&transaction).await?;
         }
         Ok(())
     }

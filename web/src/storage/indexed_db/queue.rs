@@ -6,14 +6,15 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use js_sys::{Array, Uint8Array};
+use js_sys::Uint8Array;
 use wasm_bindgen::prelude::*;
+use web_sys::{IdbObjectStore, IdbRequest};
 
 use super::connection::Connection;
 use super::failure::Failure;
 use super::owner::{Owner, WriteKind};
 use super::rows::MAX_ROW_BYTES;
-use super::transaction::{METADATA, Mode, OBJECTS, ROWS, Transaction, row_key, row_range};
+use super::transaction::{METADATA, Mode, OBJECTS, ROWS, Transaction, number_pair, row_range};
 
 /// The key of the manifest.
 pub(super) const META: &str = "meta";
@@ -37,9 +38,7 @@ pub(super) enum Request {
         file: u64,
         len: u64,
     },
-    DeleteObject {
-        name: String,
-    },
+    DeleteObject(String),
     PutMeta(Uint8Array),
     /// Makes earlier writes survive power loss.
     Sync,
@@ -165,56 +164,43 @@ fn issue_all(requests: &[Request], transaction: &Transaction) -> Result<(), Fail
     for request in requests {
         let (store, name) = match request {
             Request::PutRow { .. } | Request::DeleteRows { .. } => (&mut rows, ROWS),
-            Request::PutObject { .. } | Request::DeleteObject { .. } => (&mut objects, OBJECTS),
+            Request::PutObject { .. } | Request::DeleteObject(_) => (&mut objects, OBJECTS),
             Request::PutMeta(_) | Request::Sync => (&mut metadata, METADATA),
         };
         let store = match store {
             Some(store) => store,
             None => store.insert(transaction.store(name)?),
         };
-        request
-            .issue(store)
-            .map_err(|error| Failure::from_js(&error))?;
+        request.issue(store)?;
     }
     Ok(())
 }
 
 impl Request {
     fn is_delete(&self) -> bool {
-        matches!(self, Self::DeleteRows { .. } | Self::DeleteObject { .. })
+        matches!(self, Self::DeleteRows { .. } | Self::DeleteObject(_))
     }
 
     fn is_large(&self) -> bool {
         matches!(self, Self::PutRow { bytes, .. } if bytes.length() as usize == MAX_ROW_BYTES)
     }
 
-    fn issue(&self, store: &web_sys::IdbObjectStore) -> Result<(), JsValue> {
+    fn issue(&self, store: &IdbObjectStore) -> Result<IdbRequest, JsValue> {
         match self {
             Self::PutRow { file, start, bytes } => {
-                store.put_with_key(bytes, &row_key(*file, *start))?;
+                store.put_with_key(bytes, &number_pair(*file, *start))
             }
             Self::DeleteRows { file, from } => {
                 let range = row_range(*file, *from, None)
                     .map_err(|failure| JsValue::from_str(&format!("{failure:?}")))?;
-                store.delete(&range)?;
+                store.delete(&range)
             }
             Self::PutObject { name, file, len } => {
-                let value = Array::of2(
-                    &JsValue::from_f64(*file as f64),
-                    &JsValue::from_f64(*len as f64),
-                );
-                store.put_with_key(&value, &JsValue::from_str(name))?;
+                store.put_with_key(&number_pair(*file, *len), &name.into())
             }
-            Self::DeleteObject { name } => {
-                store.delete(&JsValue::from_str(name))?;
-            }
-            Self::PutMeta(bytes) => {
-                store.put_with_key(bytes, &META.into())?;
-            }
-            Self::Sync => {
-                store.put_with_key(&JsValue::TRUE, &SYNC.into())?;
-            }
+            Self::DeleteObject(name) => store.delete(&name.into()),
+            Self::PutMeta(bytes) => store.put_with_key(bytes, &META.into()),
+            Self::Sync => store.put_with_key(&JsValue::TRUE, &SYNC.into()),
         }
-        Ok(())
     }
 }

@@ -49,9 +49,8 @@ impl RowReader {
     }
 
     fn corrupt(&self, offset: u64, detail: String) -> Error {
-        Error::corrupt("reading", detail)
-            .on(self.object())
-            .at(offset)
+        let error = Error::corrupt("reading", detail);
+        error.on(self.object()).at(offset)
     }
 
     fn object(&self) -> Object {
@@ -91,13 +90,9 @@ impl RowReader {
         for (start, bytes) in &rows {
             self.file.cache.put(self.file.id, *start, bytes.clone());
         }
-        assemble(&rows, offset, end).ok_or_else(|| {
-            self.corrupt(
-                offset,
-                "rows are missing from the IndexedDB database; it may have been modified externally"
-                    .into(),
-            )
-        })
+        let detail =
+            "rows are missing from the IndexedDB database; it may have been modified externally";
+        assemble(&rows, offset, end).ok_or_else(|| self.corrupt(offset, detail.into()))
     }
 
     async fn try_fetch(&self, offset: u64, end: u64) -> Result<Vec<(u64, Bytes)>, Failure> {
@@ -107,10 +102,7 @@ impl RowReader {
         };
         let transaction = self.connection.begin(Mode::Read)?;
         let range = row_range(self.file.id, first, Some(end - 1))?;
-        let request = transaction
-            .store(ROWS)?
-            .get_all_with_key(&range)
-            .map_err(|error| Failure::from_js(&error))?;
+        let request = transaction.store(ROWS)?.get_all_with_key(&range)?;
         transaction.await_results(&request).await?;
         // Fragments are not among `starts`, so the offsets follow from the lengths.
         let mut expected = starts.iter().peekable();

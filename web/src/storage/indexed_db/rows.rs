@@ -38,17 +38,25 @@ pub(super) struct File {
 }
 
 impl File {
+    /// Marks the file as orphaned, and invalidates its writer.
+    pub(super) fn orphan(&self) {
+        self.removed.set(true);
+        self.retire_writer();
+    }
+
+    pub(super) fn retire_writer(&self) {
+        if let Some(writer) = self.writer.take().upgrade() {
+            writer.retire();
+        }
+    }
+
     /// Returns the start offsets of the rows that overlap `offset..end`.
     pub(super) fn rows_in(&self, offset: u64, end: u64) -> Vec<u64> {
         let starts = self.starts.borrow();
-        let first = starts
-            .partition_point(|&start| start <= offset)
-            .saturating_sub(1);
+        let up_to_offset = starts.partition_point(|&start| start <= offset);
         let last = starts.partition_point(|&start| start < end);
-        starts
-            .get(first..last.max(first))
-            .unwrap_or_default()
-            .to_vec()
+        let rows = starts.get(up_to_offset.saturating_sub(1)..last);
+        rows.unwrap_or_default().to_vec()
     }
 
     /// Returns the start of the open row for a writer that resumes at `end`. The open row absorbs the short rows before
@@ -132,9 +140,8 @@ impl RowCache {
 
     pub(super) fn get(&self, file: u64, start: u64) -> Option<Bytes> {
         let rows = &mut *self.rows.borrow_mut();
-        let at = rows
-            .iter()
-            .rposition(|row| row.start == start && row.file == file)?;
+        let is_wanted = |row: &Row| row.start == start && row.file == file;
+        let at = rows.iter().rposition(is_wanted)?;
         rows[at..].rotate_left(1);
         rows.last().map(|row| row.bytes.clone())
     }
@@ -156,9 +163,8 @@ impl RowCache {
 
     /// Evicts the stale rows of `file` that start at or after `from`.
     pub(super) fn invalidate_from(&self, file: u64, from: u64) {
-        self.rows
-            .borrow_mut()
-            .retain(|row| row.file != file || row.start < from);
+        let mut rows = self.rows.borrow_mut();
+        rows.retain(|row| row.file != file || row.start < from);
     }
 }
 

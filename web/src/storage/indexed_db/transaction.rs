@@ -21,6 +21,7 @@ pub(super) const METADATA: &str = "store";
 pub(super) const OBJECTS: &str = "objects";
 /// The object store for file data: [file, offset] -> Uint8Array.
 pub(super) const ROWS: &str = "rows";
+pub(super) const STORE_NAMES: [&str; 3] = [METADATA, OBJECTS, ROWS];
 
 #[wasm_bindgen]
 extern "C" {
@@ -52,7 +53,7 @@ pub(super) enum Mode {
 }
 
 thread_local! {
-    static STORES: Array = [METADATA, OBJECTS, ROWS].iter().map(|name| JsValue::from_str(name)).collect();
+    static STORES: Array = STORE_NAMES.iter().map(|name| JsValue::from_str(name)).collect();
     static OPTIONS: [JsValue; 2] = ["relaxed", "strict"].map(|durability| {
         let options = js_sys::Object::new();
         let _ = js_sys::Reflect::set(&options, &"durability".into(), &durability.into());
@@ -68,42 +69,36 @@ pub(super) struct Transaction {
 impl Transaction {
     pub(super) fn begin(database: &IdbDatabase, mode: Mode) -> Result<Self, Failure> {
         let database = database.unchecked_ref::<Database>();
-        let inner =
-            STORES.with(|stores| match mode {
-                Mode::Read => database.transaction_with(stores, "readonly", &JsValue::UNDEFINED),
-                Mode::Relaxed => OPTIONS
-                    .with(|options| database.transaction_with(stores, "readwrite", &options[0])),
-                Mode::Strict => OPTIONS
-                    .with(|options| database.transaction_with(stores, "readwrite", &options[1])),
-            });
-        match inner {
-            Ok(inner) => Ok(Self { inner }),
-            Err(error) => Err(Failure::from_js(&error)),
-        }
+        let begin = |access, options: &JsValue| {
+            STORES.with(|stores| database.transaction_with(stores, access, options))
+        };
+        let inner = match mode {
+            Mode::Read => begin("readonly", &JsValue::UNDEFINED),
+            Mode::Relaxed => OPTIONS.with(|options| begin("readwrite", &options[0])),
+            Mode::Strict => OPTIONS.with(|options| begin("readwrite", &options[1])),
+        }?;
+        Ok(Self { inner })
     }
 
     pub(super) fn store(&self, name: &str) -> Result<IdbObjectStore, Failure> {
-        self.inner
-            .object_store(name)
-            .map_err(|error| Failure::from_js(&error))
+        Ok(self.inner.object_store(name)?)
     }
 
     /// Requests a metadata value.
     pub(super) fn get(&self, key: &str) -> Result<IdbRequest, Failure> {
-        let request = self.store(METADATA)?.get(&key.into());
-        request.map_err(|error| Failure::from_js(&error))
+        Ok(self.store(METADATA)?.get(&key.into())?)
     }
 
     /// Stores a metadata value.
     pub(super) fn put(&self, key: &str, value: &JsValue) -> Result<(), Failure> {
-        let request = self.store(METADATA)?.put_with_key(value, &key.into());
-        request.map(drop).map_err(|error| Failure::from_js(&error))
+        self.store(METADATA)?.put_with_key(value, &key.into())?;
+        Ok(())
     }
 
     /// Deletes a metadata value.
     pub(super) fn delete(&self, key: &str) -> Result<(), Failure> {
-        let request = self.store(METADATA)?.delete(&key.into());
-        request.map(drop).map_err(|error| Failure::from_js(&error))
+        self.store(METADATA)?.delete(&key.into())?;
+        Ok(())
     }
 
     /// Commits all the requests that `issue` makes, or none if it fails.
@@ -122,14 +117,14 @@ impl Transaction {
     pub(super) fn commit(self) -> Completion {
         // Fails only if the transaction has ended already, which its events report.
         let _ = self.inner.unchecked_ref::<Committing>().commit();
-        let (done, waker) = slot();
+        let (done, sender) = slot();
         let on_complete = {
-            let waker = waker.clone();
-            Closure::<dyn FnMut()>::new(move || waker.set(Ok(())))
+            let sender = sender.clone();
+            Closure::<dyn FnMut()>::new(move || sender.set(Ok(())))
         };
         let on_abort = {
             let inner = self.inner.clone();
-            Closure::<dyn FnMut()>::new(move || waker.set(Err(failure_of(&inner))))
+            Closure::<dyn FnMut()>::new(move || sender.set(Err(failure_of(&inner))))
         };
         self.inner
             .set_oncomplete(Some(on_complete.as_ref().unchecked_ref()));
@@ -138,15 +133,15 @@ impl Transaction {
 
     /// Returns a future that resolves when `last`, and therefore every earlier request, has a result.
     pub(super) fn await_results(&self, last: &IdbRequest) -> Completion {
-        let (done, waker) = slot();
+        let (done, sender) = slot();
         let on_success = {
-            let waker = waker.clone();
-            Closure::<dyn FnMut()>::new(move || waker.set(Ok(())))
+            let sender = sender.clone();
+            Closure::<dyn FnMut()>::new(move || sender.set(Ok(())))
         };
         let on_failure = {
             let (inner, last) = (self.inner.clone(), last.clone());
             Closure::<dyn FnMut()>::new(move || {
-                waker.set(Err(match last.error() {
+                sender.set(Err(match last.error() {
                     Ok(Some(error)) => Failure::from_js(&error),
                     _ => failure_of(&inner),
                 }));
@@ -154,13 +149,8 @@ impl Transaction {
         };
         last.set_onsuccess(Some(on_success.as_ref().unchecked_ref()));
         last.set_onerror(Some(on_failure.as_ref().unchecked_ref()));
-        Completion::new(
-            self.inner.clone(),
-            Some(last.clone()),
-            done,
-            on_success,
-            on_failure,
-        )
+        let (inner, last) = (self.inner.clone(), Some(last.clone()));
+        Completion::new(inner, last, done, on_success, on_failure)
     }
 }
 
@@ -244,20 +234,17 @@ pub(super) fn list_of(request: &IdbRequest) -> Result<Array, Failure> {
     result.map_err(|result| Failure::Broken(format!("expected an array result, got {result:?}")))
 }
 
-pub(super) fn row_key(file: u64, start: u64) -> JsValue {
-    Array::of2(
-        &JsValue::from_f64(file as f64),
-        &JsValue::from_f64(start as f64),
-    )
-    .into()
+/// Encodes a row's key (`[file, offset]`) or an object's value (`[file, length]`).
+pub(super) fn number_pair(first: u64, second: u64) -> JsValue {
+    Array::of2(&(first as f64).into(), &(second as f64).into()).into()
 }
 
 /// Returns the key range of the rows of `file` from `first` to `last`, or to the end of the file.
 pub(super) fn row_range(file: u64, first: u64, last: Option<u64>) -> Result<IdbKeyRange, Failure> {
     let last = match last {
-        Some(last) => row_key(file, last),
+        Some(last) => number_pair(file, last),
         // An array is greater than any number.
         None => Array::of2(&JsValue::from_f64(file as f64), &Array::new()).into(),
     };
-    IdbKeyRange::bound(&row_key(file, first), &last).map_err(|error| Failure::from_js(&error))
+    Ok(IdbKeyRange::bound(&number_pair(file, first), &last)?)
 }

@@ -32,6 +32,7 @@ pub(super) struct Appender {
     queued: Cell<bool>,
 }
 
+#[derive(Default)]
 struct State {
     /// The start of the open row.
     row_start: u64,
@@ -70,11 +71,9 @@ impl Writer for RowWriter {
             }
             state.bytes.extend_from_slice(bytes);
             state.end += bytes.len() as u64;
-            let planned = state
-                .planned
-                .as_ref()
-                .map_or(state.written, |plan| plan.end);
-            (state.end, state.end - planned >= MAX_BUFFER_BYTES as u64)
+            let planned = state.planned.as_ref();
+            let unplanned = state.end - planned.map_or(state.written, |plan| plan.end);
+            (state.end, unplanned >= MAX_BUFFER_BYTES as u64)
         };
         if is_full {
             self.0.enqueue();
@@ -82,10 +81,7 @@ impl Writer for RowWriter {
         Ok(end)
     }
 
-    #[allow(
-        refining_impl_trait,
-        reason = "`WebWriter` needs the concrete future type"
-    )]
+    #[allow(refining_impl_trait, reason = "`WebWriter` needs the concrete type")]
     fn settle(&self, offset: u64, durability: Durability) -> DurabilityFuture {
         DurabilityFuture {
             appender: self.0.clone(),
@@ -119,10 +115,7 @@ impl RowWriter {
                 end,
                 written: end,
                 synced,
-                planned: None,
-                sync_target: 0,
-                waiting: Vec::new(),
-                error: None,
+                ..State::default()
             }),
             queued: Cell::new(false),
         }))
@@ -142,25 +135,19 @@ impl Appender {
 
     /// Invalidates this writer, because its object was reopened, replaced or removed.
     pub(super) fn retire(&self) {
-        let error = Error::new(
-            ErrorKind::Closed,
-            "writing",
-            "the file was reopened or removed",
-        );
-        self.fail(error);
-    }
-
-    fn fail(&self, error: Error) {
+        let detail = "the file was reopened or removed";
         let waiting = {
             let state = &mut *self.state.borrow_mut();
-            let object = self.file.object.borrow().clone();
-            state
-                .error
-                .get_or_insert(error.on(object).at(state.written));
-            state.bytes = Vec::new();
+            self.fail(state, Error::new(ErrorKind::Closed, "writing", detail));
             std::mem::take(&mut state.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
+    }
+
+    fn fail(&self, state: &mut State, error: Error) {
+        let error = error.on(self.file.object.borrow().clone());
+        state.error.get_or_insert(error.at(state.written));
+        state.bytes = Vec::new();
     }
 
     /// Reads from the open row's buffer. Returns `None` if the range is not entirely in it.
@@ -171,12 +158,7 @@ impl Appender {
         Some(Bytes::copy_from_slice(bytes))
     }
 
-    fn durability_result(
-        &self,
-        state: &State,
-        offset: u64,
-        durability: Durability,
-    ) -> Option<Result<()>> {
+    fn outcome(&self, state: &State, offset: u64, durability: Durability) -> Option<Result<()>> {
         let reached = match durability {
             Durability::Written => state.written,
             Durability::Synced => state.synced,
@@ -241,18 +223,12 @@ impl Job for Appender {
                 return;
             };
             if let Err(error) = result {
-                state.error.get_or_insert_with(|| {
-                    error
-                        .on(self.file.object.borrow().clone())
-                        .at(state.written)
-                });
-                state.bytes = Vec::new();
+                self.fail(state, error);
             } else {
                 // The database has changed, even if this writer was invalidated meanwhile.
-                planned
-                    .rows
-                    .iter()
-                    .for_each(|&start| self.file.record_row(start));
+                for &start in &planned.rows {
+                    self.file.record_row(start);
+                }
                 self.file.len.set(planned.end);
                 let closed = (planned.row_start - state.row_start) as usize;
                 state.bytes.drain(..closed.min(state.bytes.len()));
@@ -336,15 +312,12 @@ impl Future for DurabilityFuture {
         let appender = &this.appender;
         {
             let state = &mut *appender.state.borrow_mut();
-            if let Some(result) = appender.durability_result(state, this.offset, this.durability) {
+            if let Some(result) = appender.outcome(state, this.offset, this.durability) {
                 return Poll::Ready(result);
             }
-            if !state
-                .waiting
-                .iter()
-                .any(|waker| waker.will_wake(context.waker()))
-            {
-                state.waiting.push(context.waker().clone());
+            let waker = context.waker();
+            if !state.waiting.iter().any(|other| other.will_wake(waker)) {
+                state.waiting.push(waker.clone());
             }
             if this.durability == Durability::Synced {
                 state.sync_target = state.sync_target.max(this.offset);

@@ -66,9 +66,8 @@ fn manifest(random: &mut Random) -> Manifest {
         });
     }
     for seq in first..first + random.below(4) {
-        manifest
-            .incrementals
-            .push(File::new(names::incremental(seq), seq, Kind::Incremental));
+        let file = File::new(names::incremental(seq), seq, Kind::Incremental);
+        manifest.incrementals.push(file);
     }
     manifest
 }

@@ -28,7 +28,7 @@ pub fn bus(random: &mut Random) -> Vec<u8> {
             out.extend_from_slice(&encode_frames(framed));
             out
         }
-        _ => unsealed_frames(random),
+        _ => raw_frames(random),
     }
 }
 
@@ -86,7 +86,7 @@ fn hello(random: &mut Random) -> Vec<u8> {
 }
 
 /// Generates frames whose checksums the target adds. Some packets are fragmented, with a heartbeat between the fragments.
-fn unsealed_frames(random: &mut Random) -> Vec<u8> {
+fn raw_frames(random: &mut Random) -> Vec<u8> {
     let mut out = vec![2];
     let mut frame = |kind: u8, payload: &[u8]| put_frame(&mut out, kind, payload);
     for bytes in packets(random) {
@@ -108,14 +108,12 @@ fn packets(random: &mut Random) -> Vec<Vec<u8>> {
         from: node(random),
         to: node(random),
         map_version: random.below(99),
-        messages: (0..1 + random.below(4))
-            .map(|_| peer_message(random))
-            .collect(),
+        messages: (0..1 + random.below(4)).map(|_| message(random)).collect(),
     });
     packets.flat_map(encode_packet).collect()
 }
 
-fn peer_message(random: &mut Random) -> PeerMessage {
+fn message(random: &mut Random) -> PeerMessage {
     let (request, range) = (random.next(), random.below(257) as u32);
     match random.below(12) {
         0 => PeerMessage::Map(Box::new(cluster_map(random))),
@@ -179,7 +177,7 @@ fn body(random: &mut Random) -> Body {
             wall_ms: 1_700_000_000_000,
             is_read_only: random.below(2) == 0,
         }),
-        4 => Body::SnapshotPart(Box::new(chunk(random))),
+        4 => Body::SnapshotPart(Box::new(snapshot_part(random))),
         5 => Body::PartStored {
             id: random.next(),
             next: index,
@@ -231,7 +229,7 @@ fn append(random: &mut Random) -> Append {
     }
 }
 
-fn chunk(random: &mut Random) -> SnapshotPart {
+fn snapshot_part(random: &mut Random) -> SnapshotPart {
     SnapshotPart {
         head: SnapshotHead {
             id: random.next(),

@@ -15,11 +15,9 @@ pub fn records() -> Vec<Vec<u8>> {
         let mut chosen = vec![0, last.min(1), last / 3, last / 2, last.max(1) - 1, last];
         chosen.sort_unstable();
         chosen.dedup();
-        seeds.extend(
-            chosen
-                .iter()
-                .map(|&at| [&[keyspace_index, at as u8], &records[at][..]].concat()),
-        );
+        for at in chosen {
+            seeds.push([&[keyspace_index, at as u8], &records[at][..]].concat());
+        }
     }
     seeds
 }
@@ -29,11 +27,8 @@ pub fn dump() -> Vec<Vec<u8>> {
     const FOOTER_BYTES: usize = 10;
     let libraries = library_items(["#!lua name=a\n", "#!lua name=b\n"]);
     let mut seeds = vec![[&[0], &libraries[..]].concat()];
-    for (selector, keyspace) in [1, 2]
-        .into_iter()
-        .cycle()
-        .zip(&KEYSPACES[..2 * COMMANDS.len()])
-    {
+    let selectors = [1, 2].into_iter().cycle();
+    for (selector, keyspace) in selectors.zip(&KEYSPACES[..2 * COMMANDS.len()]) {
         for command in commands("DUMP k") {
             if let Reply::Bulk(payload) = keyspace.clone().run(&command, NOW_MS) {
                 seeds.push([&[selector], &payload[..payload.len() - FOOTER_BYTES]].concat());
@@ -46,12 +41,11 @@ pub fn dump() -> Vec<Vec<u8>> {
 /// Returns payloads for a sample of each data type's commands. The other payloads have no public encoder, so they are
 /// encoded as docs/internals/format.md describes.
 pub fn payload() -> Vec<Vec<u8>> {
-    let sample = COMMANDS
-        .iter()
-        .flat_map(|(_, lines)| commands(lines).step_by(3));
-    let mut seeds: Vec<_> = sample
-        .map(|command| command_payload(&command).to_vec())
-        .collect();
+    let mut seeds = Vec::new();
+    for (_, lines) in COMMANDS {
+        let sample = commands(lines).step_by(3);
+        seeds.extend(sample.map(|command| command_payload(&command).to_vec()));
+    }
     let [high, low] = range().to_be_bytes();
     let key = [4, high, low, 0, b'x'];
     let events = [&[10, low, high, b'$', 0, 0, 2][..], b"ev\x01x"].concat();

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_lite::future::block_on;
 use trilith::{MemoryStorage, Object, Reader, Storage};
 use trilith_fuzz::{FILE_ID, STORE_ID};
+use trilith_redis::archive::aof::encode;
 use trilith_redis::command::{Command, Parsed, parse};
 use trilith_store::log::{LogKind, LogRecord};
 use trilith_store::lsm::levels::{Deadlines, Edit, TableMeta};
@@ -33,10 +34,8 @@ const RANDOM_SEEDS: u64 = 110;
 const COMMAND_LINES: &str = include_str!("commands.txt");
 
 fn main() -> SeedResult {
-    let lines: Vec<&str> = COMMAND_LINES
-        .lines()
-        .filter(|line| !line.is_empty())
-        .collect();
+    let mut lines: Vec<&str> = COMMAND_LINES.lines().collect();
+    lines.retain(|line| !line.is_empty());
     for number in 0..RANDOM_SEEDS {
         let mut random = Random::new(number);
         write("resp", number, &resp(&mut random, &lines))?;
@@ -54,9 +53,7 @@ fn main() -> SeedResult {
     }
     let commands = lines.iter().filter_map(|line| parse_command(line));
     for (number, command) in commands.enumerate() {
-        let mut encoded = Vec::new();
-        command.encode(&mut encoded);
-        write("command_decode", number as u64, &encoded)?;
+        write("command_decode", number as u64, &encode_command(&command))?;
     }
     for (target, seeds) in [
         ("backup", node::backup()),
@@ -80,9 +77,8 @@ fn write(target: &str, number: u64, bytes: &[u8]) -> SeedResult {
 }
 
 fn write_named(target: &str, name: &str, bytes: &[u8]) -> SeedResult {
-    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("corpus")
-        .join(target);
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
+    let directory = corpus.join(target);
     std::fs::create_dir_all(&directory)?;
     Ok(std::fs::write(directory.join(name), bytes)?)
 }
@@ -128,6 +124,12 @@ fn parse_command(line: &str) -> Option<Command> {
     }
 }
 
+fn encode_command(command: &Command) -> Vec<u8> {
+    let mut out = Vec::new();
+    command.encode(&mut out);
+    out
+}
+
 /// Generates a split offset followed by a pipeline of commands, some of them inline.
 fn resp(random: &mut Random, lines: &[&str]) -> Vec<u8> {
     let mut out = vec![random.below(256) as u8];
@@ -135,31 +137,21 @@ fn resp(random: &mut Random, lines: &[&str]) -> Vec<u8> {
         let line = pick(random, lines);
         if random.below(4) == 0 {
             out.extend_from_slice(format!("{line}\r\n").as_bytes());
-            continue;
-        }
-        let args = split_args(line);
-        out.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
-        for arg in args {
-            out.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
-            out.extend_from_slice(&arg);
-            out.extend_from_slice(b"\r\n");
+        } else {
+            encode::command(&mut out, &split_args(line));
         }
     }
     out
 }
 
 fn pick<'a>(random: &mut Random, lines: &[&'a str]) -> &'a str {
-    lines[random.below(lines.len() as u64) as usize]
+    lines[random.index(lines.len())]
 }
 
 fn wal_segment(random: &mut Random, lines: &[&str]) -> SeedResult<Vec<u8>> {
     let payloads: Vec<Vec<u8>> = (0..random.below(12))
         .filter_map(|_| parse_command(pick(random, lines)))
-        .map(|command| {
-            let mut payload = Vec::new();
-            command.encode(&mut payload);
-            payload
-        })
+        .map(|command| encode_command(&command))
         .collect();
     let kinds = [
         LogKind::Entry,
@@ -243,15 +235,15 @@ fn manifest(random: &mut Random) -> SeedResult<Bytes> {
     Ok(manifest.encode())
 }
 
+fn compression(random: &mut Random) -> Compression {
+    [Compression::Lz4, Compression::None][random.index(2)]
+}
+
 /// Generates a length-prefixed lookup key followed by an SSTable.
 fn sstable(random: &mut Random) -> SeedResult<Vec<u8>> {
     let options = TableOptions {
         block_bytes: 64 << random.below(5),
-        compression: if random.below(2) == 0 {
-            Compression::Lz4
-        } else {
-            Compression::None
-        },
+        compression: compression(random),
         restart_interval: 1 + random.below(16) as u32,
         ..TableOptions::default()
     };
@@ -259,29 +251,20 @@ fn sstable(random: &mut Random) -> SeedResult<Vec<u8>> {
     let fill = async |writer| {
         let mut table = TableWriter::new(writer, FILE_ID, options);
         for key in 0..keys {
-            let (key, value) = (
-                format!("key:{:03}", key * 3),
-                "value ".repeat(random.below(9) as usize),
-            );
-            let kind = if random.below(8) == 0 {
-                Kind::Delete
-            } else {
-                Kind::PUT
+            let key = format!("key:{:03}", key * 3);
+            let value = "value ".repeat(random.index(9));
+            let is_delete = random.below(8) == 0;
+            let seq = 1 + random.below(1000);
+            let (kind, deadline_ms, value) = match is_delete {
+                true => (Kind::Delete, 0, ""),
+                false => (Kind::PUT, random.below(2) * 1_700_000_000_000, &value[..]),
             };
             table.add(Record {
                 key: key.as_bytes(),
-                seq: 1 + random.below(1000),
+                seq,
                 kind,
-                deadline_ms: if kind == Kind::PUT {
-                    random.below(2) * 1_700_000_000_000
-                } else {
-                    0
-                },
-                value: if kind == Kind::PUT {
-                    value.as_bytes()
-                } else {
-                    b""
-                },
+                deadline_ms,
+                value: value.as_bytes(),
             })?;
         }
         if keys == 0 || random.below(3) == 0 {
@@ -301,11 +284,7 @@ fn sstable(random: &mut Random) -> SeedResult<Vec<u8>> {
 
 /// Generates a length-prefixed value reference followed by the value file that it points into.
 fn value_file(random: &mut Random) -> SeedResult<Vec<u8>> {
-    let compression = if random.below(2) == 0 {
-        Compression::Lz4
-    } else {
-        Compression::None
-    };
+    let compression = compression(random);
     let mut encoded_ref = Vec::new();
     let fill = async |writer| {
         let mut file = ValuesWriter::new(writer, FILE_ID, compression)?;

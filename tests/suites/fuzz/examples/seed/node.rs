@@ -1,8 +1,7 @@
 //! Seeds for cluster state, settings, backups, replication streams and Lua.
 
-use trilith_cluster::ring::NodeId;
-use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::meta::{CompareAndSwap, Proposal, encode_map, encode_proposal};
+use trilith_cluster::ring::{NodeId, Quorum};
 use trilith_fuzz::keyspace::COMMANDS;
 use trilith_fuzz::node::cluster_map;
 use trilith_store::random::Random;
@@ -41,14 +40,12 @@ pub fn cluster() -> SeedResult<Vec<Vec<u8>>> {
         let _may_be_rejected = changed.apply(proposal);
     }
     let configuration = super::bus::configuration(&mut Random::new(1));
+    let gossip = b"\x01\x01\0\0\0\0\0\0\0\0clock_ms\0\x02\0\0\0\0\0\0\0stamp_ms\x03a:1";
     seeds.extend([
         seed(0, encode_map(&changed)),
         seed(2, serde_json::to_vec(&changed)?),
         seed(3, configuration.encode()),
-        seed(
-            4,
-            b"\x01\x01\0\0\0\0\0\0\0\0clock_ms\0\x02\0\0\0\0\0\0\0stamp_ms\x03a:1",
-        ),
+        seed(4, gossip),
         seed(5, b"\x04\0\0\0newsrain"),
     ]);
     Ok(seeds)
@@ -98,11 +95,8 @@ pub fn follow() -> Vec<Vec<u8>> {
         (0x46, "+OK\r\n+OK\r\n+CONTINUE cd\r\n"),
     ];
     let handshakes = handshakes.map(|(selector, text)| seed(selector, text));
-    states
-        .into_iter()
-        .chain(streams)
-        .chain(handshakes)
-        .collect()
+    let seeds = states.into_iter().chain(streams);
+    seeds.chain(handshakes).collect()
 }
 
 pub fn backup() -> Vec<Vec<u8>> {
@@ -112,15 +106,13 @@ pub fn backup() -> Vec<Vec<u8>> {
         r#""trilith":"0.1.0","begun_ms":1,"ended_ms":2,"map_version":4,"n":3,"w":2,"r":2,"ranges":[{file}]"#
     );
     let format_2_fields = r#""config":{"timeout":"5"},"users":{"file":"users.acl","users":1,"sha256":"ab"},"libraries":2"#;
+    let header = format!(r#"{entry},"keys_with_deadline":1"#);
     vec![
         seed(0, format!(r#"{{"format":1,{common}}}"#)),
         seed(0, format!(r#"{{"format":2,{common},{format_2_fields}}}"#)),
         seed(1, format!("{file}\n{file}\n{{")),
-        seed(2, format!(r#"{{{entry},"keys_with_deadline":1}}"#)),
-        seed(
-            2,
-            format!(r#"{{{entry},"keys_with_deadline":1,"rdb":true}}"#),
-        ),
+        seed(2, format!("{{{header}}}")),
+        seed(2, format!(r#"{{{header},"rdb":true}}"#)),
     ]
 }
 

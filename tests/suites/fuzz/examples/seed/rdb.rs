@@ -18,11 +18,8 @@ pub fn rdb(random: &mut Random) -> SeedResult<Vec<u8>> {
         keys: random.next() >> random.below(64),
         keys_with_deadline: random.below(100),
     };
-    encoder.header(
-        &mut out,
-        &[("redis-ver", b"7.0.15"), ("ctime", b"17")],
-        sizes,
-    );
+    let fields: [(_, &[u8]); 2] = [("redis-ver", b"7.0.15"), ("ctime", b"17")];
+    encoder.header(&mut out, &fields, sizes);
     for number in 0..random.below(8) {
         let deadline_ms = random.below(2) * random.next();
         let key = format!("key:{number}");
@@ -44,9 +41,7 @@ pub fn rdb(random: &mut Random) -> SeedResult<Vec<u8>> {
 fn value(random: &mut Random) -> Vec<u8> {
     let len = random.below(60) as usize;
     match random.below(4) {
-        0 => (random.next() as i64 >> random.below(64))
-            .to_string()
-            .into(),
+        0 => format!("{}", random.next() as i64 >> random.below(64)).into(),
         1 => vec![b'a'; len],
         2 => b"abcdefg".repeat(len / 4),
         _ => (0..len).map(|_| random.next() as u8).collect(),
@@ -77,5 +72,5 @@ fn put_other_item(random: &mut Random, out: &mut Vec<u8>) {
         b"\xf8\x05\xf9\x05\xfd\x05\0\0\0",
         b"\xfe\x03",
     ];
-    out.extend_from_slice(items[random.below(items.len() as u64) as usize]);
+    out.extend_from_slice(items[random.index(items.len())]);
 }

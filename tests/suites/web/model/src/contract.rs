@@ -41,10 +41,7 @@ async fn read_all(storage: &WebStorage, object: Object) -> Result<Bytes> {
 }
 
 fn kind_of<T>(result: Result<T>) -> ErrorKind {
-    match result {
-        Ok(_) => panic!("expected an error"),
-        Err(error) => error.kind(),
-    }
+    result.err().expect("expected an error").kind()
 }
 
 fn archive(name: &str) -> Object {
@@ -91,10 +88,8 @@ async fn persisted_data_survives_a_reload(factory: &StorageFactory) {
     ];
     assert_eq!(contents.objects, objects);
     assert_eq!(read_all(&storage, Object::Table(12)).await.unwrap(), table);
-    assert_eq!(
-        read_all(&storage, Object::Segment(1)).await.unwrap(),
-        expected
-    );
+    let log = read_all(&storage, Object::Segment(1)).await.unwrap();
+    assert_eq!(log, expected);
     let reader = storage.open(Object::Table(12)).await.unwrap();
     for (offset, len) in [
         (0, 1),
@@ -111,15 +106,11 @@ async fn persisted_data_survives_a_reload(factory: &StorageFactory) {
         }
     }
     for (offset, len) in [(1_299_999, 2), (1_300_001, 0), (u64::MAX, 1)] {
-        assert_eq!(
-            kind_of(reader.read_at(offset, len).await),
-            ErrorKind::Corrupt
-        );
+        let past_end = reader.read_at(offset, len).await;
+        assert_eq!(kind_of(past_end), ErrorKind::Corrupt);
     }
-    assert_eq!(
-        kind_of(storage.open(Object::Table(1)).await.map(drop)),
-        ErrorKind::Missing
-    );
+    let missing = storage.open(Object::Table(1)).await;
+    assert_eq!(kind_of(missing), ErrorKind::Missing);
     storage.abandon();
 }
 
@@ -164,10 +155,8 @@ async fn resume_truncates_the_tail(factory: &StorageFactory) {
         assert_eq!(found[cut_at as usize..], b"new"[..]);
         expected = end;
     }
-    assert_eq!(
-        kind_of(storage.resume(Object::Segment(1), 4).await.map(drop)),
-        ErrorKind::Corrupt
-    );
+    let past_end = storage.resume(Object::Segment(1), 4).await;
+    assert_eq!(kind_of(past_end), ErrorKind::Corrupt);
     storage.abandon();
     let (storage, contents) = load(factory, "resumed").await;
     assert_eq!(contents.objects, [(Object::Segment(1), 3)]);
@@ -182,33 +171,24 @@ async fn readers_survive_removal_or_replacement_of_their_object(factory: &Storag
     put(&storage, archive("dump"), b"old").await;
     let removed = storage.open(Object::Table(1)).await.unwrap();
     let replaced = storage.open(archive("dump")).await.unwrap();
-    storage
-        .remove(vec![Object::Table(1), Object::Table(99)])
-        .await
-        .unwrap();
-    storage
-        .replace(archive("draft"), archive("dump"))
-        .await
-        .unwrap();
+    let tables = vec![Object::Table(1), Object::Table(99)];
+    storage.remove(tables).await.unwrap();
+    let replace = || storage.replace(archive("draft"), archive("dump"));
+    replace().await.unwrap();
     put(&storage, Object::Table(2), b"another").await;
     assert_eq!(removed.read_at(0, 200_000).await.unwrap(), one);
     assert_eq!(replaced.read_at(0, 3).await.unwrap(), "old");
     assert_eq!(read_all(&storage, archive("dump")).await.unwrap(), two);
     put(&storage, archive("dump"), b"newest").await;
     assert_eq!(read_all(&storage, archive("dump")).await.unwrap(), "newest");
-    let missing = storage.replace(archive("draft"), archive("dump")).await;
+    assert_eq!(kind_of(replace().await), ErrorKind::Missing);
+    let missing = storage.open(Object::Table(1)).await;
     assert_eq!(kind_of(missing), ErrorKind::Missing);
-    assert_eq!(
-        kind_of(storage.open(Object::Table(1)).await.map(drop)),
-        ErrorKind::Missing
-    );
     drop((removed, replaced));
     storage.abandon();
     let (storage, contents) = load(factory, "readers").await;
-    assert_eq!(
-        contents.objects,
-        [(Object::Table(2), 7), (archive("dump"), 6)]
-    );
+    let objects = [(Object::Table(2), 7), (archive("dump"), 6)];
+    assert_eq!(contents.objects, objects);
     storage.abandon();
 }
 
@@ -234,7 +214,7 @@ async fn a_store_has_one_owner(factory: &StorageFactory) {
     assert_eq!(kind_of(rejected), ErrorKind::Locked);
     put(&storage, Object::Table(1), b"still ours").await;
     storage.abandon();
-    let late = storage.create(Object::Table(2)).await.map(drop);
+    let late = storage.create(Object::Table(2)).await;
     assert_eq!(kind_of(late), ErrorKind::Closed);
     let (storage, contents) = load(factory, "owned").await;
     assert_eq!(contents.objects, [(Object::Table(1), 10)]);
@@ -251,19 +231,14 @@ async fn a_checkpoint_is_an_independent_store(factory: &StorageFactory) {
     let objects = vec![(Object::Table(1), 5), (Object::Segment(2), len)];
     let to = factory.name("copied");
     let meta = Bytes::from_static(b"copy");
-    storage
-        .checkpoint(to.clone(), objects.clone(), meta.clone())
-        .await
-        .unwrap();
-    let again = storage.checkpoint(to, objects.clone(), meta).await;
-    assert_eq!(kind_of(again), ErrorKind::Invalid);
+    let checkpoint = || storage.checkpoint(to.clone(), objects.clone(), meta.clone());
+    checkpoint().await.unwrap();
+    assert_eq!(kind_of(checkpoint().await), ErrorKind::Invalid);
     let (copy, contents) = load(factory, "copied").await;
     assert_eq!(contents.meta.as_deref(), Some(&b"copy"[..]));
     assert_eq!(contents.objects, objects);
-    assert_eq!(
-        read_all(&copy, Object::Segment(2)).await.unwrap(),
-        pattern(140_000)
-    );
+    let copied = read_all(&copy, Object::Segment(2)).await.unwrap();
+    assert_eq!(copied, pattern(140_000));
     put(&copy, Object::Table(1), b"changed in the copy").await;
     assert_eq!(read_all(&storage, Object::Table(1)).await.unwrap(), "table");
     let too_long = vec![(Object::Table(1), 6)];
@@ -277,7 +252,7 @@ async fn a_checkpoint_is_an_independent_store(factory: &StorageFactory) {
 async fn invalid_object_names_are_rejected(factory: &StorageFactory) {
     let (storage, _) = load(factory, "names").await;
     for name in ["", "..", "a/../b", "a.new", "a/b/c/d/e"] {
-        let rejected = storage.create(archive(name)).await.map(drop);
+        let rejected = storage.create(archive(name)).await;
         assert_eq!(kind_of(rejected), ErrorKind::Invalid, "{name:?}");
     }
     storage.abandon();

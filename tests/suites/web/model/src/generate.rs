@@ -1,7 +1,5 @@
 //! Generates the model test's operations from a seed.
 
-use std::collections::BTreeMap;
-
 use trilith::Range;
 use trilith_store::random::Random;
 
@@ -83,10 +81,9 @@ fn operation(rng: &mut Random) -> Operation {
     match rng.below(128) {
         0..60 => Operation::Write(write(rng)),
         60..70 => {
-            let (low, high) = if rng.coin_flip() {
-                (20, 150)
-            } else {
-                (300, 600)
+            let (low, high) = match rng.coin_flip() {
+                true => (20, 150),
+                false => (300, 600),
             };
             Operation::Fill {
                 first: key_index(rng),
@@ -96,10 +93,8 @@ fn operation(rng: &mut Random) -> Operation {
         }
         70..74 => {
             let count = between(rng, 1, 20);
-            let puts: BTreeMap<_, _> = (0..count)
-                .map(|_| (key_index(rng), value_len(rng)))
-                .collect();
-            Operation::ConcurrentPuts(puts)
+            let puts = (0..count).map(|_| (key_index(rng), value_len(rng)));
+            Operation::ConcurrentPuts(puts.collect())
         }
         74..76 => Operation::CancelledPut((key_index(rng), value_len(rng))),
         76..96 => Operation::Get(key_index(rng)),

@@ -13,7 +13,7 @@ use trilith_redis::command::{
 use trilith_store::ranges::Changes;
 
 use super::write;
-use crate::{SeedResult, split_args};
+use crate::{SeedResult, encode_command, split_args};
 
 const VARIANT_NAMES: [&str; VARIANTS.len()] = [
     "field-deadlines",
@@ -59,12 +59,8 @@ pub fn large_index(variant: usize) -> usize {
 /// Writes requests as inline commands, which have no length prefixes for a mutation to invalidate.
 fn requests() -> SeedResult {
     let inline = |name: &str, keyspace_index: usize, lines: &str| {
-        write(
-            "resp",
-            name,
-            &[keyspace_index as u8],
-            lines.replace("; ", "\n") + "\n",
-        )
+        let requests = lines.replace("; ", "\n") + "\n";
+        write("resp", name, &[keyspace_index as u8], requests)
     };
     for (name, lines) in REQUESTS {
         inline(name, 0, lines)?;
@@ -109,12 +105,6 @@ pub fn transaction(commands: impl IntoIterator<Item = Command>) -> Command {
     Command::Exec(Transaction::new(vec![watched], commands.into_iter().collect()).into())
 }
 
-pub fn encode(command: &Command) -> Vec<u8> {
-    let mut out = Vec::new();
-    command.encode(&mut out);
-    out
-}
-
 fn logged_commands() -> SeedResult {
     let mut cases = vec![
         ("publish", publish()),
@@ -125,9 +115,9 @@ fn logged_commands() -> SeedResult {
     for (name, (_, _, lines)) in VARIANT_NAMES.into_iter().zip(VARIANTS) {
         cases.push((name, transaction(commands(lines))));
         let mut file = [encode::STANDALONE, b"\r\n"].concat();
-        lines
-            .split("; ")
-            .for_each(|line| encode::command(&mut file, &split_args(line)));
+        for line in lines.split("; ") {
+            encode::command(&mut file, &split_args(line));
+        }
         write("aof", name, &[2], file)?;
     }
     let bounds = Bounds {
@@ -135,22 +125,16 @@ fn logged_commands() -> SeedResult {
         ..Bounds::with_quota(Quota::Memory(1 << 20))
     };
     for (name, command) in cases {
-        write("command_decode", name, &[], encode(&command))?;
-        write(
-            "payload",
-            name,
-            &[],
-            bounded_payload(&command, Some(bounds)),
-        )?;
+        write("command_decode", name, &[], encode_command(&command))?;
+        let payload = bounded_payload(&command, Some(bounds));
+        write("payload", name, &[], payload)?;
     }
     Ok(())
 }
 
 fn entries() -> SeedResult {
-    for (name, payload) in ["prune", "expire-fields", "evict"]
-        .into_iter()
-        .zip(maintenance_payloads())
-    {
+    let names = ["prune", "expire-fields", "evict"];
+    for (name, payload) in names.into_iter().zip(maintenance_payloads()) {
         write("payload", name, &[], payload)?;
     }
     write("payload", "build-step", &[], build_increment(1))?;
@@ -165,12 +149,8 @@ fn entries() -> SeedResult {
     }
     let set = crate::parse_command("SET k v").ok_or("SET is a command")?;
     let authored = Author::attach(Author::new(9), bounded_payload(&set, None));
-    write(
-        "payload",
-        "receipts-and-author",
-        &[],
-        with_receipts(&receipts, &authored),
-    )
+    let payload = with_receipts(&receipts, &authored);
+    write("payload", "receipts-and-author", &[], payload)
 }
 
 fn effects() -> SeedResult {
@@ -190,29 +170,15 @@ fn effects() -> SeedResult {
     // Only a running node writes the following, so they are encoded as docs/internals/format.md describes.
     let [low, high] = range().to_le_bytes();
     let mut journal = Vec::new();
-    encode::command(
-        &mut journal,
-        &[&b"VALUE"[..], b"k", &[low, high, 0, 9, 1, 2, 3]],
-    );
-    write(
-        "payload",
-        "placeholder",
-        &[7, 6, 3, 2, 0, journal.len() as u8],
-        journal,
-    )?;
+    let placeholder = [&b"VALUE"[..], b"k", &[low, high, 0, 9, 1, 2, 3]];
+    encode::command(&mut journal, &placeholder);
+    let head = [7, 6, 3, 2, 0, journal.len() as u8];
+    write("payload", "placeholder", &head, journal)?;
     let events = b"\0\0\x02authored\0\0\x01\0\x04news\x04rain";
-    write(
-        "payload",
-        "messages",
-        &[7, 5, 1, 4, 0, events.len() as u8],
-        events,
-    )?;
-    write(
-        "payload",
-        "length-read",
-        &[8, 22, 4, high, low, 0, b'k', 2],
-        [0; 16],
-    )
+    let head = [7, 5, 1, 4, 0, events.len() as u8];
+    write("payload", "messages", &head, events)?;
+    let head = [8, 22, 4, high, low, 0, b'k', 2];
+    write("payload", "length-read", &head, [0; 16])
 }
 
 /// Writes the first record and the last two of each kind. The list of detached subtrees is among the newest chunks.
@@ -221,37 +187,23 @@ fn records() -> SeedResult {
     /// buckets from other chunks.
     const KIND_BYTES: usize = 12;
     for (variant, name) in VARIANT_NAMES.into_iter().enumerate() {
-        let keyspace_index = large_index(variant);
-        let (keys, mut keyspace) = (
-            fuzz::keys(&KEYSPACES[keyspace_index]),
-            KEYSPACES[keyspace_index].clone(),
-        );
+        let index = large_index(variant);
+        let keys = fuzz::keys(&KEYSPACES[index]);
+        let mut keyspace = KEYSPACES[index].clone();
         let kind = |at: usize| keys.get(at).map(|key| &key[..key.len().min(KIND_BYTES)]);
         for (at, record) in fuzz::records(&mut keyspace).into_iter().enumerate() {
             if !record.is_empty()
                 && (kind(at) != kind(at.wrapping_sub(1)) || kind(at) != kind(at + 2))
             {
-                write(
-                    "records",
-                    &format!("{name}-{at}"),
-                    &[keyspace_index as u8, at.try_into()?],
-                    record,
-                )?;
+                let selector = [index as u8, at.try_into()?];
+                write("records", &format!("{name}-{at}"), &selector, record)?;
             }
         }
-        write(
-            "records",
-            &format!("{name}-patch"),
-            &[keyspace_index as u8 | PATCH_FLAG, 5],
-            [0; 32],
-        )?;
+        let selector = [index as u8 | PATCH_FLAG, 5];
+        write("records", &format!("{name}-patch"), &selector, [0; 32])?;
     }
     let packed = large_index(0) - 1;
     let record = fuzz::records(&mut KEYSPACES[packed].clone())[0].clone();
-    write(
-        "records",
-        "field-deadlines-packed",
-        &[packed as u8, 0],
-        record,
-    )
+    let selector = [packed as u8, 0];
+    write("records", "field-deadlines-packed", &selector, record)
 }

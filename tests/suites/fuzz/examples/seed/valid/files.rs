@@ -31,12 +31,11 @@ fn dump_payload(keyspace_index: usize) -> SeedResult<Vec<u8>> {
 /// Writes values of RDB versions 12 and 80. DUMP produces only the first two encodings.
 fn values() -> SeedResult {
     let deadline = &FIELD_DEADLINE_MS.to_le_bytes()[..];
-    let listpack = &[
-        b"\x18\x18\0\0\0\x03\0\x82e1\x03\x81v\x02\xf4",
-        deadline,
-        b"\x09\xff",
-    ]
-    .concat()[..];
+    let head = b"\x18\x18\0\0\0\x03\0\x82e1\x03\x81v\x02\xf4";
+    let listpack = [head, deadline, b"\x09\xff"].concat();
+    let released_listpack = [b"\x19", deadline, &listpack].concat();
+    let prerelease_listpack = [&b"\x17"[..], &listpack].concat();
+    let prerelease_table = b"\x16\x01\x81\0\0\x02\0\0\0\0\0\x02e1\x01v".to_vec();
     let consumer = [
         b"\x15\0\0\0\0\0\0\0\0\0\x01\x01g\0\0\0\0\x01\x01c",
         deadline,
@@ -48,39 +47,22 @@ fn values() -> SeedResult {
         ("field-deadlines", 12, dump_payload(large_index(0) - 1)?),
         ("claims", 12, dump_payload(large_index(3) - 1)?),
         ("active-time", 12, consumer.concat()),
-        (
-            "listpack-deadlines",
-            12,
-            [b"\x19", deadline, listpack].concat(),
-        ),
-        (
-            "prerelease-listpack-deadlines",
-            12,
-            [b"\x17", listpack].concat(),
-        ),
-        (
-            "prerelease-deadlines",
-            12,
-            b"\x16\x01\x81\0\0\x02\0\0\0\0\0\x02e1\x01v".to_vec(),
-        ),
+        ("listpack-deadlines", 12, released_listpack),
+        ("prerelease-listpack-deadlines", 12, prerelease_listpack),
+        ("prerelease-deadlines", 12, prerelease_table),
         ("valkey-deadlines", 80, valkey.concat()),
     ] {
         write("dump", name, &[if version == 12 { 9 } else { 13 }], &value)?;
-        let (mut encoder, mut file) = (
-            Encoder::new(EncodeOptions {
-                version,
-                compress: false,
-            })?,
-            Vec::new(),
-        );
-        encoder.header(
-            &mut file,
-            &[],
-            KeyCounts {
-                keys: 1,
-                keys_with_deadline: 0,
-            },
-        );
+        let mut encoder = Encoder::new(EncodeOptions {
+            version,
+            compress: false,
+        })?;
+        let counts = KeyCounts {
+            keys: 1,
+            keys_with_deadline: 0,
+        };
+        let mut file = Vec::new();
+        encoder.header(&mut file, &[], counts);
         encoder.items(&mut file, &[&value[..1], b"\x01k", &value[1..]].concat());
         // Without a checksum, which would reject every mutation.
         file.extend(b"\xff\0\0\0\0\0\0\0\0");
@@ -146,12 +128,8 @@ fn settings() -> SeedResult {
     let is_setting = |line: &&str| line.split(' ').nth(1) == Some("=") && !line.ends_with("\"\"");
     let lines: Vec<_> = comments.filter(is_setting).collect();
     for (number, group) in lines.chunks(10).enumerate() {
-        write(
-            "settings",
-            &format!("defaults-{number}"),
-            &[0],
-            group.join("\n"),
-        )?;
+        let name = format!("defaults-{number}");
+        write("settings", &name, &[0], group.join("\n"))?;
     }
     Ok(())
 }

@@ -14,9 +14,6 @@ pub fn write_all() -> SeedResult {
 
 /// Writes an input that consists of the target's selector bytes followed by `bytes`.
 fn write(target: &str, name: &str, selector: &[u8], bytes: impl AsRef<[u8]>) -> SeedResult {
-    crate::write_named(
-        target,
-        &format!("valid-{name}"),
-        &[selector, bytes.as_ref()].concat(),
-    )
+    let input = [selector, bytes.as_ref()].concat();
+    crate::write_named(target, &format!("valid-{name}"), &input)
 }

@@ -22,10 +22,10 @@ use trilith_redis::command::{Reply, SEMANTICS_0_3, Shape, Source, fuzz};
 use trilith_session::pubsub::Announcement;
 use trilith_store::random::Random;
 
-use super::data::{encode, large_index, transaction};
+use super::data::{large_index, transaction};
 use super::write;
 use crate::bus::{member, put_frame};
-use crate::{SeedResult, split_args};
+use crate::{SeedResult, encode_command, split_args};
 
 pub fn write_all() -> SeedResult {
     packet("forwarding", forwarding(), &[])?;
@@ -41,35 +41,22 @@ pub fn write_all() -> SeedResult {
     let verdict = postcard::to_allocvec(&Verdict::Copy("127.0.0.1:6379".into()))?;
     packet("health", health(), &[(7, &claim), (7, &verdict)])?;
     let resume = [&[1; 16][..], &[0; 9], b"\x04\0\0\0news"].concat();
-    packet(
-        "gap",
-        vec![PeerMessage::MapGossip],
-        &[(5, &resume), (3, b"\x04\0\0\0newsrain")],
-    )?;
+    let frames = [(5, &resume[..]), (3, b"\x04\0\0\0newsrain")];
+    packet("gap", vec![PeerMessage::MapGossip], &frames)?;
     let standalone = cluster_map(3).with_mode(Mode::Standalone);
     write("cluster", "standalone", &[0], encode_map(&standalone))?;
-    write(
-        "cluster",
-        "standalone-json",
-        &[2],
-        serde_json::to_vec(&standalone)?,
-    )?;
-    write(
-        "cluster",
-        "found",
-        &[1],
-        encode_proposal(&Proposal::Bootstrap(standalone.into())),
-    )?;
-    write(
-        "cluster",
-        "prefer",
-        &[1],
-        encode_proposal(&Proposal::PreferLeader(NodeId(2))),
-    )?;
+    let json = serde_json::to_vec(&standalone)?;
+    write("cluster", "standalone-json", &[2], json)?;
+    proposal("found", Proposal::Bootstrap(standalone.into()))?;
+    proposal("prefer", Proposal::PreferLeader(NodeId(2)))?;
     replacements()?;
     calls()?;
     results()?;
     broadcasts()
+}
+
+fn proposal(name: &str, proposal: Proposal) -> SeedResult {
+    write("cluster", name, &[1], encode_proposal(&proposal))
 }
 
 /// Writes a seed whose packet follows `frames`, so that the packet is decoded only if those frames are valid.
@@ -183,25 +170,23 @@ fn health() -> Vec<PeerMessage> {
         deadline,
     };
     let mut messages = vec![PeerMessage::Health(report.into()), extend];
-    messages.extend(
-        forwarding()
-            .into_iter()
-            .filter_map(|message| match message {
-                PeerMessage::RequestInTerm {
-                    forwarded,
-                    more_writes,
-                    kind,
-                    term,
-                } => Some(PeerMessage::RequestWithDeadline {
-                    forwarded,
-                    more_writes,
-                    kind,
-                    term,
-                    deadline,
-                }),
-                _ => None,
-            }),
-    );
+    for message in forwarding() {
+        if let PeerMessage::RequestInTerm {
+            forwarded,
+            more_writes,
+            kind,
+            term,
+        } = message
+        {
+            messages.push(PeerMessage::RequestWithDeadline {
+                forwarded,
+                more_writes,
+                kind,
+                term,
+                deadline,
+            });
+        }
+    }
     messages
 }
 
@@ -216,13 +201,9 @@ fn replacements() -> SeedResult {
         node: NodeId(4),
         info: replaced.members[&NodeId(2)].clone(),
     };
-    let proposals = [
-        ("replace", replace),
-        ("retire", Proposal::Retire(NodeId(2))),
-        ("replace-after", Proposal::ReplaceAfter(600_000)),
-    ];
-    (proposals.iter())
-        .try_for_each(|(name, proposal)| write("cluster", name, &[1], encode_proposal(proposal)))
+    proposal("replace", replace)?;
+    proposal("retire", Proposal::Retire(NodeId(2)))?;
+    proposal("replace-after", Proposal::ReplaceAfter(600_000))
 }
 
 fn replication() -> Vec<PeerMessage> {
@@ -273,14 +254,9 @@ fn payload(name: &str, selector: u8, value: impl Serialize) -> SeedResult {
 
 fn script(source: impl Serialize) -> SeedResult<Vec<u8>> {
     let limits = (Duration::from_secs(5), 1_u32 << 20, false, false);
-    Ok(postcard::to_allocvec(&(
-        source,
-        split_args("EVALSHA ab 1 k v"),
-        1_u8,
-        0_u8,
-        Some("user"),
-        limits,
-    ))?)
+    let args = split_args("EVALSHA ab 1 k v");
+    let script = (source, args, 1_u8, 0_u8, Some("user"), limits);
+    Ok(postcard::to_allocvec(&script)?)
 }
 
 fn calls() -> SeedResult {
@@ -290,18 +266,15 @@ fn calls() -> SeedResult {
         (0, script((2_u8, 5_u64))?),
     ];
     payload("scripts", 6, (0_u8, scripts, options))?;
-    let exec = encode(&transaction(commands("GET k; INCR k")));
+    let exec = encode_command(&transaction(commands("GET k; INCR k")));
     let exec = (1_u8, exec, vec![(1_u8, script(0_u8)?)], vec![1_u128 << 64]);
     payload("transaction", 6, (0_u8, vec![exec], options))?;
     payload("watch", 6, (1_u8, 1_u128 << 64, 0_u8, split_args("a b")))
 }
 
 fn results() -> SeedResult {
-    payload(
-        "job-result",
-        7,
-        (0_u8, replies(), NodeId(1), split_args("output"), false),
-    )?;
+    let result = (0_u8, replies(), NodeId(1), split_args("output"), false);
+    payload("job-result", 7, result)?;
     let fingerprints = Reply::Array(vec![Reply::Null, Reply::text("0123456789abcdef")]);
     payload("watch-result", 8, (NodeId(1), fingerprints))?;
     let effects = (
@@ -316,11 +289,8 @@ fn results() -> SeedResult {
     let pages: Vec<_> = [page, Vec::new()].into_iter().cycle().take(9).collect();
     payload("pages", 11, (Reply::Array(replies()), pages))?;
     let hash = fuzz::records(&mut KEYSPACES[large_index(0) - 1].clone())[0].clone();
-    payload(
-        "snapshot-part",
-        12,
-        (("\0a", 5_u8, "value"), ("", 6_u8, "\0k", 0_u8, hash)),
-    )
+    let part = (("\0a", 5_u8, "value"), ("", 6_u8, "\0k", 0_u8, hash));
+    payload("snapshot-part", 12, part)
 }
 
 fn broadcasts() -> SeedResult {
