@@ -165,10 +165,7 @@ fn read_reply(reader: &mut impl BufRead) -> io::Result<Reply> {
         b':' => Ok(Reply::Integer(parse_integer(rest)?)),
         b'$' => read_bulk(reader, parse_integer(rest)?),
         b'*' => read_array(reader, parse_integer(rest)?),
-        _ => Err(malformed(format!(
-            "a reply of unknown type: {:?}",
-            String::from_utf8_lossy(&line)
-        ))),
+        _ => Err(malformed(format!("unknown reply: {}", line.escape_ascii()))),
     }
 }
 
@@ -176,10 +173,8 @@ fn read_line(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     reader.read_until(b'\n', &mut line)?;
     if line.is_empty() {
-        return Err(io::Error::new(
-            io::ErrorKind::UnexpectedEof,
-            "the server closed the connection",
-        ));
+        let text = "the server closed the connection";
+        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
     }
     if !line.ends_with(b"\r\n") {
         return Err(malformed("a line that does not end in CR LF"));
@@ -192,10 +187,9 @@ fn read_bulk(reader: &mut impl BufRead, len: i64) -> io::Result<Reply> {
     if len == -1 {
         return Ok(Reply::Nil);
     }
-    let len = usize::try_from(len)
-        .ok()
-        .filter(|len| *len <= MAX_BULK_BYTES);
-    let len = len.ok_or_else(|| malformed("a bulk string of impossible length"))?;
+    let Ok(len @ ..=MAX_BULK_BYTES) = usize::try_from(len) else {
+        return Err(malformed("a bulk string of impossible length"));
+    };
     let mut bytes = vec![0; len + 2];
     reader.read_exact(&mut bytes)?;
     if !bytes.ends_with(b"\r\n") {
@@ -206,26 +200,18 @@ fn read_bulk(reader: &mut impl BufRead, len: i64) -> io::Result<Reply> {
 }
 
 fn read_array(reader: &mut impl BufRead, len: i64) -> io::Result<Reply> {
+    let elements = (0..len).map(|_| read_reply(reader));
     match len {
         -1 => Ok(Reply::Nil),
-        0.. => (0..len)
-            .map(|_| read_reply(reader))
-            .collect::<io::Result<_>>()
-            .map(Reply::Array),
+        0.. => Ok(Reply::Array(elements.collect::<io::Result<_>>()?)),
         _ => Err(malformed("an array of impossible length")),
     }
 }
 
 fn parse_integer(digits: &[u8]) -> io::Result<i64> {
-    std::str::from_utf8(digits)
-        .ok()
-        .and_then(|digits| digits.parse().ok())
-        .ok_or_else(|| {
-            malformed(format!(
-                "not a number: {:?}",
-                String::from_utf8_lossy(digits)
-            ))
-        })
+    let text = String::from_utf8_lossy(digits);
+    let number = text.parse().ok();
+    number.ok_or_else(|| malformed(format!("not a number: {text:?}")))
 }
 
 #[cfg(test)]
@@ -266,11 +252,7 @@ mod tests {
             b"*-2\r\n",
             b"*2\r\n:1\r\n",
         ] {
-            assert!(
-                parse(bytes).is_err(),
-                "{:?}",
-                String::from_utf8_lossy(bytes)
-            );
+            assert!(parse(bytes).is_err(), "{}", bytes.escape_ascii());
         }
     }
 

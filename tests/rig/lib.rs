@@ -1,4 +1,4 @@
-//! The harness for cross-crate tests: runs the real server as a process, and provides a minimal client.
+//! The harness for cross-crate tests and benchmarks: runs servers as processes, and provides a minimal client.
 //!
 //! The harness does not use the engine. Like a user, a test that starts a process sees only a command line, a port and a
 //! directory.

@@ -32,14 +32,12 @@ pub fn enter() -> io::Result<NamespaceStatus> {
         return Ok(NamespaceStatus::Inside);
     }
     if env::var_os(NO_NAMESPACES_VAR).is_some() {
-        return Ok(NamespaceStatus::Unavailable(format!(
-            "{NO_NAMESPACES_VAR} is set"
-        )));
+        let reason = format!("{NO_NAMESPACES_VAR} is set");
+        return Ok(NamespaceStatus::Unavailable(reason));
     }
     let Some(mut unshare) = unshare_command() else {
-        return Ok(NamespaceStatus::Unavailable(
-            "unshare cannot create namespaces here".into(),
-        ));
+        let reason = "unshare cannot create namespaces here";
+        return Ok(NamespaceStatus::Unavailable(reason.into()));
     };
     let thread = thread::current();
     let test = thread.name().unwrap_or("unnamed");
@@ -78,10 +76,8 @@ fn unshare_command() -> Option<Command> {
             .output();
         probe.is_ok_and(|output| output.status.success())
     };
-    [root_flags, &user_flags]
-        .into_iter()
-        .find(works)
-        .map(with_flags)
+    let flags = [root_flags, &user_flags].into_iter().find(works)?;
+    Some(with_flags(flags))
 }
 
 fn set_up() -> io::Result<()> {

@@ -9,10 +9,10 @@ use crate::cluster::Machine;
 use crate::namespaces::run;
 
 /// The address of the test's clients, on both bridges.
-const CLIENT_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
+const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 
 /// Both bridges share this MAC address, so that a machine that moves between them still reaches the clients.
-const BRIDGE_MAC: &str = "02:00:00:00:00:fe";
+const MAC: &str = "02:00:00:00:00:fe";
 
 /// The port of every node.
 const PORT: u16 = 7000;
@@ -29,22 +29,17 @@ pub struct Network {
 impl Network {
     /// Creates the network. The caller must be in private namespaces.
     pub fn new(machines: u8) -> io::Result<Self> {
-        for (bridge, prefix_len) in [("together", 24), ("apart", 32)] {
-            run(&format!(
-                "ip link add {bridge} address {BRIDGE_MAC} type bridge"
-            ))?;
-            run(&format!(
-                "ip addr add {CLIENT_ADDRESS}/{prefix_len} dev {bridge}"
-            ))?;
+        for (bridge, mask) in [("together", 24), ("apart", 32)] {
+            run(&format!("ip link add {bridge} address {MAC} type bridge"))?;
+            run(&format!("ip addr add {CLIENT_IP}/{mask} dev {bridge}"))?;
             run(&format!("ip link set {bridge} up"))?;
         }
         let octets: Vec<u8> = (1..=machines).collect();
         for (machine, &octet) in octets.iter().enumerate() {
             let (name, host) = (format!("machine-{machine}"), address_of(octet));
             run(&format!("ip netns add {name}"))?;
-            run(&format!(
-                "ip link add cable-{machine} type veth peer name eth0 netns {name}"
-            ))?;
+            let peer = format!("peer name eth0 netns {name}");
+            run(&format!("ip link add cable-{machine} type veth {peer}"))?;
             run(&format!("ip link set cable-{machine} master together up"))?;
             run(&format!("ip -n {name} addr add {host}/24 dev eth0"))?;
             run(&format!("ip -n {name} link set eth0 up"))?;
@@ -95,9 +90,7 @@ impl Network {
     pub fn isolate(&self, machine: usize) -> io::Result<()> {
         let host = address_of(self.octets[machine]);
         run(&format!("ip link set cable-{machine} master apart"))?;
-        run(&format!(
-            "ip route add {host}/32 dev apart src {CLIENT_ADDRESS}"
-        ))
+        run(&format!("ip route add {host}/32 dev apart src {CLIENT_IP}"))
     }
 
     /// Reconnects an isolated machine to the others.

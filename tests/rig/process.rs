@@ -26,8 +26,7 @@ fn status_bytes(pid: u32, field: &str) -> io::Result<u64> {
     let mut lines = status.lines();
     let line = lines.find_map(|line| line.strip_prefix(field));
     let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.map(|kib| kib << 10)
-        .ok_or_else(|| missing_field(pid, field))
+    Ok(kib.ok_or_else(|| missing_field(pid, field))? << 10)
 }
 
 /// Returns the user and system CPU time of a process and of its children that have exited.
@@ -51,15 +50,18 @@ pub fn is_busy(pid: u32) -> io::Result<bool> {
     }))
 }
 
+/// Returns the children of a process's main thread.
+pub(crate) fn children(pid: u32) -> Vec<u32> {
+    let pids = read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+    pids.split_whitespace().flat_map(str::parse).collect()
+}
+
 /// Sends the signal of this name, such as `STOP`. After `STOP`, waits until the process has stopped: its threads keep
 /// running until the one that received the signal is scheduled.
 pub fn signal(pid: u32, name: &str) -> io::Result<()> {
     let mut kill = Command::new("kill");
-    if !kill
-        .args([format!("-{name}"), pid.to_string()])
-        .status()?
-        .success()
-    {
+    kill.args([format!("-{name}"), pid.to_string()]);
+    if !kill.status()?.success() {
         return Err(io::Error::other(format!("kill -{name} {pid} failed")));
     }
     let deadline = Instant::now() + STOP_TIMEOUT;
@@ -118,9 +120,8 @@ fn descriptor_limits(pid: u32) -> io::Result<(u64, u64)> {
         "unlimited" => Some(u64::MAX),
         number => number.parse().ok(),
     };
-    next()
-        .zip(next())
-        .ok_or_else(|| missing_field(pid, "open file limit"))
+    let limits = next().zip(next());
+    limits.ok_or_else(|| missing_field(pid, "open file limit"))
 }
 
 fn missing_field(pid: u32, field: &str) -> io::Error {

@@ -1,20 +1,11 @@
-//! Runs a Redis or Valkey server as a child process that never outlives its handle, and locates the tools installed with
-//! it.
+//! Redis and Valkey as reference servers for tests, and the tools installed with them.
 
-use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::ops::RangeBounds;
+use std::ops::{Deref, RangeBounds};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
-use crate::cluster::poll_for;
-use crate::ports::ephemeral_port;
-use crate::{Client, Reply, skip, source};
-
-/// The time allowed for starting and loading existing data.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::{Server, skip, source};
 
 /// A recent reference server that tests compare with. tests/runner/needs.sh installs these servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,11 +46,7 @@ impl Oracle {
 }
 
 /// A running Redis or Valkey process, which is killed on drop.
-pub struct RedisServer {
-    child: Child,
-    address: SocketAddr,
-    log: PathBuf,
-}
+pub struct RedisServer(Server);
 
 impl RedisServer {
     /// Starts the system's server on a free loopback port with its files in `directory`, and waits until it has loaded
@@ -69,72 +56,17 @@ impl RedisServer {
     }
 
     fn spawn<A: AsRef<str>>(program: &Path, directory: &Path, arguments: &[A]) -> io::Result<Self> {
-        let port = ephemeral_port()?;
-        let log = directory.join("redis.log");
-        let output = File::create(&log)?;
-        let child = Command::new(program)
-            // Set for rustc in .cargo/config.toml. Redis has the same allocator.
-            .env_remove("MALLOC_CONF")
-            .args(["--port", &port.to_string()])
-            .args(["--bind", "127.0.0.1"])
-            .args(["--dir".as_ref(), directory.as_os_str()])
-            .args(["--save", ""])
-            .args(arguments.iter().map(AsRef::as_ref))
-            // SORT ALPHA compares by the locale.
-            .env("LC_ALL", "C")
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output)
-            .spawn()?;
-        let mut server = Self {
-            child,
-            address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
-            log,
-        };
-        server.await_pong()?;
-        Ok(server)
-    }
-
-    fn await_pong(&mut self) -> io::Result<()> {
-        poll_for("a PONG of redis-server", START_TIMEOUT, || {
-            // Stop polling if the process has exited.
-            if let Ok(Some(status)) = self.child.try_wait() {
-                return Some(Err(io::Error::other(format!(
-                    "redis-server ended with {status}:\n{}",
-                    self.output()
-                ))));
-            }
-            let reply = Client::connect(self.address).ok()?.call(&["PING"]);
-            (reply.ok()? == Reply::Simple("PONG".into())).then_some(Ok(()))
-        })?
-    }
-
-    /// Returns the server's client address.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    /// The process's id.
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
-    /// Opens a connection to the server.
-    pub fn connect(&self) -> io::Result<Client> {
-        Client::connect(self.address)
-    }
-
-    /// Returns the server's log output so far.
-    pub fn output(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
+        let mut all = vec!["--save", ""];
+        all.extend(arguments.iter().map(AsRef::as_ref));
+        Server::start_peer(program, directory, &all).map(Self)
     }
 }
 
-impl Drop for RedisServer {
-    fn drop(&mut self) {
-        // Ignore errors: the process may have exited already, and `drop` cannot report others.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+impl Deref for RedisServer {
+    type Target = Server;
+
+    fn deref(&self) -> &Server {
+        &self.0
     }
 }
 
@@ -151,9 +83,8 @@ pub fn has_version(wanted: impl RangeBounds<(u32, u32)>) -> bool {
     };
     let is_wanted = wanted.contains(&(major, minor));
     if !is_wanted {
-        skip(format!(
-            "it does not work with redis-server {major}.{minor}"
-        ));
+        let reason = format!("it does not work with redis-server {major}.{minor}");
+        skip(reason);
     }
     is_wanted
 }

@@ -29,11 +29,9 @@ mod tests {
 
     /// Returns the passed, failed and skipped counts that `tests/all` derives from a shell command's output.
     fn count_results(command: &str) -> String {
+        let script = format!("({command}) 2>&1 | awk -f tests/runner/count.awk");
         let output = Command::new("sh")
-            .args([
-                "-c",
-                &format!("({command}) 2>&1 | awk -f tests/runner/count.awk"),
-            ])
+            .args(["-c", &script])
             .arg(env::current_exe().unwrap())
             .env(CHILD, "1")
             .current_dir(source::root())

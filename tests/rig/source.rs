@@ -18,10 +18,8 @@ const IGNORED_NAMES: [&str; 9] = [
 /// The repository's root.
 pub fn root() -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    tests
-        .parent()
-        .expect("the tests crate is inside the repository")
-        .to_path_buf()
+    let root = tests.parent().expect("the crate is in the repository");
+    root.to_path_buf()
 }
 
 /// One text file of the repository.
@@ -42,19 +40,13 @@ pub fn files() -> Vec<SourceFile> {
         let entries = std::fs::read_dir(&directory).expect("the repository can be read");
         for entry in entries {
             let path = entry.expect("the repository can be read").path();
-            let name = path
-                .file_name()
-                .and_then(|name| name.to_str())
-                .unwrap_or_default();
-            if IGNORED_NAMES.contains(&name) {
+            if IGNORED_NAMES.iter().any(|name| path.ends_with(name)) {
                 continue;
             }
             if path.is_dir() && !path.is_symlink() {
                 pending.push(path);
             } else if let Ok(text) = std::fs::read_to_string(&path) {
-                let path = path
-                    .strip_prefix(&root)
-                    .expect("the path is under the root");
+                let path = path.strip_prefix(&root).expect("it is under the root");
                 let path = path.to_string_lossy().replace('\\', "/");
                 found.push(SourceFile { path, text });
             }

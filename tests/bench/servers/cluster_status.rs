@@ -16,7 +16,8 @@ const CONVERGE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Runs a `trilith cluster` subcommand and returns its output, or an error if it fails.
 pub fn run_cli(cluster: &Cluster, arguments: &[&str]) -> io::Result<Vec<u8>> {
-    let node = first_running_node(cluster)?;
+    let node = cluster.running().first().copied();
+    let node = node.ok_or_else(|| io::Error::other("no node is running"))?;
     let output = cluster.trilith(node, arguments)?;
     if output.status.success() {
         return Ok(output.stdout);
@@ -25,42 +26,37 @@ pub fn run_cli(cluster: &Cluster, arguments: &[&str]) -> io::Result<Vec<u8>> {
     Err(io::Error::other(format!("{arguments:?}: {error}")))
 }
 
-fn first_running_node(cluster: &Cluster) -> io::Result<usize> {
-    let running = cluster.running();
-    let first = running.first().copied();
-    first.ok_or_else(|| io::Error::other("no node runs"))
-}
-
 /// Returns the output of `trilith cluster status --json`.
 pub fn status(cluster: &Cluster) -> io::Result<Value> {
-    Ok(serde_json::from_slice(&run_cli(
-        cluster,
-        &["status", "--json"],
-    )?)?)
+    let output = run_cli(cluster, &["status", "--json"])?;
+    Ok(serde_json::from_slice(&output)?)
+}
+
+/// Returns the elements of a JSON array, or none for any other value.
+pub fn elements(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
 }
 
 /// The voters of each range, the leader first.
-pub fn voters_by_range(cluster: &Cluster) -> io::Result<BTreeMap<u64, Vec<String>>> {
+pub type VotersByRange = BTreeMap<u64, Vec<String>>;
+
+pub fn voters_by_range(cluster: &Cluster) -> io::Result<VotersByRange> {
     let ranges: Value = serde_json::from_slice(&run_cli(cluster, &["ranges", "--json"])?)?;
-    let ranges = ranges.as_array().map_or(&[][..], Vec::as_slice);
-    let entries = ranges.iter().filter_map(|range| {
+    let entries = elements(&ranges).filter_map(|range| {
         // The meta range has a name instead of a number, and is skipped.
         let number = range["range"].as_u64()?;
-        let leader = range["master"].as_str().unwrap_or_default().to_owned();
-        let voters = range["voters"].as_array()?.iter();
-        let others = voters.filter_map(Value::as_str).map(str::to_owned);
-        let others = others.filter(|id| *id != leader);
-        let first = std::iter::once(leader.clone()).filter(|id| !id.is_empty());
-        Some((number, first.chain(others).collect()))
+        let voters = range["voters"].as_array()?.iter().filter_map(Value::as_str);
+        let leader = range["master"].as_str().filter(|id| !id.is_empty());
+        let followers = voters.filter(|id| Some(*id) != leader);
+        let ids = leader.into_iter().chain(followers);
+        Some((number, ids.map(String::from).collect()))
     });
     Ok(entries.collect())
 }
 
-/// Returns the status entry of the member `id`, or null.
-pub fn member_status<'a>(status: &'a Value, id: &str) -> &'a Value {
-    let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
-    let row = members.iter().find(|member| member["id"] == *id);
-    row.unwrap_or(&Value::Null)
+/// Returns the number of replicas on the member `id`.
+pub fn replicas_of(status: &Value, id: &str) -> Option<u64> {
+    elements(&status["members"]).find(|member| member["id"] == *id)?["copies"].as_u64()
 }
 
 /// One sample of a cluster's rebalancing progress.
@@ -70,18 +66,6 @@ pub struct ProgressSample {
     pub in_place: u64,
     pub moving: u64,
     pub sent_bytes: u64,
-}
-
-impl ProgressSample {
-    fn from_status(status: &Value, since: Instant) -> Self {
-        let metric = |name: &str| status["progress"][name].as_u64().unwrap_or(0);
-        Self {
-            seconds: since.elapsed().as_secs_f64(),
-            in_place: metric("in_place"),
-            moving: metric("moving"),
-            sent_bytes: metric("sent_bytes"),
-        }
-    }
 }
 
 /// Polls until the cluster reports that it has converged and `is_done` holds, twice in a row. Returns all samples.
@@ -95,17 +79,20 @@ pub fn await_converged(
     let mut consecutive = 0;
     while consecutive < 2 {
         if since.elapsed() > CONVERGE_TIMEOUT {
-            return Err(io::Error::new(
-                io::ErrorKind::TimedOut,
-                "the cluster does not settle",
-            ));
+            return Err(io::Error::other("the cluster does not settle"));
         }
         sleep(POLL_INTERVAL);
         let Ok(status) = status(cluster) else {
             consecutive = 0;
             continue;
         };
-        let sample = ProgressSample::from_status(&status, since);
+        let metric = |name: &str| status["progress"][name].as_u64().unwrap_or(0);
+        let sample = ProgressSample {
+            seconds: since.elapsed().as_secs_f64(),
+            in_place: metric("in_place"),
+            moving: metric("moving"),
+            sent_bytes: metric("sent_bytes"),
+        };
         on_sample(&sample);
         samples.push(sample);
         let is_converged = status["settled"] == true && is_done(&status);

@@ -2,16 +2,18 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::json;
 use trilith_tests::dead_data::{Context, DataSize, cases, load};
-use trilith_tests::{Client, Reply, Server, ServerOptions};
+use trilith_tests::{Client, Reply, ServerOptions};
 
-use crate::metrics::{BenchOutput, format_ms};
+use crate::load::{Config, Generator, Request};
+use crate::metrics::{BenchOutput, format_ms, to_ms};
 use crate::table::Table;
+
+const COLUMNS: &str = "Writer's delay | alone | pipeline | MULTI | script | request took";
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 /// The pause after loading, in which flushes and compactions finish.
@@ -35,12 +37,17 @@ pub struct Options {
 pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let directory = tempfile::tempdir()?;
     let mut server = ServerOptions::default().appendfsync("everysec");
+    server = server.arguments(&options.server_options);
     if let Some(program) = &options.program {
         server = server.program(program);
     }
-    let server =
-        (server.arguments(&options.server_options)).start(&directory.path().join("store"))?;
-    let (mut reader, mut writer) = (connect(&server)?, connect(&server)?);
+    let server = server.start(&directory.path().join("store"))?;
+    let mut reader = Client::connect_with_timeouts(server.address(), REPLY_TIMEOUT, REPLY_TIMEOUT)?;
+    let config = Config {
+        timeout: REPLY_TIMEOUT,
+        ..Config::default()
+    };
+    let mut writer = Generator::connect(&[server.address()], config)?;
     let size = DataSize {
         fields: options.count,
         value_bytes: 8,
@@ -58,13 +65,11 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
     };
     for case in cases().iter().filter(is_selected) {
         let mut row = Row::new(case);
-        for context in Context::ALL
-            .into_iter()
-            .filter(|context| context.allows(case))
-        {
-            row.measure(context, &mut writer, || {
-                context.run(&mut reader, case).map(drop)
-            })?;
+        for context in Context::ALL {
+            if context.allows(case) {
+                let read = || context.run(&mut reader, case).map(drop);
+                row.measure(context, &mut writer, read)?;
+            }
         }
         rows.push(row);
     }
@@ -72,10 +77,6 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
     row.measure(Context::Alone, &mut writer, || sweep(&mut reader))?;
     rows.push(row);
     Ok(report(&rows))
-}
-
-fn connect(server: &Server) -> io::Result<Client> {
-    Client::connect_with_timeouts(server.address(), REPLY_TIMEOUT, REPLY_TIMEOUT)
 }
 
 /// Enables active expiry, and waits until it has removed nothing for a second.
@@ -96,7 +97,6 @@ fn sweep(client: &mut Client) -> io::Result<()> {
     }
 }
 
-/// The results of one request.
 struct Row {
     request: String,
     /// The writer's longest wait in each context, in milliseconds.
@@ -118,19 +118,17 @@ impl Row {
     fn measure(
         &mut self,
         context: Context,
-        writer: &mut Client,
-        work: impl FnOnce() -> io::Result<()>,
+        writer: &mut Generator,
+        work: impl FnOnce() -> io::Result<()> + Send,
     ) -> io::Result<()> {
-        let is_done = AtomicBool::new(false);
-        let (elapsed, longest) = std::thread::scope(|scope| {
-            let writes = scope.spawn(|| write_until(writer, &is_done));
+        // The key is in the same range as the collections.
+        let mut writes = || Some(Request::new(&[b"INCR", b"{d}writes"]));
+        let (elapsed, stats) = writer.run_during(&mut writes, || {
             let start = Instant::now();
-            let elapsed = work().map(|()| start.elapsed());
-            is_done.store(true, Relaxed);
-            (elapsed, writes.join().expect("the writer does not panic"))
-        });
-        self.duration_ms = self.duration_ms.max(elapsed?.as_secs_f64() * 1e3);
-        self.delays[context as usize] = Some(longest?.as_secs_f64() * 1e3);
+            work().map(|()| start.elapsed())
+        })?;
+        self.duration_ms = self.duration_ms.max(to_ms(elapsed));
+        self.delays[context as usize] = Some(stats.latencies.max_ms());
         Ok(())
     }
 
@@ -139,30 +137,8 @@ impl Row {
     }
 }
 
-/// Writes until `is_done` is set, and returns the highest latency. The key is in the same range as the collections.
-fn write_until(writer: &mut Client, is_done: &AtomicBool) -> io::Result<Duration> {
-    let mut longest = Duration::ZERO;
-    loop {
-        let start = Instant::now();
-        if let Reply::Error(error) = writer.call(&["INCR", "{d}writes"])? {
-            return Err(io::Error::other(format!("a write has failed: {error}")));
-        }
-        longest = longest.max(start.elapsed());
-        if is_done.load(Relaxed) {
-            return Ok(longest);
-        }
-    }
-}
-
 fn report(rows: &[Row]) -> BenchOutput {
-    let mut table = Table::new(&[
-        "Writer's delay",
-        "alone",
-        "pipeline",
-        "MULTI",
-        "script",
-        "request took",
-    ]);
+    let mut table = Table::new(COLUMNS);
     for row in rows {
         let times = row.delays.into_iter().chain([Some(row.duration_ms)]);
         let cells = times.map(|ms| ms.map_or_else(String::new, format_ms));

@@ -1,20 +1,20 @@
-//! Benchmarks servers and clusters, as real processes on this machine's loopback: `metrics --help`. It needs Linux.
+//! Benchmarks servers and clusters, as real processes on this machine's loopback: `benchmarks --help`. It needs Linux.
 //!
 //! Set `TRILITH_BIN` to the server binary. Data is kept in the directory for temporary files (`TMPDIR`), which should
 //! be on a real disk.
 
 mod cluster_status;
 mod dead_data;
+mod deployment;
 mod failover;
 mod growth;
 mod load;
 mod metrics;
 mod options;
+mod programs;
 mod progress;
 mod quorum;
 mod restart;
-mod router;
-mod servers;
 mod table;
 mod train;
 mod workloads;
@@ -35,7 +35,7 @@ struct Arguments {
     json: bool,
 
     #[command(subcommand)]
-    what: Benchmark,
+    benchmark: Benchmark,
 }
 
 #[derive(Subcommand)]
@@ -58,19 +58,15 @@ enum Benchmark {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match run(&arguments.what) {
-        Ok(output) => {
-            match arguments.json {
-                true => println!("{}", output.json),
-                false => print!("{}", output.text),
-            }
-            ExitCode::SUCCESS
-        }
+    match run(&arguments.benchmark) {
+        Ok(output) if arguments.json => println!("{}", output.json),
+        Ok(output) => print!("{}", output.text),
         Err(error) => {
             eprintln!("benchmarks: {error}");
-            ExitCode::FAILURE
+            return ExitCode::FAILURE;
         }
     }
+    ExitCode::SUCCESS
 }
 
 fn run(benchmark: &Benchmark) -> io::Result<BenchOutput> {

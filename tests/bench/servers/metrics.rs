@@ -14,24 +14,19 @@ pub struct BenchOutput {
 /// The histogram's upper bound. Higher latencies are recorded as this value.
 const MAX_LATENCY: Duration = Duration::from_secs(600);
 
-/// A histogram of request latencies.
-#[derive(Clone)]
 pub struct Latencies(Histogram<u64>);
 
-impl Latencies {
-    pub fn new() -> Self {
+impl Default for Latencies {
+    fn default() -> Self {
         let highest = MAX_LATENCY.as_nanos() as u64;
         let histogram = Histogram::new_with_bounds(1, highest, 3);
         Self(histogram.expect("the bounds are valid"))
     }
+}
 
+impl Latencies {
     pub fn record(&mut self, latency: Duration) {
         self.0.saturating_record(latency.as_nanos() as u64);
-    }
-
-    pub fn merge(&mut self, other: &Self) {
-        // Cannot fail, because both histograms have the same bounds.
-        let _ = self.0.add(&other.0);
     }
 
     pub fn count(&self) -> u64 {
@@ -44,6 +39,16 @@ impl Latencies {
 
     pub fn max_ms(&self) -> f64 {
         self.0.max() as f64 / 1e6
+    }
+
+    /// Formats the p50, the p99, the p99.9 and the maximum.
+    pub fn cells(&self) -> [String; 4] {
+        [0.5, 0.99, 0.999, 1.0].map(|quantile| format_ms(self.quantile_ms(quantile)))
+    }
+
+    pub fn summary(&self) -> String {
+        let [p50, p99, _, longest] = self.cells();
+        format!("p50 {p50}, p99 {p99}, longest {longest}")
     }
 
     pub fn json(&self) -> Value {
@@ -70,6 +75,10 @@ pub fn median(values: impl Iterator<Item = f64>) -> f64 {
     median_and_max(&values.collect::<Vec<_>>()).0
 }
 
+pub fn to_ms(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1e3
+}
+
 /// Formats a time in milliseconds with a precision that suits its magnitude.
 pub fn format_ms(ms: f64) -> String {
     match ms {
@@ -79,7 +88,6 @@ pub fn format_ms(ms: f64) -> String {
     }
 }
 
-/// Formats a number with thousands separators.
 pub fn format_thousands(number: f64) -> String {
     let digits = format!("{number:.0}");
     let mut out = String::new();

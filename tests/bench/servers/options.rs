@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use clap::ValueEnum;
+use trilith_tests::{ClusterOptions, ServerOptions};
 
 /// When a write is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -24,22 +25,23 @@ impl Appendfsync {
             Self::No => "no",
         }
     }
+
+    pub fn server(self) -> ServerOptions {
+        ServerOptions::default().appendfsync(self.name())
+    }
 }
 
-/// N, W and R, written as `3,2,2`.
+/// The replication factor, write quorum and read quorum, written as `3,2,2`.
 #[derive(Clone, Copy, Debug)]
 pub struct Quorum {
-    /// Replicas of each range.
     pub n: u8,
-    /// Replicas that store a write before it is acknowledged.
     pub w: u8,
-    /// Replicas that a read consults.
     pub r: u8,
 }
 
 impl Quorum {
-    pub fn new(n: u8, w: u8, r: u8) -> Self {
-        Self { n, w, r }
+    pub fn cluster(self) -> ClusterOptions {
+        ClusterOptions::default().quorum(self.n, self.w, self.r)
     }
 
     pub fn name(self) -> String {
@@ -53,7 +55,7 @@ impl FromStr for Quorum {
     fn from_str(text: &str) -> Result<Self, String> {
         let numbers: Result<Vec<u8>, _> = text.split(',').map(str::parse).collect();
         match numbers.as_deref() {
-            Ok(&[n, w, r]) => Ok(Self::new(n, w, r)),
+            Ok(&[n, w, r]) => Ok(Self { n, w, r }),
             _ => Err("expected three numbers, as in 3,2,2".into()),
         }
     }

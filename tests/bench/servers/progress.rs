@@ -3,9 +3,8 @@
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{ProgressBar, ProgressStyle};
 
-/// A benchmark's progress bar and status message.
 pub struct Progress {
     bar: ProgressBar,
     is_terminal: bool,
@@ -15,9 +14,8 @@ impl Progress {
     /// Creates a bar for `total` units of work.
     pub fn new(total: usize) -> Self {
         let bar = ProgressBar::new(total as u64);
-        bar.set_draw_target(ProgressDrawTarget::stderr());
-        if let Ok(style) = ProgressStyle::with_template("{elapsed} {wide_bar} {pos} of {len} {msg}")
-        {
+        let template = "{elapsed} {wide_bar} {pos} of {len} {msg}";
+        if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
         bar.enable_steady_tick(Duration::from_millis(200));
@@ -34,7 +32,6 @@ impl Progress {
         self.bar.set_message(text);
     }
 
-    /// Records one completed unit of work.
     pub fn advance(&self) {
         self.bar.inc(1);
     }

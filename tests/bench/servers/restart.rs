@@ -8,13 +8,12 @@ use std::time::Duration;
 use clap::value_parser;
 use serde_json::json;
 
-use crate::load::catalog::{LEADERBOARD, SET_PIPELINED, Workload};
-use crate::load::{Load, MAX_ITEMS};
-use crate::metrics::{BenchOutput, format_ms, format_thousands, median};
+use crate::deployment::Deployment;
+use crate::load::catalog::{GET_FIRST_KEY, GET_FIRST_SCORE, LEADERBOARD, SET_PIPELINED, Workload};
+use crate::load::{MAX_ITEMS, WorkloadClients};
+use crate::metrics::{BenchOutput, format_ms, format_thousands, median, to_ms};
+use crate::programs::{Comparison, Program, Selection, Setup, Topology, turn_order};
 use crate::progress::Progress;
-use crate::servers::{
-    Comparison, Process, Program, Selection, Setup, Topology, await_idle, turn_order,
-};
 use crate::table::Table;
 
 /// Restarts of one node, and of other servers.
@@ -44,6 +43,7 @@ pub struct Options {
 struct Case {
     name: String,
     workload: &'static Workload,
+    keys: u64,
     /// How long the workload runs, right up to the kill. With `None`, the server is killed once it is filled and idle.
     load_time: Option<Duration>,
     /// A command that reads the workload's first item.
@@ -51,20 +51,37 @@ struct Case {
     rounds: u16,
 }
 
+impl Case {
+    fn measure(&self, program: &Program, setup: Setup, round: u16) -> io::Result<Duration> {
+        let mut server = Deployment::start(program, setup)?;
+        let mut clients = WorkloadClients::prepare(&server.addresses, self.workload, self.keys)?;
+        server.await_idle()?;
+        if let Some(duration) = self.load_time {
+            // Logs are flushed or rewritten every few seconds. Rounds of equal length would tend to end at the same
+            // point of that cycle, which decides how much is replayed.
+            clients.run(duration.saturating_add(Duration::from_secs(round.into())))?;
+        }
+        drop(clients);
+        server.time_restart(self.probe)
+    }
+}
+
 fn cases(options: &Options) -> Vec<Case> {
     let keys = format_thousands(options.keys as f64);
     let strings = Case {
         name: format!("{keys} string keys"),
         workload: &SET_PIPELINED,
+        keys: options.keys,
         load_time: None,
-        probe: &["GET", "key:000000000"],
+        probe: GET_FIRST_KEY,
         rounds: options.rounds,
     };
     let leaderboard = Case {
         name: format!("{} s of ZADD on {keys} members", options.seconds),
         workload: &LEADERBOARD,
+        keys: options.keys,
         load_time: Some(Duration::from_secs(options.seconds)),
-        probe: &["ZSCORE", "board", "player:000000000"],
+        probe: GET_FIRST_SCORE,
         rounds: options.leaderboard_rounds,
     };
     let cases = [strings, leaderboard].into_iter();
@@ -83,7 +100,8 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let cases = cases(options);
     let rounds: usize = cases.iter().map(|case| usize::from(case.rounds)).sum();
     let progress = Progress::new(rounds * programs.len());
-    let mut table = Table::new(&[&["Before the kill", "Rounds", "Ratio"], &servers[..]].concat());
+    let names = servers.join(" | ");
+    let mut table = Table::new(&format!("Before the kill | Rounds | Ratio | {names}"));
     let mut rows = Vec::new();
     for case in cases {
         let mut times_ms = vec![Vec::new(); programs.len()];
@@ -91,18 +109,15 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
             for index in turn_order(programs.len(), round) {
                 let program = &programs[index];
                 progress.set_message(format!("{}: {}", case.name, program.name));
-                let time = measure(&case, program, setup, options.keys, round);
+                let time = case.measure(program, setup, round);
                 let time = time.map_err(|error| program.annotate_error(&error))?;
-                times_ms[index].push(time.as_secs_f64() * 1e3);
+                times_ms[index].push(to_ms(time));
                 progress.advance();
             }
         }
         let ratio = ratio_to_fastest(&times_ms, comparison);
-        let mut cells = vec![
-            case.name.clone(),
-            case.rounds.to_string(),
-            format!("{ratio:.2}x"),
-        ];
+        let mut cells = vec![case.name.clone(), case.rounds.to_string()];
+        cells.push(format!("{ratio:.2}x"));
         let medians = times_ms.iter().map(|times| median(times.iter().copied()));
         cells.extend(medians.map(format_ms));
         table.add_row(cells);
@@ -118,25 +133,6 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
         ),
         json: json!({"servers": servers, "restart": rows}),
     })
-}
-
-fn measure(
-    case: &Case,
-    program: &Program,
-    setup: Setup,
-    keys: u64,
-    round: u16,
-) -> io::Result<Duration> {
-    let mut process = Process::start(program, setup, None)?;
-    let mut load = Load::prepare(&[process.address], case.workload, keys)?;
-    await_idle(&[process.pid()])?;
-    if let Some(duration) = case.load_time {
-        // Logs are flushed or rewritten every few seconds. Rounds of equal length would tend to end at the same
-        // point of that cycle, which decides how much is replayed.
-        load.run(duration.saturating_add(Duration::from_secs(round.into())))?;
-    }
-    drop(load);
-    process.restart(case.probe)
 }
 
 /// Returns the highest median of Trilith's per-round ratios to the other servers. `times_ms` is indexed by server and

@@ -6,8 +6,9 @@ pub struct Table {
 }
 
 impl Table {
-    pub fn new(columns: &[&str]) -> Self {
-        let header = columns.iter().map(|column| (*column).to_owned()).collect();
+    /// Creates a table whose column names are separated by ` | `.
+    pub fn new(header: &str) -> Self {
+        let header = header.split(" | ").map(String::from).collect();
         Self { rows: vec![header] }
     }
 

@@ -7,59 +7,50 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::load::Load;
-use crate::load::catalog::{LEADERBOARD, SET_PIPELINED, WORKLOADS, Workload};
+use crate::deployment::Deployment;
+use crate::load::WorkloadClients;
+use crate::load::catalog::{GET_FIRST_KEY, GET_FIRST_SCORE, LEADERBOARD, SET_PIPELINED, WORKLOADS};
 use crate::metrics::{BenchOutput, format_thousands};
 use crate::options::Appendfsync;
+use crate::programs::{Program, Role, Setup, Topology};
 use crate::progress::Progress;
-use crate::servers::{Deployment, Process, Program, Role, Setup, Topology};
 
 const KEYS: u64 = 100_000;
 const WORKLOAD_TIME: Duration = Duration::from_secs(2);
 
-const ONE_NODE: Setup = Setup {
-    appendfsync: Appendfsync::Everysec,
-    memory_mib: None,
-    topology: Topology::Single,
-};
-
-const DEPLOYMENTS: [(&str, Setup); 5] = [
-    ("one node", ONE_NODE),
-    (
-        "more data than memory",
-        Setup {
-            memory_mib: Some(16),
-            ..ONE_NODE
-        },
-    ),
-    ("leader", three_nodes(Topology::Standalone(Role::Leader))),
-    (
-        "follower",
-        three_nodes(Topology::Standalone(Role::Follower)),
-    ),
-    ("cluster", three_nodes(Topology::Cluster)),
+/// The name, topology and memory budget in MiB of each deployment.
+const DEPLOYMENTS: [(&str, Topology, Option<u64>); 5] = [
+    ("one node", Topology::Single, None),
+    ("more data than memory", Topology::Single, Some(16)),
+    ("leader", Topology::Standalone(Role::Leader), None),
+    ("follower", Topology::Standalone(Role::Follower), None),
+    ("cluster", Topology::Cluster, None),
 ];
-
-const fn three_nodes(topology: Topology) -> Setup {
-    Setup {
-        topology,
-        ..ONE_NODE
-    }
-}
 
 pub fn run() -> io::Result<BenchOutput> {
     let program = Program::trilith()?;
     let progress = Progress::new(DEPLOYMENTS.len() + 1);
     let mut commands = 0;
-    for (name, setup) in DEPLOYMENTS {
+    let setup = |topology, memory_mib| Setup {
+        appendfsync: Appendfsync::Everysec,
+        memory_mib,
+        topology,
+    };
+    for (name, topology, memory_mib) in DEPLOYMENTS {
         progress.set_message(name);
-        commands += run_workloads(&program, setup)?;
+        commands += run_workloads(&program, setup(topology, memory_mib))?;
         progress.advance();
     }
     progress.set_message("recovery");
-    recover_from_crash(&program, &SET_PIPELINED, &["GET", "key:000000000"])?;
-    let score = ["ZSCORE", "board", "player:000000000"];
-    recover_from_crash(&program, &LEADERBOARD, &score)?;
+    for (workload, probe) in [
+        (SET_PIPELINED, GET_FIRST_KEY),
+        (LEADERBOARD, GET_FIRST_SCORE),
+    ] {
+        let mut server = Deployment::start(&program, setup(Topology::Single, None))?;
+        WorkloadClients::prepare(&server.addresses, &workload, KEYS)?.run(WORKLOAD_TIME)?;
+        server.time_restart(probe)?;
+        server.shut_down()?;
+    }
     Ok(BenchOutput {
         text: format!("Ran {} commands.\n", format_thousands(commands as f64)),
         json: json!({"commands": commands}),
@@ -74,21 +65,12 @@ fn run_workloads(program: &Program, setup: Setup) -> io::Result<u64> {
         if !workload.is_single_slot && setup.topology == Topology::Cluster {
             continue;
         }
-        let measurement = Load::prepare(&server.addresses(), workload, KEYS)
-            .and_then(|mut load| load.run(WORKLOAD_TIME))
-            .map_err(|error| {
-                io::Error::other(format!("workload {} failed: {error}", workload.name))
-            })?;
-        commands += measurement.commands;
+        let failed =
+            |error| io::Error::other(format!("workload {} failed: {error}", workload.name));
+        let clients = WorkloadClients::prepare(&server.addresses, workload, KEYS);
+        let stats = clients.and_then(|mut clients| clients.run(WORKLOAD_TIME));
+        commands += stats.map_err(failed)?.commands;
     }
     server.shut_down()?;
     Ok(commands)
-}
-
-/// Loads a server, kills it, and lets it recover. `probe` reads the workload's first item.
-fn recover_from_crash(program: &Program, workload: &Workload, probe: &[&str]) -> io::Result<()> {
-    let mut process = Process::start(program, ONE_NODE, None)?;
-    Load::prepare(&[process.address], workload, KEYS)?.run(WORKLOAD_TIME)?;
-    process.restart(probe)?;
-    process.shut_down()
 }

@@ -120,8 +120,12 @@ class Server:
         return peak
 
 
+def default_node(program, *options):
+    return Server(Path(program).resolve(), "serve", "--data", "data", "--http-port", 0, *options)
+
+
 def node(program, memory, *options):
-    return Server(Path(program).resolve(), "serve", "--data", "data", "--http-port", 0, "--memory", memory, *options)
+    return default_node(program, "--memory", memory, *options)
 
 
 def timed(work, *arguments):

@@ -10,6 +10,7 @@ use trilith_server::tools::bench::command::clear_dir;
 use trilith_server::tools::bench::driver::{RunLimits, Session, Settings};
 use trilith_server::tools::bench::{PhaseReport, Target, TargetOptions, Workload};
 
+use crate::describe;
 use crate::engines::Engine;
 
 /// The configuration that a child process reads from its first line of input.
@@ -25,7 +26,7 @@ pub struct Setup {
 #[derive(Serialize, Deserialize)]
 struct Request {
     workload: Workload,
-    extent: RunLimits,
+    limits: RunLimits,
 }
 
 /// The parent's handle to a child process that runs one engine.
@@ -38,13 +39,13 @@ pub struct EngineProcess {
 
 impl EngineProcess {
     pub fn start(setup: &Setup) -> Result<Self, String> {
-        let describe = |error: std::io::Error| format!("starting {}: {error}", setup.engine);
-        let mut child = Command::new(std::env::current_exe().map_err(describe)?)
+        let cannot_start = |error: std::io::Error| format!("starting {}: {error}", setup.engine);
+        let mut child = Command::new(std::env::current_exe().map_err(cannot_start)?)
             .arg("engine")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .map_err(describe)?;
+            .map_err(cannot_start)?;
         let (requests, replies) = (child.stdin.take(), child.stdout.take());
         let mut process = Self {
             engine: setup.engine,
@@ -56,20 +57,21 @@ impl EngineProcess {
         Ok(process)
     }
 
-    pub fn run(&mut self, workload: Workload, extent: RunLimits) -> Result<PhaseReport, String> {
-        self.send(&Request { workload, extent })?;
+    pub fn run(&mut self, workload: Workload, limits: RunLimits) -> Result<PhaseReport, String> {
+        self.send(&Request { workload, limits })?;
         let mut line = String::new();
-        self.replies
-            .read_line(&mut line)
-            .map_err(|error| error.to_string())?;
+        self.replies.read_line(&mut line).map_err(describe)?;
         let reply: Result<PhaseReport, String> = serde_json::from_str(&line)
             .map_err(|error| format!("{} died in {workload}: {error}", self.engine))?;
         reply.map_err(|error| format!("{} in {workload}: {error}", self.engine))
     }
 
     fn send(&mut self, message: &impl Serialize) -> Result<(), String> {
-        let line = serde_json::to_string(message).map_err(|error| error.to_string())?;
-        let requests = self.requests.as_mut().ok_or("the child takes no orders")?;
+        let line = serde_json::to_string(message).map_err(describe)?;
+        let requests = self
+            .requests
+            .as_mut()
+            .ok_or("the child's input is closed")?;
         writeln!(requests, "{line}").map_err(|error| format!("{}: {error}", self.engine))
     }
 }
@@ -82,14 +84,10 @@ impl Drop for EngineProcess {
     }
 }
 
-/// Runs the child process's request loop.
 pub fn serve() -> Result<(), String> {
     let mut lines = std::io::stdin().lines();
-    let first = lines
-        .next()
-        .ok_or("there is no setup")?
-        .map_err(|error| error.to_string())?;
-    let setup: Setup = serde_json::from_str(&first).map_err(|error| error.to_string())?;
+    let first = lines.next().ok_or("there is no setup")?.map_err(describe)?;
+    let setup: Setup = serde_json::from_str(&first).map_err(describe)?;
     let session = Session::new(setup.settings.clone())?;
     let mut store = Store {
         setup: &setup,
@@ -98,10 +96,10 @@ pub fn serve() -> Result<(), String> {
         filled: false,
     };
     for line in lines {
-        let line = line.map_err(|error| error.to_string())?;
-        let request: Request = serde_json::from_str(&line).map_err(|error| error.to_string())?;
+        let line = line.map_err(describe)?;
+        let request: Request = serde_json::from_str(&line).map_err(describe)?;
         let reply = store.handle(&request);
-        let reply = serde_json::to_string(&reply).map_err(|error| error.to_string())?;
+        let reply = serde_json::to_string(&reply).map_err(describe)?;
         println!("{reply}");
     }
     Ok(())
@@ -118,14 +116,14 @@ impl Store<'_> {
     fn handle(&mut self, request: &Request) -> Result<PhaseReport, String> {
         // An engine that cannot read needs no prefill.
         if !request.workload.fills() && !self.filled && self.setup.engine.can_read() {
-            self.run(Workload::FillRandom, &request.extent)?;
+            self.run(Workload::FillRandom, &request.limits)?;
         }
-        let report = self.run(request.workload, &request.extent)?;
+        let report = self.run(request.workload, &request.limits)?;
         self.filled = request.workload != Workload::DeleteRandom;
         Ok(report)
     }
 
-    fn run(&mut self, workload: Workload, extent: &RunLimits) -> Result<PhaseReport, String> {
+    fn run(&mut self, workload: Workload, limits: &RunLimits) -> Result<PhaseReport, String> {
         let directory: &Path = &self.setup.directory;
         if workload.fills() || self.target.is_none() {
             self.target = None;
@@ -136,6 +134,6 @@ impl Store<'_> {
             none => none.insert(self.setup.engine.open(directory, &self.setup.options)?),
         };
         self.session
-            .run(&**target, directory, workload, extent, &mut |_| ())
+            .run(&**target, directory, workload, limits, &mut |_| ())
     }
 }

@@ -1,7 +1,7 @@
 //! Runs each workload on every engine in turn for several rounds, and reports the medians.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use trilith_server::tools::bench::command::{SizeArgs, progress_bar, scratch_dir};
 use trilith_server::tools::bench::{PhaseReport, Workload, report};
@@ -81,33 +81,26 @@ pub fn run(args: &CompareArgs) -> Result<(), String> {
 }
 
 /// Removes the engines' directories, and their parent if it is then empty.
-fn remove(directory: &std::path::Path, engines: &[Engine]) {
+fn remove(directory: &Path, engines: &[Engine]) {
     for engine in engines {
         let _ = std::fs::remove_dir_all(directory.join(engine.to_string()));
     }
     let _ = std::fs::remove_dir(directory);
 }
 
-fn measure(
-    args: &CompareArgs,
-    directory: &std::path::Path,
-    threads: usize,
-) -> Result<Medians, String> {
+fn measure(args: &CompareArgs, directory: &Path, threads: usize) -> Result<Medians, String> {
     let mut options = args.size.options();
     options.detailed_statistics = args.statistics;
-    let mut processes = args
-        .engines
-        .iter()
-        .map(|&engine| {
-            EngineProcess::start(&Setup {
-                engine,
-                directory: directory.join(engine.to_string()),
-                options: options.clone(),
-                settings: args.size.settings(),
-            })
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    let extent = args.size.limits(threads);
+    let mut processes = Vec::new();
+    for &engine in &args.engines {
+        processes.push(EngineProcess::start(&Setup {
+            engine,
+            directory: directory.join(engine.to_string()),
+            options: options.clone(),
+            settings: args.size.settings(),
+        })?);
+    }
+    let limits = args.size.limits(threads);
     let total_runs = args.workloads.len() * args.rounds * args.engines.len();
     let bar = progress_bar(total_runs as u64, "comparing");
     let mut medians = Medians::new();
@@ -116,7 +109,7 @@ fn measure(
         for _ in 0..args.rounds {
             for (process, runs) in processes.iter_mut().zip(&mut runs) {
                 if process.engine.can_read() || is_write_only(workload) {
-                    runs.push(process.run(workload, extent)?);
+                    runs.push(process.run(workload, limits)?);
                 }
                 bar.inc(1);
             }
@@ -161,10 +154,8 @@ fn median(mut runs: Vec<PhaseReport>) -> Option<PhaseReport> {
 
 fn print_json(medians: &Medians) -> Result<(), String> {
     for report in medians.values() {
-        println!(
-            "{}",
-            serde_json::to_string(report).map_err(|error| error.to_string())?
-        );
+        let line = serde_json::to_string(report).map_err(|error| error.to_string())?;
+        println!("{line}");
     }
     Ok(())
 }
@@ -180,55 +171,31 @@ fn print_tables(args: &CompareArgs, threads: usize, medians: &Medians) {
         size.sync,
         args.rounds
     );
-    print_table(
-        args,
-        medians,
-        "operations a second, and the first engine's as a multiple",
-        |current, first| {
-            let ratio = first.operations_per_second / current.operations_per_second;
-            Some(format!(
-                "{:.0} ({ratio:.2}x)",
-                current.operations_per_second
-            ))
-        },
-    );
-    print_table(args, medians, "p50 / p99 / p99.99 in us", |current, _| {
-        current.latency.map(|latency| {
-            format!(
-                "{:.1} / {:.1} / {:.0}",
-                latency.p50_us, latency.p99_us, latency.p99_99_us
-            )
-        })
+    let title = "operations a second, and the first engine's as a multiple";
+    print_table(args, medians, title, |current, first| {
+        let rate = current.operations_per_second;
+        let ratio = first.operations_per_second / rate;
+        Some(format!("{rate:.0} ({ratio:.2}x)"))
     });
-    print_table(
-        args,
-        medians,
-        "write amplification (without the log), on disk, settled in",
-        |current, _| {
-            let tables = current
-                .table_write_amplification()
-                .map_or_else(|| "-".to_owned(), |tables| format!("{tables:.2}"));
-            current.write_amplification().map(|total| {
-                format!(
-                    "{total:.2} ({tables}) {} {:.1}s",
-                    report::format_bytes(current.disk_bytes),
-                    current.settle_seconds
-                )
-            })
-        },
-    );
-    print_table(
-        args,
-        medians,
-        "longest gap in ms, peak resident memory",
-        |current, _| {
-            Some(format!(
-                "{:.0} {}",
-                current.longest_gap_ms,
-                report::format_bytes(current.peak_resident_bytes)
-            ))
-        },
-    );
+    print_table(args, medians, "p50 / p99 / p99.99 in us", |current, _| {
+        let latency = current.latency?;
+        let (p50, p99, p99_99) = (latency.p50_us, latency.p99_us, latency.p99_99_us);
+        Some(format!("{p50:.1} / {p99:.1} / {p99_99:.0}"))
+    });
+    let title = "write amplification (without the log), on disk, settled in";
+    print_table(args, medians, title, |current, _| {
+        let total = current.write_amplification()?;
+        let tables = current.table_write_amplification();
+        let tables = tables.map_or_else(|| "-".to_owned(), |tables| format!("{tables:.2}"));
+        let disk = report::format_bytes(current.disk_bytes);
+        let seconds = current.settle_seconds;
+        Some(format!("{total:.2} ({tables}) {disk} {seconds:.1}s"))
+    });
+    let title = "longest gap in ms, peak resident memory";
+    print_table(args, medians, title, |current, _| {
+        let peak = report::format_bytes(current.peak_resident_bytes);
+        Some(format!("{:.0} {peak}", current.longest_gap_ms))
+    });
 }
 
 fn print_table(

@@ -8,10 +8,11 @@ use std::time::Duration;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use trilith_server::tools::bench::{Sync, Target, TargetOptions};
 
+use crate::describe;
+
 const MEMTABLE_BYTES: u64 = 64 << 20;
 const MEMTABLES: u64 = 3;
 
-/// An open fjall database with one keyspace.
 pub struct Fjall {
     database: Database,
     keyspace: Keyspace,
@@ -49,10 +50,6 @@ impl Fjall {
         }
         Ok(())
     }
-}
-
-fn describe(error: fjall::Error) -> String {
-    error.to_string()
 }
 
 impl Target for Fjall {
@@ -103,18 +100,13 @@ impl Target for Fjall {
         let mut last = (0, 0);
         let mut idle_polls = 0;
         while idle_polls < 20 {
-            let current = (
-                self.database.compactions_completed(),
-                self.keyspace.table_count(),
-            );
+            let compactions = self.database.compactions_completed();
+            let current = (compactions, self.keyspace.table_count());
             let busy = self.database.outstanding_flushes() > 0
                 || self.keyspace.sealed_memtable_count() > 0
                 || self.database.active_compactions() > 0;
-            idle_polls = if busy || current != last {
-                0
-            } else {
-                idle_polls + 1
-            };
+            let is_idle = !busy && current == last;
+            idle_polls = if is_idle { idle_polls + 1 } else { 0 };
             last = current;
             thread::sleep(Duration::from_millis(10));
         }

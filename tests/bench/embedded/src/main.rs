@@ -17,7 +17,7 @@ use clap::{Parser, Subcommand};
 #[command(about, version)]
 struct Arguments {
     #[command(subcommand)]
-    what: Action,
+    action: Action,
 }
 
 #[derive(Subcommand)]
@@ -29,7 +29,7 @@ enum Action {
 }
 
 fn main() -> ExitCode {
-    let result = match Arguments::parse().what {
+    let result = match Arguments::parse().action {
         Action::Compare(args) => compare::run(&args),
         Action::Engine => child::serve(),
     };
@@ -40,4 +40,9 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Converts an error to the text in which targets report it.
+fn describe(error: impl std::fmt::Display) -> String {
+    error.to_string()
 }

@@ -7,7 +7,8 @@ use std::path::Path;
 
 use trilith_server::tools::bench::{Sync, Target, TargetOptions};
 
-/// An append-only file as a benchmark target.
+use crate::describe;
+
 pub struct RawFile {
     file: File,
     sync: Sync,
@@ -19,7 +20,7 @@ impl RawFile {
             .create(true)
             .append(true)
             .open(path.join("bare.log"))
-            .map_err(|error| error.to_string())?;
+            .map_err(describe)?;
         Ok(Self {
             file,
             sync: options.sync,
@@ -49,7 +50,7 @@ impl Target for RawFile {
     }
 
     fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String> {
-        self.append(key, value).map_err(|error| error.to_string())
+        self.append(key, value).map_err(describe)
     }
 
     fn get(&self, _: &[u8], _: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
@@ -70,6 +71,6 @@ impl Target for RawFile {
     }
 
     fn quiesce(&self) -> Result<(), String> {
-        self.file.sync_data().map_err(|error| error.to_string())
+        self.file.sync_data().map_err(describe)
     }
 }

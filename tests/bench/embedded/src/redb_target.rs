@@ -8,9 +8,10 @@ use std::path::Path;
 use redb::{Database, Durability, ReadableDatabase, TableDefinition};
 use trilith_server::tools::bench::{Sync, Target, TargetOptions};
 
+use crate::describe;
+
 const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("bench");
 
-/// An open redb database.
 pub struct Redb {
     database: Database,
     durability: Durability,
@@ -49,10 +50,6 @@ impl Redb {
         let transaction = self.database.begin_read().map_err(describe)?;
         transaction.open_table(TABLE).map_err(describe)
     }
-}
-
-fn describe(error: impl std::fmt::Display) -> String {
-    error.to_string()
 }
 
 impl Target for Redb {

@@ -256,13 +256,9 @@ impl Target for RocksDb {
             text
         };
         let ticker = |name: &str| {
-            text.lines().find_map(|line| {
-                line.strip_prefix(name)?
-                    .strip_prefix(" COUNT : ")?
-                    .trim()
-                    .parse::<u64>()
-                    .ok()
-            })
+            let prefix = format!("{name} COUNT : ");
+            let count = text.lines().find_map(|line| line.strip_prefix(&prefix))?;
+            count.trim().parse::<u64>().ok()
         };
         Some(WriteStats {
             log_bytes: ticker("rocksdb.wal.bytes")?,

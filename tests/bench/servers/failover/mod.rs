@@ -1,22 +1,29 @@
 //! Measures write unavailability in the ranges that a node leads when it is killed, or stopped with SIGTERM.
 
 mod kill;
-mod load;
 mod shutdown;
 
 use std::io;
-use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use trilith_tests::{Cluster, ClusterOptions, ServerOptions};
+use trilith_store::random::Random;
+use trilith_tests::Cluster;
 
-use crate::cluster_status;
-use crate::metrics::{BenchOutput, format_ms, median_and_max};
+use crate::cluster_status::{self, elements};
+use crate::load::routing::key_in_range;
+use crate::load::{Config, Generator, Pacing, Request, Stats};
+use crate::metrics::{BenchOutput, format_ms, format_thousands, median, median_and_max, to_ms};
 use crate::options::{Appendfsync, Quorum};
 use crate::progress::Progress;
-use crate::router::RANGE_COUNT;
 use crate::table::Table;
+
+const COLUMNS: &str = "appendfsync | rounds | ranges | median | 90 % | worst | rounds' worst, median | \
+    settled again, median | worst";
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+const LIGHT_LOAD_KEYS: u64 = 100_000;
 
 /// Three nodes under light load, one of which dies in each round.
 #[derive(clap::Args)]
@@ -30,12 +37,7 @@ pub struct Options {
     planned: bool,
 
     /// Syncing, one or more
-    #[arg(
-        long,
-        value_enum,
-        value_delimiter = ',',
-        default_value = "everysec,always"
-    )]
+    #[arg(long, value_delimiter = ',', default_value = "everysec,always")]
     appendfsync: Vec<Appendfsync>,
 
     /// N,W,R
@@ -55,7 +57,6 @@ pub struct Options {
     pause_ms: u64,
 }
 
-/// The results of one failover round.
 struct Round {
     /// The write unavailability of each range that the failed node led.
     downtimes_ms: Vec<f64>,
@@ -67,51 +68,34 @@ struct Round {
 
 pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let progress = Progress::new(options.rounds * options.appendfsync.len());
-    let mut table = Table::new(&[
-        "appendfsync",
-        "rounds",
-        "ranges",
-        "median",
-        "90 %",
-        "worst",
-        "rounds' worst, median",
-        "settled again, median",
-        "worst",
-    ]);
+    let mut table = Table::new(COLUMNS);
     let mut remarks = String::new();
     let mut results = Vec::new();
     for &policy in &options.appendfsync {
-        let directory = tempfile::tempdir()?;
-        let (rounds, load) = measure(options, policy, directory.path(), &progress)?;
-        let downtimes_ms: Vec<f64> = rounds
-            .iter()
-            .flat_map(|round| round.downtimes_ms.clone())
-            .collect();
-        let worst: Vec<f64> = rounds
-            .iter()
-            .map(|round| median_and_max(&round.downtimes_ms).1)
-            .collect();
-        let converge_ms: Vec<f64> = rounds.iter().map(|round| round.converge_ms).collect();
-        let (median, highest) = median_and_max(&downtimes_ms);
-        table.add_row(vec![
-            policy.name().into(),
-            rounds.len().to_string(),
-            downtimes_ms.len().to_string(),
-            format_ms(median),
-            format_ms(p90(&downtimes_ms)),
-            format_ms(highest),
-            format_ms(median_and_max(&worst).0),
-            format_ms(median_and_max(&converge_ms).0),
-            format_ms(median_and_max(&converge_ms).1),
-        ]);
-        remarks.push_str(&load.text(policy.name()));
+        let (rounds, load) = measure(options, policy, &progress)?;
+        let downtimes_ms = rounds.iter().flat_map(|round| round.downtimes_ms.clone());
+        let mut downtimes_ms = Vec::from_iter(downtimes_ms);
+        downtimes_ms.sort_by(f64::total_cmp);
+        let (p50, worst) = median_and_max(&downtimes_ms);
+        let p90 = downtimes_ms.get(downtimes_ms.len() * 9 / 10);
+        let p90 = p90.copied().unwrap_or(f64::NAN);
+        let worst_of_round = |round: &Round| median_and_max(&round.downtimes_ms).1;
+        let converge_ms = Vec::from_iter(rounds.iter().map(|round| round.converge_ms));
+        let (converge_p50, converge_worst) = median_and_max(&converge_ms);
+        let round_worst = median(rounds.iter().map(worst_of_round));
+        let times_ms = [p50, p90, worst, round_worst, converge_p50, converge_worst];
+        let mut cells = vec![policy.name().into()];
+        cells.extend([rounds.len(), downtimes_ms.len()].map(|count| count.to_string()));
+        cells.extend(times_ms.map(format_ms));
+        table.add_row(cells);
+        remarks += &describe_load(policy, &load);
         results.push(json!({
             "appendfsync": policy.name(),
-            "median_ms": median,
-            "p90_ms": p90(&downtimes_ms),
-            "worst_ms": highest,
+            "median_ms": p50,
+            "p90_ms": p90,
+            "worst_ms": worst,
             "rounds": rounds.iter().map(Round::json).collect::<Vec<_>>(),
-            "load": load.json(),
+            "load": {"latency": load.latencies.json(), "errors": load.errors},
         }));
     }
     let title = match options.planned {
@@ -124,13 +108,14 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
     })
 }
 
-fn p90(samples: &[f64]) -> f64 {
-    let mut samples = samples.to_vec();
-    samples.sort_by(f64::total_cmp);
-    samples
-        .get(samples.len() * 9 / 10)
-        .copied()
-        .unwrap_or(f64::NAN)
+fn describe_load(policy: Appendfsync, load: &Stats) -> String {
+    let (policy, latencies) = (policy.name(), load.latencies.summary());
+    let writes = format_thousands(load.commands as f64);
+    let mut text = format!("light load under {policy}: {writes} writes, {latencies}\n");
+    for (error, count) in &load.errors {
+        text += &format!("  {count} times: {error}\n");
+    }
+    text
 }
 
 impl Round {
@@ -146,46 +131,55 @@ impl Round {
     }
 }
 
+/// Runs all rounds on a new cluster under the light load, and returns them with the load's statistics.
 fn measure(
     options: &Options,
     policy: Appendfsync,
-    directory: &Path,
     progress: &Progress,
-) -> io::Result<(Vec<Round>, load::LoadStats)> {
+) -> io::Result<(Vec<Round>, Stats)> {
     progress.set_message(format!("starting three nodes under {}", policy.name()));
-    let Quorum { n, w, r } = options.quorum;
-    let mut cluster = ClusterOptions::default()
-        .quorum(n, w, r)
-        .server(ServerOptions::default().appendfsync(policy.name()))
-        .start(directory)?;
-    let nodes: Vec<_> = cluster
-        .running()
-        .into_iter()
-        .map(|node| cluster.address(node))
-        .collect();
-    let load = load::Load::start(&nodes, options.clients, options.writes_per_second)?;
-    let mut rounds = Vec::new();
-    for number in 0..options.rounds {
-        let victim = number % nodes.len();
-        let mut round = match options.planned {
-            true => shutdown::round(&mut cluster, victim, options.pause_ms)?,
-            false => kill::round(&mut cluster, victim)?,
-        };
-        round.converge_ms = restart_and_converge(&mut cluster, victim)?;
-        let (median, worst) = median_and_max(&round.downtimes_ms);
-        progress.set_message(format!(
-            "{}, round {}: {} ranges, median {}, worst {}, settled after {}",
-            policy.name(),
-            number + 1,
-            round.downtimes_ms.len(),
-            format_ms(median),
-            format_ms(worst),
-            format_ms(round.converge_ms)
-        ));
-        progress.advance();
-        rounds.push(round);
-    }
-    Ok((rounds, load.stop()))
+    let directory = tempfile::tempdir()?;
+    let cluster = options.quorum.cluster().server(policy.server());
+    let mut cluster = cluster.start(directory.path())?;
+    let interval = Duration::from_secs(options.clients as u64) / options.writes_per_second.max(1);
+    let config = Config {
+        clients: options.clients,
+        is_cluster_aware: true,
+        max_redirects: None,
+        pacing: Pacing::Interval(interval),
+        error_pause: Some(Duration::ZERO),
+        timeout: REPLY_TIMEOUT,
+    };
+    let mut random = Random::new(0);
+    let mut writes = || {
+        let key = format!("load:{}", random.below(LIGHT_LOAD_KEYS)).into_bytes();
+        Some(Request::new(&[b"SET", &key, b"a value of the light load"]))
+    };
+    let nodes = cluster.addresses();
+    Generator::connect(&nodes, config)?.run_during(&mut writes, || {
+        let mut rounds = Vec::new();
+        for number in 0..options.rounds {
+            let victim = number % nodes.len();
+            let mut round = match options.planned {
+                true => shutdown::round(&mut cluster, victim, options.pause_ms)?,
+                false => kill::round(&mut cluster, victim)?,
+            };
+            round.converge_ms = restart_and_converge(&mut cluster, victim)?;
+            let (median, worst) = median_and_max(&round.downtimes_ms);
+            progress.set_message(format!(
+                "{}, round {}: {} ranges, median {}, worst {}, settled after {}",
+                policy.name(),
+                number + 1,
+                round.downtimes_ms.len(),
+                format_ms(median),
+                format_ms(worst),
+                format_ms(round.converge_ms)
+            ));
+            progress.advance();
+            rounds.push(round);
+        }
+        Ok(rounds)
+    })
 }
 
 /// Restarts the node, and returns the milliseconds until the cluster has converged and its leaders are balanced.
@@ -196,27 +190,21 @@ fn restart_and_converge(cluster: &mut Cluster, victim: usize) -> io::Result<f64>
     let elapsed = start.elapsed();
     // A lagging replica would distort the next round.
     cluster_status::run_cli(cluster, &["status", "--watch"])?;
-    Ok(elapsed.as_secs_f64() * 1e3)
+    Ok(to_ms(elapsed))
 }
 
 /// Whether the members lead nearly equal numbers of ranges. Leadership returns to the preferred nodes some time after the
 /// replicas have converged.
 fn are_leaders_balanced(status: &Value) -> bool {
-    let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
-    let leader_counts: Vec<u64> = members
-        .iter()
-        .filter_map(|member| member["masters"].as_u64())
-        .collect();
-    let (min, max) = (leader_counts.iter().min(), leader_counts.iter().max());
-    min.zip(max).is_some_and(|(min, max)| max - min <= 2)
+    let counts = || elements(&status["members"]).filter_map(|member| member["masters"].as_u64());
+    let bounds = counts().min().zip(counts().max());
+    bounds.is_some_and(|(min, max)| max - min <= 2)
 }
 
-/// Returns the ranges that a node reports it leads.
-fn led_ranges(cluster: &Cluster, node: usize) -> io::Result<Vec<usize>> {
+/// Returns a key in each range that a node reports it leads.
+fn keys_led_by(cluster: &Cluster, node: usize, prefix: &str) -> io::Result<Vec<Vec<u8>>> {
     let ranges = cluster.ranges(node)?;
-    let ranges = ranges.as_array().map_or(&[][..], Vec::as_slice);
-    let led_ranges = ranges.iter().filter(|range| range["role"] == "master");
-    let numbers = led_ranges.filter_map(|range| usize::try_from(range["range"].as_u64()?).ok());
-    // Exclude the meta range.
-    Ok(numbers.filter(|number| *number < RANGE_COUNT).collect())
+    let led = elements(&ranges).filter(|range| range["role"] == "master");
+    let key = |range: &Value| key_in_range(prefix, range["range"].as_u64()? as usize);
+    Ok(led.filter_map(key).collect())
 }

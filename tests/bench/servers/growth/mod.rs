@@ -6,26 +6,31 @@
 mod keys;
 mod load;
 mod movement;
-mod node;
-mod phase;
+mod report;
 
 use std::io;
-use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use trilith_tests::{Cluster, ClusterOptions, ServerOptions};
+use trilith_store::random::Random;
+use trilith_tests::Cluster;
 
-use crate::cluster_status::{self, ProgressSample};
+use crate::cluster_status::{self, ProgressSample, replicas_of, run_cli, voters_by_range};
+use crate::load::{Config, Generator, Pacing};
 use crate::metrics::{BenchOutput, format_ms, format_thousands};
 use crate::options::{Appendfsync, Quorum};
 use crate::progress::Progress;
-use crate::table::Table;
 use keys::Keys;
-use load::Load;
-use movement::{ExpectedMoves, VotersByRange};
-use phase::PhaseStats;
+use load::{PhaseStats, Writes};
+use movement::Moves;
+use report::{Movement, Phase};
+
+const MAX_REDIRECTS: u64 = 16;
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The longest time for which the load runs before the first phase, to warm up caches and queues.
+const WARM_UP: Duration = Duration::from_secs(3);
 
 /// Two nodes join and leave while clients write.
 #[derive(clap::Args)]
@@ -75,67 +80,44 @@ pub struct Options {
     sample: usize,
 }
 
-/// The results of one phase: data movement and client statistics.
-struct PhaseResult {
-    name: String,
-    seconds: f64,
-    movement: Option<Movement>,
-    client_stats: PhaseStats,
-}
-
-/// The actual and the expected data movement of a phase.
-struct Movement {
-    expected: ExpectedMoves,
-    /// Replicas on nodes that did not hold the range before.
-    replicas: usize,
-    /// Ranges whose leader changed.
-    leaders: usize,
-    sent_bytes: u64,
-    samples: Vec<ProgressSample>,
-}
-
 pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let progress = Progress::new(4 + 2 * options.join);
     let directory = tempfile::tempdir()?;
     progress.set_message(format!("starting {} nodes", options.nodes));
-    let Quorum { n, w, r } = options.quorum;
-    let server = ServerOptions::default()
-        .appendfsync(options.appendfsync.name())
-        .arguments(["--threads".to_owned(), options.threads.to_string()]);
-    let mut cluster = ClusterOptions::default()
-        .nodes(options.nodes)
-        .quorum(n, w, r)
-        .server(server)
-        .start(directory.path())?;
+    let threads = ["--threads", &options.threads.to_string()];
+    let server = options.appendfsync.server().arguments(threads);
+    let cluster = options.quorum.cluster().nodes(options.nodes).server(server);
+    let mut cluster = cluster.start(directory.path())?;
+
     progress.set_message(format!("loading {} keys", options.keys));
-    let keys = Arc::new(Keys::new(options.keys, options.value_bytes));
-    let nodes = cluster.running();
-    let nodes: Vec<_> = nodes.iter().map(|&node| cluster.address(node)).collect();
+    let mut keys = Keys::new(options.keys as usize, options.value_bytes);
     let fill_start = Instant::now();
-    keys::fill(&keys, &nodes)?;
+    keys.fill(&cluster.addresses())?;
     let fill_seconds = fill_start.elapsed().as_secs_f64();
     progress.set_message(format!("loaded in {fill_seconds:.1} s"));
     progress.advance();
 
-    let load = Load::start(
-        &nodes,
-        options.connections,
-        options.writes_per_second,
-        &keys,
-    )?;
-    let phases = run_phases(options, &mut cluster, &load, &progress)?;
-    load.stop();
+    let phases = run_phases(options, &mut cluster, &mut keys, &progress)?;
     progress.set_message("reading the keys");
-    let verification = keys::verify(&keys, &cluster, options.sample)?;
+    let verification = keys.verify(&cluster, options.sample)?;
     progress.advance();
     Ok(BenchOutput {
-        text: format_report(options, &phases, &verification, fill_seconds),
+        text: format!(
+            "{} keys of {} bytes, loaded in {fill_seconds:.1} s; {} writes/s, appendfsync {}, N W R {}\n\n{}{}\n",
+            format_thousands(f64::from(options.keys)),
+            options.value_bytes,
+            format_thousands(f64::from(options.writes_per_second)),
+            options.appendfsync.name(),
+            options.quorum.name(),
+            report::text(&phases),
+            verification.text(),
+        ),
         json: json!({
             "keys": options.keys,
             "writes_per_second": options.writes_per_second,
             "appendfsync": options.appendfsync.name(),
             "fill_seconds": fill_seconds,
-            "phases": phases.iter().map(PhaseResult::json).collect::<Vec<_>>(),
+            "phases": phases.iter().map(Phase::json).collect::<Vec<_>>(),
             "check": verification.json(),
         }),
     })
@@ -144,244 +126,133 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
 fn run_phases(
     options: &Options,
     cluster: &mut Cluster,
-    load: &Arc<Load>,
+    keys: &mut Keys,
     progress: &Progress,
-) -> io::Result<Vec<PhaseResult>> {
-    let mut phases = Vec::new();
-    let steady_time = Duration::from_secs_f64(options.calm_seconds);
-    // Warm up the caches and queues of both the clients and the servers.
-    load.next_phase();
-    sleep(steady_time.min(Duration::from_secs(3)));
-    phases.push(steady_phase("before", steady_time, load, progress));
-    let mut joined = Vec::new();
-    for _ in 0..options.join {
-        let name = format!("node {} joins", cluster.running().len() + 1);
-        let (phase, node) = join(&name, cluster, load, progress, options.quorum)?;
-        joined.push(node);
-        phases.push(phase);
-    }
-    phases.push(steady_phase("between", steady_time, load, progress));
-    for node in joined.into_iter().rev() {
-        let name = format!("node {} leaves", cluster.running().len());
-        phases.push(leave(&name, node, cluster, load, progress, options.quorum)?);
-    }
-    phases.push(steady_phase("after", steady_time, load, progress));
+) -> io::Result<Vec<Phase>> {
+    let config = Config {
+        clients: options.connections,
+        is_cluster_aware: true,
+        max_redirects: Some(MAX_REDIRECTS),
+        pacing: Pacing::OpenLoop(options.writes_per_second),
+        error_pause: Some(Duration::ZERO),
+        timeout: REPLY_TIMEOUT,
+    };
+    let mut generator = Generator::connect(&cluster.addresses(), config)?;
+    let stats = &PhaseStats::default();
+    let mut writes = Writes {
+        keys,
+        stats,
+        random: Random::new(2),
+    };
+    let scenario = Scenario {
+        options,
+        cluster,
+        stats,
+        progress,
+        phases: Vec::new(),
+    };
+    let (phases, _) = generator.run_during(&mut writes, || scenario.run())?;
     Ok(phases)
 }
 
-fn steady_phase(name: &str, time: Duration, load: &Load, progress: &Progress) -> PhaseResult {
-    progress.set_message(format!("{name}: {:.0} s of load", time.as_secs_f64()));
-    let _ = load.next_phase();
-    sleep(time);
-    let client_stats = load.next_phase();
-    progress.set_message(format!("{name}: {}", client_stats.summary()));
-    progress.advance();
-    PhaseResult {
-        name: name.to_owned(),
-        seconds: time.as_secs_f64(),
-        movement: None,
-        client_stats,
-    }
+/// Changes the cluster while the load runs, and records each phase.
+struct Scenario<'a> {
+    options: &'a Options,
+    cluster: &'a mut Cluster,
+    stats: &'a PhaseStats,
+    progress: &'a Progress,
+    phases: Vec<Phase>,
 }
 
-fn join(
-    name: &str,
-    cluster: &mut Cluster,
-    load: &Arc<Load>,
-    progress: &Progress,
-    quorum: Quorum,
-) -> io::Result<(PhaseResult, usize)> {
-    let before = PhaseStart::capture(cluster)?;
-    load.next_phase();
-    let start = Instant::now();
-    let node = cluster.add()?;
-    load.add_node(cluster.address(node))?;
-    let id = cluster.id(node).to_owned();
-    let has_joined =
-        |status: &Value| cluster_status::member_status(status, &id)["copies"].as_u64() > Some(0);
-    let samples = cluster_status::await_converged(cluster, start, has_joined, |sample| {
-        report_progress(name, sample, load, progress)
-    })?;
-    let phase = before.finish(name, start, samples, cluster, load, quorum, progress)?;
-    Ok((phase, node))
-}
-
-fn leave(
-    name: &str,
-    node: usize,
-    cluster: &mut Cluster,
-    load: &Load,
-    progress: &Progress,
-    quorum: Quorum,
-) -> io::Result<PhaseResult> {
-    let before = PhaseStart::capture(cluster)?;
-    let id = cluster.id(node).to_owned();
-    load.next_phase();
-    let start = Instant::now();
-    cluster_status::run_cli(cluster, &["drain", &id, "--no-wait"])?;
-    let is_drained = |status: &Value| cluster_status::member_status(status, &id)["copies"] == 0;
-    let samples = cluster_status::await_converged(cluster, start, is_drained, |sample| {
-        report_progress(name, sample, load, progress)
-    })?;
-    let phase = before.finish(name, start, samples, cluster, load, quorum, progress)?;
-    // The node is stopped only once it holds no replicas.
-    load.remove_node(cluster.address(node));
-    cluster.stop(node)?;
-    cluster_status::run_cli(cluster, &["remove", &id, "--yes"])?;
-    Ok(phase)
-}
-
-fn report_progress(name: &str, sample: &ProgressSample, load: &Load, progress: &Progress) {
-    progress.set_message(format!(
-        "{name}: {} of 257 ranges in place, {} moving, {} MB sent, p99 {}",
-        sample.in_place,
-        sample.moving,
-        sample.sent_bytes / 1_000_000,
-        format_ms(load.recent_p99()),
-    ));
-}
-
-/// The cluster's replica placement and transfer counter at the start of a phase.
-struct PhaseStart {
-    voters: VotersByRange,
-    sent_bytes: u64,
-}
-
-impl PhaseStart {
-    fn capture(cluster: &Cluster) -> io::Result<Self> {
-        Ok(Self {
-            voters: cluster_status::voters_by_range(cluster)?,
-            sent_bytes: sent_bytes(cluster)?,
-        })
+impl Scenario<'_> {
+    fn run(mut self) -> io::Result<Vec<Phase>> {
+        let steady_time = Duration::from_secs_f64(self.options.calm_seconds);
+        sleep(steady_time.min(WARM_UP));
+        self.steady("before", steady_time);
+        let extra_nodes = self.options.nodes..self.options.nodes + self.options.join;
+        for node in extra_nodes.clone() {
+            self.rebalance(node, "joins", Cluster::add, |replicas| replicas > 0)?;
+        }
+        self.steady("between", steady_time);
+        for node in extra_nodes.rev() {
+            let id = self.cluster.id(node).to_owned();
+            let drain = |cluster: &mut Cluster| run_cli(cluster, &["drain", &id, "--no-wait"]);
+            self.rebalance(node, "leaves", drain, |replicas| replicas == 0)?;
+            self.cluster.stop(node)?;
+            run_cli(self.cluster, &["remove", &id, "--yes"])?;
+        }
+        self.steady("after", steady_time);
+        Ok(self.phases)
     }
 
-    #[allow(clippy::too_many_arguments)]
-    fn finish(
-        self,
-        name: &str,
-        start: Instant,
-        samples: Vec<ProgressSample>,
-        cluster: &Cluster,
-        load: &Load,
-        quorum: Quorum,
-        progress: &Progress,
-    ) -> io::Result<PhaseResult> {
-        let seconds = start.elapsed().as_secs_f64();
-        let client_stats = load.next_phase();
-        let after = cluster_status::voters_by_range(cluster)?;
-        let status = cluster_status::status(cluster)?;
-        let expected = movement::expected_moves(&self.voters, &status, usize::from(quorum.n))?;
-        let (replicas, leaders) = movement::actual_moves(&self.voters, &after);
-        progress.set_message(format!("{name}: {}", client_stats.summary()));
-        progress.advance();
-        let movement = Movement {
-            expected,
-            replicas,
-            leaders,
-            sent_bytes: sent_bytes(cluster)?.saturating_sub(self.sent_bytes),
-            samples,
-        };
-        Ok(PhaseResult {
+    fn steady(&mut self, name: &str, time: Duration) {
+        let seconds = time.as_secs_f64();
+        self.progress
+            .set_message(format!("{name}: {seconds:.0} s of load"));
+        self.stats.next_phase();
+        sleep(time);
+        self.record(Phase {
             name: name.to_owned(),
             seconds,
-            movement: Some(movement),
-            client_stats,
-        })
-    }
-}
-
-fn sent_bytes(cluster: &Cluster) -> io::Result<u64> {
-    let status = cluster_status::status(cluster)?;
-    Ok(status["progress"]["sent_bytes"].as_u64().unwrap_or(0))
-}
-
-fn format_report(
-    options: &Options,
-    phases: &[PhaseResult],
-    verification: &keys::Verification,
-    fill_seconds: f64,
-) -> String {
-    let mut table = Table::new(&[
-        "phase",
-        "time",
-        "copies",
-        "must",
-        "masters",
-        "must",
-        "sent",
-        "writes",
-        "failed",
-        "moved",
-        "p50",
-        "p99",
-        "p99.9",
-        "longest",
-        "p99/before",
-        "looks",
-    ]);
-    let baseline_p99 = phases
-        .first()
-        .map_or(f64::NAN, |phase| phase.client_stats.p99_ms());
-    let mut failures = String::new();
-    for phase in phases {
-        table.add_row(phase.cells(baseline_p99));
-        failures.push_str(&phase.client_stats.failures(&phase.name));
-    }
-    format!(
-        "{} keys of {} bytes, loaded in {fill_seconds:.1} s; {} writes/s, appendfsync {}, N W R {}\n\n{}\n{failures}{}\n",
-        format_thousands(f64::from(options.keys)),
-        options.value_bytes,
-        format_thousands(f64::from(options.writes_per_second)),
-        options.appendfsync.name(),
-        options.quorum.name(),
-        table.text(),
-        verification.text(),
-    )
-}
-
-impl PhaseResult {
-    fn cells(&self, baseline_p99: f64) -> Vec<String> {
-        let cell =
-            |format: fn(&Movement) -> String| self.movement.as_ref().map_or("-".into(), format);
-        let mut cells = vec![
-            self.name.clone(),
-            format!("{:.1} s", self.seconds),
-            cell(|movement| movement.replicas.to_string()),
-            cell(|movement| movement.expected.replicas.to_string()),
-            cell(|movement| movement.leaders.to_string()),
-            cell(|movement| movement.expected.leaders.to_string()),
-            cell(|movement| format!("{:.1} MB", movement.sent_bytes as f64 / 1e6)),
-        ];
-        cells.extend(self.client_stats.cells());
-        cells.push(format!("{:.2}", self.client_stats.p99_ms() / baseline_p99));
-        cells.push(cell(|movement| movement.samples.len().to_string()));
-        cells
-    }
-
-    fn json(&self) -> Value {
-        let movement = self.movement.as_ref().map(|movement| {
-            let samples = movement.samples.iter().map(|sample| {
-                json!({
-                    "seconds": sample.seconds,
-                    "in_place": sample.in_place,
-                    "moving": sample.moving,
-                    "sent_bytes": sample.sent_bytes,
-                })
-            });
-            json!({
-                "copies": movement.replicas,
-                "copies_expected": movement.expected.replicas,
-                "masters": movement.leaders,
-                "masters_expected": movement.expected.leaders,
-                "sent_bytes": movement.sent_bytes,
-                "looks": samples.collect::<Vec<_>>(),
-            })
+            movement: None,
+            writes: self.stats.next_phase(),
         });
-        json!({
-            "phase": self.name,
-            "seconds": self.seconds,
-            "moved": movement,
-            "clients": self.client_stats.json(),
-        })
     }
+
+    /// Applies `change`, and waits until the cluster has converged and `is_done` holds for the number of replicas on `node`.
+    fn rebalance<T>(
+        &mut self,
+        node: usize,
+        verb: &str,
+        change: impl FnOnce(&mut Cluster) -> io::Result<T>,
+        is_done: fn(u64) -> bool,
+    ) -> io::Result<()> {
+        let name = format!("node {} {verb}", node + 1);
+        let before = voters_by_range(self.cluster)?;
+        let sent_before = sent_bytes(&cluster_status::status(self.cluster)?);
+        self.stats.next_phase();
+        let start = Instant::now();
+        change(self.cluster)?;
+        let id = self.cluster.id(node);
+        let is_done = |status: &Value| replicas_of(status, id).is_some_and(is_done);
+        let show = |sample: &ProgressSample| self.show_progress(&name, sample);
+        let samples = cluster_status::await_converged(self.cluster, start, is_done, show)?;
+        let seconds = start.elapsed().as_secs_f64();
+        let writes = self.stats.next_phase();
+
+        let status = cluster_status::status(self.cluster)?;
+        let movement = Some(Movement {
+            expected: Moves::expected(&before, &status, self.options.quorum.n.into())?,
+            actual: Moves::between(&before, &voters_by_range(self.cluster)?),
+            sent_bytes: sent_bytes(&status).saturating_sub(sent_before),
+            samples,
+        });
+        self.record(Phase {
+            name,
+            seconds,
+            movement,
+            writes,
+        });
+        Ok(())
+    }
+
+    fn show_progress(&self, name: &str, sample: &ProgressSample) {
+        self.progress.set_message(format!(
+            "{name}: {} of 257 ranges in place, {} moving, {} MB sent, p99 {}",
+            sample.in_place,
+            sample.moving,
+            sample.sent_bytes / 1_000_000,
+            format_ms(self.stats.recent_p99_ms()),
+        ));
+    }
+
+    fn record(&mut self, phase: Phase) {
+        self.progress.set_message(phase.summary());
+        self.progress.advance();
+        self.phases.push(phase);
+    }
+}
+
+fn sent_bytes(status: &Value) -> u64 {
+    status["progress"]["sent_bytes"].as_u64().unwrap_or(0)
 }

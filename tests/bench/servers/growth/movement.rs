@@ -1,50 +1,53 @@
 //! Computes the expected data movement from the placement function, and the actual movement.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use serde_json::Value;
 use trilith_cluster::ring::NodeId;
 use trilith_cluster::ring::placement::{Member, State, Table, moves, place};
 
-/// The voters of each range, the leader first.
-pub type VotersByRange = BTreeMap<u64, Vec<String>>;
+use crate::cluster_status::{VotersByRange, elements};
 
-/// The numbers of replicas and leaders that the placement function moves.
-pub struct ExpectedMoves {
+/// The difference between two placements.
+#[derive(Default)]
+pub struct Moves {
+    /// Replicas on nodes that did not hold the range before.
     pub replicas: usize,
+    /// Ranges whose leader changed.
     pub leaders: usize,
 }
 
-/// Computes the moves from the placement `before` to a placement on the members in `status`.
-pub fn expected_moves(
-    before: &VotersByRange,
-    status: &Value,
-    replicas: usize,
-) -> io::Result<ExpectedMoves> {
-    let rows = before
-        .values()
-        .map(|ids| ids.iter().map(|id| parse_node_id(id)).collect());
-    let rows = rows.collect::<io::Result<Vec<Vec<NodeId>>>>()?;
-    let old = Table::try_from(rows)
-        .map_err(|error| io::Error::other(format!("the ranges were no table before: {error}")))?;
-    let new = place(&old, &members(status)?, replicas);
-    let moves = moves(&old, &new);
-    Ok(ExpectedMoves {
-        replicas: moves.added.len(),
-        leaders: moves.masters.len(),
-    })
+impl Moves {
+    /// Computes the moves from the placement `before` to a placement on the members in `status`.
+    pub fn expected(before: &VotersByRange, status: &Value, replicas: usize) -> io::Result<Self> {
+        let parse_row = |ids: &Vec<String>| ids.iter().map(|id| parse_node_id(id)).collect();
+        let rows: io::Result<Vec<Vec<NodeId>>> = before.values().map(parse_row).collect();
+        let old = Table::try_from(rows?)
+            .map_err(|error| io::Error::other(format!("invalid placement: {error}")))?;
+        let moves = moves(&old, &place(&old, &members(status)?, replicas));
+        Ok(Self {
+            replicas: moves.added.len(),
+            leaders: moves.masters.len(),
+        })
+    }
+
+    pub fn between(before: &VotersByRange, after: &VotersByRange) -> Self {
+        let mut moves = Self::default();
+        for (range, new) in after {
+            let old = before.get(range).map_or(&[][..], Vec::as_slice);
+            moves.replicas += new.iter().filter(|id| !old.contains(id)).count();
+            moves.leaders += usize::from(old.first() != new.first());
+        }
+        moves
+    }
 }
 
 fn parse_node_id(id: &str) -> io::Result<NodeId> {
-    let number = u64::from_str_radix(id, 16);
-    number
-        .map(NodeId)
-        .map_err(|error| io::Error::other(format!("{id:?} is no node's id: {error}")))
+    let invalid = |error| io::Error::other(format!("invalid node id {id:?}: {error}"));
+    u64::from_str_radix(id, 16).map(NodeId).map_err(invalid)
 }
 
 fn members(status: &Value) -> io::Result<Vec<Member>> {
-    let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
     let member = |row: &Value| {
         Ok(Member {
             id: parse_node_id(row["id"].as_str().unwrap_or_default())?,
@@ -57,20 +60,5 @@ fn members(status: &Value) -> io::Result<Vec<Member>> {
             },
         })
     };
-    members.iter().map(member).collect()
-}
-
-/// Returns the number of replicas added and the number of leaders changed.
-pub fn actual_moves(before: &VotersByRange, after: &VotersByRange) -> (usize, usize) {
-    let (mut replicas, mut leaders) = (0, 0);
-    for (range, new_voters) in after {
-        let old_voters: BTreeSet<&String> = before.get(range).into_iter().flatten().collect();
-        replicas += new_voters
-            .iter()
-            .filter(|id| !old_voters.contains(id))
-            .count();
-        let leader = before.get(range).and_then(|ids| ids.first());
-        leaders += usize::from(leader != new_voters.first());
-    }
-    (replicas, leaders)
+    elements(&status["members"]).map(member).collect()
 }

@@ -50,12 +50,11 @@ impl Values {
     pub fn new(items: u64) -> Self {
         let mut random = Random::new(1);
         let text = (0..TEXT_BYTES).map(|_| b"0123456789abcdef"[random.index(16)]);
-        let text = text.collect();
         Self {
+            text: text.collect(),
             items,
             iterations: 0,
             random,
-            text,
         }
     }
 

@@ -29,6 +29,10 @@ impl Workload {
     }
 }
 
+/// Commands that read the first item of [`SET_PIPELINED`] and of [`LEADERBOARD`].
+pub const GET_FIRST_KEY: &[&str] = &["GET", "key:000000000"];
+pub const GET_FIRST_SCORE: &[&str] = &["ZSCORE", "board", "player:000000000"];
+
 /// The size of a string's key and value.
 pub const STRING_BYTES: u64 = 113;
 

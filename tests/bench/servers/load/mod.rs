@@ -1,233 +1,156 @@
-//! The load generator for comparisons between servers: one thread, and one batch in flight on each connection.
+//! The load generator of all benchmarks: one thread that sends requests on non-blocking connections, and times them.
 //!
-//! It must stay cheaper than the servers: a round trip takes one write and usually one read.
+//! A benchmark supplies a [`Source`] of requests, and a [`Config`] that says when and where they are sent.
+//!
+//! The generator must stay cheaper than the servers. For a client that is not cluster-aware, a round trip takes one write
+//! and usually one read, and neither allocates nor copies the request.
 
 mod batch;
 pub mod catalog;
+mod connection;
+mod pool;
 mod replies;
+pub mod routing;
+mod run;
+mod stats;
+mod workload;
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::borrow::Cow;
+use std::io;
 use std::net::SocketAddr;
+use std::panic::resume_unwind;
 use std::time::{Duration, Instant};
 
-use mio::event::Event;
-use mio::net::TcpStream;
-use mio::{Events, Interest, Poll, Token};
-use trilith_tests::{Client, Reply};
+use trilith_tests::client::encode;
 
-use crate::metrics::Latencies;
 pub use batch::MAX_ITEMS;
-use batch::{ItemOrder, RequestBatch, Values};
-use catalog::Workload;
-use replies::ReplyCounter;
+use pool::Pool;
+use run::Run;
+pub use stats::Stats;
+pub use workload::{CONNECTIONS, WorkloadClients};
 
-pub const CONNECTIONS: usize = 50;
+/// When and where requests are sent.
+#[derive(Clone, Copy)]
+pub struct Config {
+    pub clients: usize,
+    /// A cluster-aware client connects to every node, sends each request to its key's leader, and follows redirects. Other
+    /// clients are spread over the nodes, and move to the next node when their connection fails.
+    pub is_cluster_aware: bool,
+    /// Without a limit, a request follows redirects until its timeout, and backs off if they form a loop.
+    pub max_redirects: Option<u64>,
+    pub pacing: Pacing,
+    /// How long a client rests after a failed request. With `None`, a failure ends the run with an error.
+    pub error_pause: Option<Duration>,
+    /// A connection fails if its next reply takes longer.
+    pub timeout: Duration,
+}
 
-const FILL_ITERATIONS_PER_BATCH: usize = 32;
-const READ_BYTES: usize = 64 << 10;
-const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+impl Default for Config {
+    /// One client that sends one request after another, none of which may fail.
+    fn default() -> Self {
+        Self {
+            clients: 1,
+            is_cluster_aware: false,
+            max_redirects: None,
+            pacing: Pacing::Pipelined(1),
+            error_pause: None,
+            timeout: Duration::from_secs(60),
+        }
+    }
+}
 
-/// The results of one run, as the clients measured them.
-pub struct Measurement {
+#[derive(Clone, Copy)]
+pub enum Pacing {
+    /// Each client keeps this many requests in flight.
+    Pipelined(usize),
+    /// Each client rests this long after each reply.
+    Pause(Duration),
+    /// Each client sends one request per interval. It skips those that it misses while it waits for a reply.
+    Interval(Duration),
+    /// Requests per second of all clients together, sent regardless of replies. Latency counts from the scheduled time.
+    OpenLoop(u32),
+}
+
+/// Encoded commands that are sent and timed together.
+pub struct Request<'a> {
+    pub bytes: Cow<'a, [u8]>,
     pub commands: u64,
-    pub elapsed: Duration,
-    /// Round-trip times of whole batches.
-    pub latencies: Latencies,
+    /// The range of the keys, by which a cluster-aware client routes the request.
+    pub range: usize,
+    /// Identifies the request to [`Source::complete`].
+    pub id: usize,
 }
 
-/// The clients of one workload on one server.
-pub struct Load {
-    clients: Clients,
-    batch: RequestBatch,
-    values: Values,
-}
-
-impl Load {
-    /// Spreads the connections evenly over `addresses`, and writes the workload's data set.
-    pub fn prepare(addresses: &[SocketAddr], workload: &Workload, keys: u64) -> io::Result<Self> {
-        let mut sha = String::new();
-        if let Some(script) = workload.script {
-            for &address in addresses {
-                sha = load_script(address, script)?;
-            }
+impl Request<'_> {
+    /// One command, whose first argument is its key.
+    pub fn new(command: &[&[u8]]) -> Self {
+        Self {
+            bytes: encode(command).into(),
+            commands: 1,
+            range: routing::range_of_key(command[1]),
+            id: 0,
         }
-        let items = keys.div_ceil(workload.keys_per_item);
-        let mut clients = Clients::connect(addresses)?;
-        let mut values = Values::new(items);
-        let mut fill = RequestBatch::new(workload.fill, FILL_ITERATIONS_PER_BATCH, items, &sha)?;
-        let batches = items.div_ceil(FILL_ITERATIONS_PER_BATCH as u64);
-        clients.run(&mut fill, &mut values, ItemOrder::Sequential, |sent, _| {
-            sent < batches
-        })?;
-        Ok(Self {
-            clients,
-            batch: RequestBatch::new(
-                workload.iteration,
-                workload.iterations_per_batch,
-                items,
-                &sha,
-            )?,
-            values,
-        })
-    }
-
-    /// Sends batches for `duration`, at least one, and waits for the last replies.
-    pub fn run(&mut self, duration: Duration) -> io::Result<Measurement> {
-        let has_more = |sent, elapsed| sent == 0 || elapsed < duration;
-        self.clients.run(
-            &mut self.batch,
-            &mut self.values,
-            ItemOrder::Random,
-            has_more,
-        )
     }
 }
 
-/// Loads a script, and returns its SHA-1 digest.
-fn load_script(address: SocketAddr, script: &str) -> io::Result<String> {
-    match Client::connect(address)?.call(&["SCRIPT", "LOAD", script])? {
-        Reply::Bulk(sha) => Ok(String::from_utf8_lossy(&sha).into_owned()),
-        other => Err(io::Error::other(format!(
-            "unexpected reply to SCRIPT LOAD: {other:?}"
-        ))),
+/// A request that was sent, and its outcome.
+pub struct Call {
+    pub client: usize,
+    pub id: usize,
+    /// The first error or nil reply, or the reason why the connection failed.
+    pub error: Option<String>,
+    started_at: Instant,
+    commands: u64,
+    range: usize,
+    redirects: u64,
+    /// The request, if it may have to follow a redirect.
+    bytes: Vec<u8>,
+}
+
+/// The requests of a load.
+pub trait Source {
+    /// Returns a client's next request. After `None` the client is done, except in an open loop, which tries again later.
+    fn next(&mut self, client: usize) -> Option<Request<'_>>;
+
+    /// Called when a request has succeeded or failed.
+    fn complete(&mut self, _call: &Call, _now: Instant) {}
+}
+
+impl<F: FnMut() -> Option<Request<'static>>> Source for F {
+    fn next(&mut self, _client: usize) -> Option<Request<'_>> {
+        self()
     }
 }
 
-struct Clients {
-    poll: Poll,
-    /// The connections, indexed by poll token.
-    connections: Vec<Connection>,
-}
+/// Connected clients. Each run waits for its last replies, and leaves the connections open for the next run.
+pub struct Generator(Pool);
 
-impl Clients {
-    fn connect(addresses: &[SocketAddr]) -> io::Result<Self> {
-        let poll = Poll::new()?;
-        let mut connections = Vec::new();
-        for address in addresses.iter().cycle().take(CONNECTIONS) {
-            let stream = std::net::TcpStream::connect(address)?;
-            stream.set_nodelay(true)?;
-            stream.set_nonblocking(true)?;
-            let mut stream = TcpStream::from_std(stream);
-            let interest = Interest::READABLE | Interest::WRITABLE;
-            poll.registry()
-                .register(&mut stream, Token(connections.len()), interest)?;
-            connections.push(Connection {
-                stream,
-                unsent: Vec::new(),
-                replies: ReplyCounter::default(),
-                sent_at: None,
-            });
-        }
-        Ok(Self { poll, connections })
+impl Generator {
+    pub fn connect(nodes: &[SocketAddr], config: Config) -> io::Result<Self> {
+        Pool::connect(nodes, config).map(Self)
     }
 
-    /// Keeps every connection busy while `has_more` holds for the number of batches sent and the time elapsed.
-    fn run(
+    /// Sends all requests of `source`.
+    pub fn run(&mut self, source: &mut impl Source) -> io::Result<Stats> {
+        Run::new(&mut self.0, source, |_| true).finish()
+    }
+
+    /// Sends requests for `duration`.
+    pub fn run_for(&mut self, source: &mut impl Source, duration: Duration) -> io::Result<Stats> {
+        Run::new(&mut self.0, source, |elapsed| elapsed < duration).finish()
+    }
+
+    /// Sends requests while `work` runs on another thread.
+    pub fn run_during<T: Send>(
         &mut self,
-        batch: &mut RequestBatch,
-        values: &mut Values,
-        order: ItemOrder,
-        has_more: impl Fn(u64, Duration) -> bool,
-    ) -> io::Result<Measurement> {
-        let mut events = Events::with_capacity(CONNECTIONS);
-        let mut buffer = vec![0; READ_BYTES];
-        let mut latencies = Latencies::new();
-        let commands = batch.commands();
-        let mut sent = 0;
-        let start = Instant::now();
-        // Returns the number of batches sent: 0 or 1.
-        let mut send_next = |connection: &mut Connection, now: Instant| -> io::Result<usize> {
-            if !has_more(sent, now - start) {
-                return Ok(0);
-            }
-            sent += 1;
-            connection.send(batch.update(values, order), commands, now)?;
-            Ok(1)
-        };
-        let mut in_flight = 0;
-        for connection in &mut self.connections {
-            in_flight += send_next(connection, Instant::now())?;
-        }
-        while in_flight > 0 {
-            match self.poll.poll(&mut events, Some(REPLY_TIMEOUT)) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                other => other?,
-            }
-            if events.is_empty() {
-                let text = format!("no reply within {REPLY_TIMEOUT:?}");
-                return Err(io::Error::new(ErrorKind::TimedOut, text));
-            }
-            for event in &events {
-                let connection = &mut self.connections[event.token().0];
-                if let Some(sent_at) = connection.advance(event, &mut buffer)? {
-                    let now = Instant::now();
-                    latencies.record(now - sent_at);
-                    in_flight = in_flight - 1 + send_next(connection, now)?;
-                }
-            }
-        }
-        Ok(Measurement {
-            commands: sent * commands,
-            elapsed: start.elapsed(),
-            latencies,
+        source: &mut impl Source,
+        work: impl FnOnce() -> io::Result<T> + Send,
+    ) -> io::Result<(T, Stats)> {
+        std::thread::scope(|scope| {
+            let worker = scope.spawn(work);
+            let stats = Run::new(&mut self.0, source, |_| !worker.is_finished()).finish();
+            let result = worker.join().unwrap_or_else(|panic| resume_unwind(panic));
+            Ok((result?, stats?))
         })
     }
-}
-
-struct Connection {
-    stream: TcpStream,
-    /// The part of the batch that did not fit into the socket's buffer.
-    unsent: Vec<u8>,
-    replies: ReplyCounter,
-    /// Set while a batch is in flight.
-    sent_at: Option<Instant>,
-}
-
-impl Connection {
-    fn send(&mut self, requests: &[u8], commands: u64, now: Instant) -> io::Result<()> {
-        self.sent_at = Some(now);
-        self.replies.add_expected(commands);
-        let written = write_until_full(&mut self.stream, requests)?;
-        self.unsent.extend_from_slice(&requests[written..]);
-        Ok(())
-    }
-
-    /// Handles a readiness event. If the event completes the batch, returns the batch's send time.
-    fn advance(&mut self, event: &Event, buffer: &mut [u8]) -> io::Result<Option<Instant>> {
-        let written = write_until_full(&mut self.stream, &self.unsent)?;
-        self.unsent.drain(..written);
-        if event.is_readable() {
-            self.receive(buffer)?;
-        }
-        if event.is_read_closed() {
-            return Err(io::Error::other("the server closed a connection"));
-        }
-        Ok(self.sent_at.take_if(|_| self.replies.is_complete()))
-    }
-
-    fn receive(&mut self, buffer: &mut [u8]) -> io::Result<()> {
-        loop {
-            let read = match self.stream.read(buffer) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-                other => other?,
-            };
-            self.replies.feed(&buffer[..read])?;
-            // With epoll, a short read has emptied the socket, and more data causes another event.
-            if read < buffer.len() {
-                return Ok(());
-            }
-        }
-    }
-}
-
-/// Writes until the socket would block, and returns the number of bytes written.
-fn write_until_full(stream: &mut TcpStream, bytes: &[u8]) -> io::Result<usize> {
-    let mut written = 0;
-    while written < bytes.len() {
-        match stream.write(&bytes[written..]) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-            other => written += other?,
-        }
-    }
-    Ok(written)
 }

@@ -4,7 +4,7 @@
 
 use std::io;
 
-/// Tracks the replies that one connection is waiting for.
+/// Tracks the replies to one request.
 #[derive(Default)]
 pub struct ReplyCounter {
     /// Replies and array elements whose first line has not arrived.
@@ -13,6 +13,8 @@ pub struct ReplyCounter {
     skip_bytes: usize,
     /// The start of a line that the last read split.
     partial: Vec<u8>,
+    /// The first error or nil.
+    pub error: Option<String>,
 }
 
 impl ReplyCounter {
@@ -24,15 +26,21 @@ impl ReplyCounter {
         self.missing == 0 && self.skip_bytes == 0
     }
 
-    /// Consumes the next bytes of the connection.
-    pub fn feed(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    /// Consumes bytes up to the end of the expected replies, and returns the rest.
+    pub fn feed<'a>(&mut self, mut bytes: &'a [u8]) -> io::Result<&'a [u8]> {
+        if self.is_complete() {
+            return Err(io::Error::other(unexpected(bytes)));
+        }
         loop {
             let skipped = self.skip_bytes.min(bytes.len());
             self.skip_bytes -= skipped;
             bytes = &bytes[skipped..];
+            if self.missing == 0 {
+                return Ok(bytes);
+            }
             let Some(end) = bytes.iter().position(|&byte| byte == b'\n') else {
                 self.partial.extend_from_slice(bytes);
-                return Ok(());
+                return Ok(&[]);
             };
             let (line, rest) = bytes.split_at(end + 1);
             if self.partial.is_empty() {
@@ -47,26 +55,34 @@ impl ReplyCounter {
     }
 
     fn count_line(&mut self, line: &[u8]) -> io::Result<()> {
-        let unexpected = || {
-            let text = String::from_utf8_lossy(line.trim_ascii_end());
-            io::Error::other(format!("unexpected reply {text:?}"))
-        };
-        self.missing = self.missing.checked_sub(1).ok_or_else(unexpected)?;
+        let malformed = || io::Error::other(unexpected(line));
+        self.missing -= 1;
         match line {
             [b'+' | b':', ..] => {}
+            [b'-', text @ .., b'\r', b'\n'] => {
+                self.error
+                    .get_or_insert_with(|| String::from_utf8_lossy(text).into());
+            }
+            [b'$' | b'*', b'-', ..] => {
+                self.error.get_or_insert_with(|| unexpected(line));
+            }
             [b'$', digits @ .., b'\r', b'\n'] => {
-                self.skip_bytes = parse_length(digits).ok_or_else(unexpected)? as usize + 2;
+                self.skip_bytes = parse_length(digits).ok_or_else(malformed)? as usize + 2;
             }
             [b'*', digits @ .., b'\r', b'\n'] => {
-                self.missing += u64::from(parse_length(digits).ok_or_else(unexpected)?);
+                self.missing += u64::from(parse_length(digits).ok_or_else(malformed)?);
             }
-            _ => return Err(unexpected()),
+            _ => return Err(malformed()),
         }
         Ok(())
     }
 }
 
-/// Parses a RESP length. Returns `None` for the -1 of a nil.
+fn unexpected(reply: &[u8]) -> String {
+    let text = String::from_utf8_lossy(reply.trim_ascii_end());
+    format!("unexpected reply {text:?}")
+}
+
 fn parse_length(digits: &[u8]) -> Option<u32> {
     digits.iter().try_fold(0_u32, |length, &digit| {
         let digit = char::from(digit).to_digit(10)?;
@@ -86,9 +102,9 @@ mod tests {
             replies.add_expected(3);
             for chunk in bytes.chunks(size) {
                 assert!(!replies.is_complete());
-                replies.feed(chunk).unwrap();
+                assert!(replies.feed(chunk).unwrap().is_empty());
             }
-            assert!(replies.is_complete());
+            assert!(replies.is_complete() && replies.error.is_none());
         }
     }
 
@@ -103,7 +119,11 @@ mod tests {
         ] {
             let mut replies = ReplyCounter::default();
             replies.add_expected(1);
-            assert!(replies.feed(text.as_bytes()).is_err(), "{text:?}");
+            let is_rejected = match replies.feed(text.as_bytes()).unwrap() {
+                [] => replies.error.is_some(),
+                surplus => replies.feed(surplus).is_err(),
+            };
+            assert!(is_rejected, "{text:?}");
         }
     }
 }

@@ -44,10 +44,8 @@ pub fn svg(title: &str, bars: &[(&str, f64)]) -> String {
         let (width, baseline) = (width_of(ratio), y + BAR_HEIGHT - 2);
         // The colour agrees with the rounded value.
         let class = if ratio < 0.995 { "slower" } else { "faster" };
-        let weight = match index + 1 == bars.len() {
-            true => r#" class="bold""#,
-            false => "",
-        };
+        let is_last = index + 1 == bars.len();
+        let weight = if is_last { r#" class="bold""# } else { "" };
         shapes.push(format!(
             r#"<rect class="{class}" x="{LEFT}" y="{y}" width="{width}" height="{BAR_HEIGHT}"/>"#
         ));

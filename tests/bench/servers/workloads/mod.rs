@@ -16,14 +16,12 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::value_parser;
 use trilith_tests::process::processor_time;
 
+use crate::deployment::Deployment;
 use crate::load::catalog::{STRING_BYTES, WORKLOADS, Workload};
-use crate::load::{CONNECTIONS, Load, MAX_ITEMS};
+use crate::load::{CONNECTIONS, MAX_ITEMS, WorkloadClients};
 use crate::metrics::{BenchOutput, format_thousands};
+use crate::programs::{Comparison, Program, Role, Selection, Setup, Topology, turn_order};
 use crate::progress::Progress;
-use crate::servers::{
-    Comparison, Deployment, Program, Role, Selection, Setup, Topology, await_idle,
-    total_processor_time, turn_order,
-};
 use page_cache::PageCache;
 use report::{Report, Row, Turn};
 
@@ -109,13 +107,13 @@ impl Options {
     fn workloads(&self) -> io::Result<Vec<&'static Workload>> {
         let mut chosen = Vec::new();
         for workload in WORKLOADS {
-            let is_named = self.only.iter().any(|name| name == workload.name);
+            let name = workload.name;
+            let is_named = self.only.iter().any(|only| only == name);
             let is_possible = workload.is_single_slot || !self.cluster;
             if is_named && !is_possible {
-                return Err(io::Error::other(format!(
-                    "cannot run {} with --cluster: its keys are in several slots",
-                    workload.name
-                )));
+                let text =
+                    format!("cannot run {name} with --cluster: its keys are in several slots");
+                return Err(io::Error::other(text));
             }
             if is_named || (self.only.is_empty() && is_possible) {
                 chosen.push(workload);
@@ -125,8 +123,10 @@ impl Options {
     }
 
     fn describe(&self) -> String {
-        let three_nodes = |mode: &str| {
-            format!("Three nodes (N W R 3 2 2) {mode}, or a primary with two asynchronous replicas")
+        let three = |mode: &str| {
+            format!(
+                "Three nodes (N W R 3 2 2) in {mode}, or a primary with two asynchronous replicas"
+            )
         };
         let nodes = match (self.setup().topology, self.memory_mib) {
             (Topology::Single, Some(mib)) => {
@@ -134,13 +134,9 @@ impl Options {
                 format!("One node with a memory budget of {mib} MiB and a {cache} page cache")
             }
             (Topology::Single, None) => "One node".into(),
-            (Topology::Cluster, _) => three_nodes("in cluster mode"),
-            (Topology::Standalone(Role::Leader), _) => {
-                three_nodes("in standalone mode, at the leader")
-            }
-            (Topology::Standalone(Role::Follower), _) => {
-                three_nodes("in standalone mode, at a follower")
-            }
+            (Topology::Cluster, _) => three("cluster mode"),
+            (Topology::Standalone(Role::Leader), _) => three("standalone mode, at the leader"),
+            (Topology::Standalone(Role::Follower), _) => three("standalone mode, at a follower"),
         };
         format!(
             "{nodes}; {} keys or elements, {CONNECTIONS} connections, `appendfsync {}`; {} rounds of {} ms.",
@@ -157,10 +153,7 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let programs = options.selection.find_programs(options.setup())?;
     let mut report = Report {
         title: options.describe(),
-        servers: programs
-            .iter()
-            .map(|program| program.name.clone())
-            .collect(),
+        servers: Vec::from_iter(programs.iter().map(|program| program.name.clone())),
         comparisons: Comparison::all(&programs),
         rows: Vec::new(),
     };
@@ -201,49 +194,46 @@ fn measure(
     programs: &[Program],
     options: &Options,
 ) -> io::Result<Vec<Vec<Turn>>> {
+    let prepare = |program| {
+        let server = Deployment::start(program, options.setup())?;
+        let clients = WorkloadClients::prepare(&server.addresses, workload, options.keys())?;
+        server.await_idle()?;
+        Ok((clients, server))
+    };
     let mut servers = Vec::new();
     for program in programs {
-        servers.push(
-            prepare(workload, program, options).map_err(|error| program.annotate_error(&error))?,
-        );
+        servers.push(prepare(program).map_err(|error| program.annotate_error(&error))?);
     }
 
     let mut turns = vec![Vec::new(); servers.len()];
     for round in 0..options.rounds {
         for index in turn_order(servers.len(), round) {
-            let (load, server) = &mut servers[index];
-            let turn = run_turn(load, server, options);
+            let (clients, server) = &mut servers[index];
+            let turn = run_turn(clients, server, options);
             turns[index].push(turn.map_err(|error| programs[index].annotate_error(&error))?);
         }
     }
     Ok(turns)
 }
 
-fn prepare(
-    workload: &Workload,
-    program: &Program,
+fn run_turn(
+    clients: &mut WorkloadClients,
+    server: &Deployment,
     options: &Options,
-) -> io::Result<(Load, Deployment)> {
-    let server = Deployment::start(program, options.setup())?;
-    let load = Load::prepare(&server.addresses(), workload, options.keys())?;
-    await_idle(&server.pids())?;
-    Ok((load, server))
-}
-
-fn run_turn(load: &mut Load, server: &Deployment, options: &Options) -> io::Result<Turn> {
-    if let (Some(_), Deployment::Processes(processes)) = (options.memory_mib, server) {
-        options.page_cache.prepare(processes[0].directory())?;
+) -> io::Result<Turn> {
+    if options.memory_mib.is_some() {
+        options.page_cache.prepare(server.directory.path())?;
     }
-    let (pids, own_pid) = (server.pids(), std::process::id());
-    let (server_before, own_before) = (total_processor_time(&pids)?, processor_time(own_pid)?);
-    let measurement = load.run(Duration::from_millis(options.turn_ms))?;
+    let own_pid = std::process::id();
+    let (server_before, own_before) = (server.processor_time()?, processor_time(own_pid)?);
+    let stats = clients.run(Duration::from_millis(options.turn_ms))?;
     let generator_time = processor_time(own_pid)?.saturating_sub(own_before);
-    await_idle(&pids)?;
-    let server_time = total_processor_time(&pids)?.saturating_sub(server_before);
+    server.await_idle()?;
+    let server_time = server.processor_time()?.saturating_sub(server_before);
     Ok(Turn {
-        commands: measurement.commands,
-        seconds: measurement.elapsed.as_secs_f64(),
-        p99_ms: measurement.latencies.quantile_ms(0.99),
+        commands: stats.commands,
+        seconds: stats.elapsed.as_secs_f64(),
+        p99_ms: stats.latencies.quantile_ms(0.99),
         server_seconds: server_time.as_secs_f64(),
         generator_seconds: generator_time.as_secs_f64(),
     })

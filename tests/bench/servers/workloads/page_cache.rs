@@ -32,14 +32,10 @@ impl PageCache {
 
 #[cfg(target_os = "linux")]
 fn evict(file: &File) -> io::Result<()> {
+    use rustix::fs::{Advice, fadvise};
     // Dirty pages cannot be evicted.
     file.sync_data()?;
-    Ok(rustix::fs::fadvise(
-        file,
-        0,
-        None,
-        rustix::fs::Advice::DontNeed,
-    )?)
+    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
 #[cfg(not(target_os = "linux"))]

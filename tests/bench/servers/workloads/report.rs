@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::chart;
 use crate::load::catalog::Workload;
 use crate::metrics::{format_thousands, median};
-use crate::servers::Comparison;
+use crate::programs::Comparison;
 use crate::table::Table;
 
 const MEAN_LABEL: &str = "geometric mean";
@@ -21,7 +21,6 @@ pub struct Turn {
     pub p99_ms: f64,
     /// The server's processor time, until it was idle again.
     pub server_seconds: f64,
-    /// The load generator's processor time.
     pub generator_seconds: f64,
 }
 
@@ -97,13 +96,8 @@ impl Report {
 
     /// Returns the throughput ratio and the CPU time ratio for each comparison.
     fn ratios(&self, row: &Row) -> Vec<f64> {
-        let ratio_pair = |comparison| {
-            [
-                row.throughput_ratio(comparison),
-                row.processor_ratio(comparison),
-            ]
-        };
-        self.comparisons.iter().flat_map(ratio_pair).collect()
+        let pair = |others| [row.throughput_ratio(others), row.processor_ratio(others)];
+        self.comparisons.iter().flat_map(pair).collect()
     }
 
     fn mean_ratios(&self) -> Vec<f64> {
@@ -119,7 +113,7 @@ impl Report {
             columns.extend(["Throughput to baseline", "Processor time to baseline"]);
         }
         columns.extend(self.servers.iter().map(String::as_str));
-        let mut table = Table::new(&columns);
+        let mut table = Table::new(&columns.join(" | "));
         for row in &self.rows {
             let mut cells = vec![
                 row.workload.name.into(),
@@ -131,11 +125,8 @@ impl Report {
             table.add_row(cells);
         }
         let mut cells = vec![format!("**{MEAN_LABEL}**"), String::new(), String::new()];
-        cells.extend(
-            self.mean_ratios()
-                .iter()
-                .map(|ratio| format!("**{ratio:.2}x**")),
-        );
+        let means = self.mean_ratios();
+        cells.extend(means.iter().map(|ratio| format!("**{ratio:.2}x**")));
         cells.resize(columns.len(), String::new());
         table.add_row(cells);
 

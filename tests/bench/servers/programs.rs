@@ -1,10 +1,9 @@
-//! Finds the servers' programs, and gives them equivalent settings.
+//! Finds the programs of the servers that are compared.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread::available_parallelism;
 
 use clap::ValueEnum;
 use trilith_tests::server::binary;
@@ -78,7 +77,7 @@ pub enum Role {
 }
 
 impl Setup {
-    pub(super) fn is_replicated(self) -> bool {
+    pub fn is_replicated(self) -> bool {
         self.topology != Topology::Single
     }
 
@@ -111,13 +110,11 @@ impl Selection {
             )));
         }
         let mut programs = vec![Program::trilith()?];
-        if let Some(path) = &self.baseline {
-            programs.push(Program {
-                kind: ProgramKind::Baseline,
-                name: "Baseline".into(),
-                path: path.clone(),
-            });
-        }
+        programs.extend(self.baseline.clone().map(|path| Program {
+            kind: ProgramKind::Baseline,
+            name: "Baseline".into(),
+            path,
+        }));
         let directories = self.directories()?;
         for &peer in peers {
             match directories.iter().find_map(|path| peer.find_in(path)) {
@@ -126,9 +123,8 @@ impl Selection {
             }
         }
         if programs.len() == 1 {
-            return Err(io::Error::other(
-                "no server to compare with; name its directory with --servers",
-            ));
+            let text = "no server to compare with; name its directory with --servers";
+            return Err(io::Error::other(text));
         }
         Ok(programs)
     }
@@ -139,15 +135,14 @@ impl Selection {
             return Ok(std::env::split_paths(&path).collect());
         }
         let mut directories = Vec::new();
-        for directory in &self.servers {
-            let unreadable =
-                |error| io::Error::other(format!("cannot read {directory:?}: {error}"));
+        for root in &self.servers {
+            let unreadable = |error| io::Error::other(format!("cannot read {root:?}: {error}"));
             let mut nested = Vec::new();
-            for entry in fs::read_dir(directory).map_err(unreadable)? {
+            for entry in fs::read_dir(root).map_err(unreadable)? {
                 nested.push(entry?.path().join("bin"));
             }
             nested.sort();
-            directories.extend([directory.clone(), directory.join("bin")]);
+            directories.extend([root.clone(), root.join("bin")]);
             directories.extend(nested);
         }
         Ok(directories)
@@ -191,42 +186,35 @@ impl Program {
     pub fn annotate_error(&self, error: &io::Error) -> io::Error {
         io::Error::new(error.kind(), format!("{}: {error}", self.name))
     }
-
-    /// The arguments of one process, except for its address. Its files are in the working directory.
-    pub(super) fn arguments(&self, setup: Setup) -> io::Result<Vec<String>> {
-        let appendfsync = setup.appendfsync.name();
-        let line = match self.kind {
-            ProgramKind::Trilith | ProgramKind::Baseline => {
-                let memory = setup.memory_mib.map(|mib| format!(" --memory {mib}mb"));
-                let memory = memory.unwrap_or_default();
-                format!("serve --data store --http-port 0 --appendfsync {appendfsync}{memory}")
-            }
-            ProgramKind::Peer(Peer::Redis | Peer::Valkey) => {
-                format!("--appendonly yes --appendfsync {appendfsync} --repl-diskless-sync-delay 0")
-            }
-            ProgramKind::Peer(Peer::Kvrocks) => kvrocks_arguments(setup)?,
-        };
-        let mut arguments: Vec<String> = line.split(' ').map(String::from).collect();
-        if matches!(self.kind, ProgramKind::Peer(Peer::Redis | Peer::Valkey)) {
-            arguments.extend(["--save".into(), String::new()]);
-        }
-        Ok(arguments)
-    }
 }
 
-fn kvrocks_arguments(setup: Setup) -> io::Result<String> {
-    let workers = available_parallelism()?;
-    let sync = match setup.appendfsync {
-        Appendfsync::Always => "yes",
-        Appendfsync::Everysec | Appendfsync::No => "no",
-    };
-    let mut line = format!("--dir . --workers {workers} --rocksdb.write_options.sync {sync}");
-    if let Some(mib) = setup.memory_mib {
-        // The budget covers two write buffers and the block cache. Kvrocks may use up to four per column family.
-        let buffer_mib = (mib / 8).clamp(1, 64);
-        let cache_mib = mib.saturating_sub(2 * buffer_mib);
-        line += &format!(" --rocksdb.write_buffer_size {buffer_mib}");
-        line += &format!(" --rocksdb.block_cache_size {cache_mib}");
+/// The order of `servers` in a round. Each round starts with the next server.
+pub fn turn_order(servers: usize, round: u16) -> impl Iterator<Item = usize> {
+    (0..servers).map(move |turn| (usize::from(round) + turn) % servers)
+}
+
+/// A group of servers, the best of which Trilith is compared with.
+pub struct Comparison {
+    pub name: String,
+    /// The servers, as indexes into the list of programs.
+    pub others: Vec<usize>,
+}
+
+impl Comparison {
+    /// Returns one comparison for all peers and one for the baseline, omitting an empty group.
+    pub fn all(programs: &[Program]) -> Vec<Self> {
+        let is_peer = |index: &usize| matches!(programs[*index].kind, ProgramKind::Peer(_));
+        let (peers, baseline): (Vec<_>, Vec<_>) = (1..programs.len()).partition(is_peer);
+        let groups = [peers, baseline].into_iter();
+        let comparison = |others: Vec<usize>| {
+            let names: Vec<&str> = others.iter().map(|&i| programs[i].name.as_str()).collect();
+            let name = match names[..] {
+                [] => return None,
+                [only] => only.to_owned(),
+                _ => format!("the better of {}", names.join(" and ")),
+            };
+            Some(Self { name, others })
+        };
+        groups.filter_map(comparison).collect()
     }
-    Ok(line)
 }

@@ -2,120 +2,23 @@
 //!
 //! Every process belongs to a [`Server`], and so never outlives the test.
 
+mod options;
+mod status;
+
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+pub use options::{ClusterOptions, Machine};
 
+use crate::Client;
 use crate::ports::cluster_port;
 use crate::server::{Server, ServerOptions, binary};
-use crate::{Client, Reply};
 
-/// The time allowed for a node's graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Options for starting a test cluster.
-#[derive(Clone, Debug)]
-pub struct ClusterOptions {
-    nodes: usize,
-    quorum: (u8, u8, u8),
-    zones: Vec<String>,
-    machines: Vec<Machine>,
-    concurrent_moves: Option<usize>,
-    server: ServerOptions,
-}
-
-/// The network location of a node that does not simply run on loopback.
-#[derive(Clone, Debug)]
-pub struct Machine {
-    /// The address that the node listens on.
-    pub host: IpAddr,
-    /// The port for clients.
-    pub port: u16,
-    /// The address at which others reach the node, if it differs from `host` and `port`.
-    pub announce: Option<SocketAddr>,
-    /// The command prefix that runs a program on this machine, such as `nsenter`.
-    pub launcher: Vec<String>,
-}
-
-impl Default for ClusterOptions {
-    /// Three nodes, N 3, W 2 and R 2, each write synced.
-    fn default() -> Self {
-        Self {
-            nodes: 3,
-            quorum: (3, 2, 2),
-            zones: Vec::new(),
-            machines: Vec::new(),
-            concurrent_moves: None,
-            server: ServerOptions::default(),
-        }
-    }
-}
-
-impl ClusterOptions {
-    /// Sets the initial number of nodes.
-    #[must_use]
-    pub fn nodes(mut self, nodes: usize) -> Self {
-        self.nodes = nodes;
-        self
-    }
-
-    /// Sets N, W and R.
-    #[must_use]
-    pub fn quorum(mut self, n: u8, w: u8, r: u8) -> Self {
-        self.quorum = (n, w, r);
-        self
-    }
-
-    /// Sets the zones, which are assigned to nodes round-robin.
-    #[must_use]
-    pub fn zones<Z: Into<String>>(mut self, zones: impl IntoIterator<Item = Z>) -> Self {
-        self.zones = zones.into_iter().map(Into::into).collect();
-        self
-    }
-
-    /// Sets the machines that the nodes run on, one per node.
-    #[must_use]
-    pub fn machines(mut self, machines: impl IntoIterator<Item = Machine>) -> Self {
-        self.machines = machines.into_iter().collect();
-        self
-    }
-
-    /// Sets how many ranges a node moves concurrently. A value above the default makes the cluster converge sooner.
-    #[must_use]
-    pub fn concurrent_moves(mut self, ranges: usize) -> Self {
-        self.concurrent_moves = Some(ranges);
-        self
-    }
-
-    /// Sets the options with which each server starts.
-    #[must_use]
-    pub fn server(mut self, server: ServerOptions) -> Self {
-        self.server = server;
-        self
-    }
-
-    /// Starts the nodes in subdirectories of `directory`, and waits until the cluster has converged.
-    pub fn start(self, directory: &Path) -> io::Result<Cluster> {
-        let mut cluster = Cluster {
-            directory: directory.to_owned(),
-            nodes: Vec::new(),
-            options: self,
-        };
-        for number in 0..cluster.options.nodes {
-            cluster.add()?;
-            if number == 0 {
-                cluster.apply_concurrent_moves()?;
-            }
-        }
-        cluster.await_converged(Duration::from_secs(60))?;
-        Ok(cluster)
-    }
-}
 
 /// A running cluster. Nodes are numbered from 0 in the order in which they were added, and keep their numbers.
 pub struct Cluster {
@@ -142,8 +45,7 @@ impl Cluster {
     /// Starts another node, which joins any existing ones, and returns its number.
     pub fn add(&mut self) -> io::Result<usize> {
         let number = self.nodes.len();
-        let options = self.node_options(number);
-        let server = options.in_cluster().start(&self.data_dir(number))?;
+        let server = self.node_options(number).start(&self.data_dir(number))?;
         let machine = self.options.machines.get(number);
         let announce = machine.and_then(|machine| machine.announce);
         self.nodes.push(Node {
@@ -154,17 +56,6 @@ impl Cluster {
         });
         self.nodes[number].id = self.await_node_id(number)?;
         Ok(number)
-    }
-
-    fn apply_concurrent_moves(&self) -> io::Result<()> {
-        let Some(ranges) = self.options.concurrent_moves else {
-            return Ok(());
-        };
-        let rate = ["rate", "--bytes-per-second", "1gb", "--at-once"];
-        poll_for("the rate", Duration::from_secs(30), || {
-            let output = self.trilith(0, &[&rate[..], &[&ranges.to_string()]].concat());
-            output.ok()?.status.success().then_some(())
-        })
     }
 
     /// Returns a node's options. Node 0 bootstraps the cluster unless its store already belongs to one; the others join
@@ -179,11 +70,8 @@ impl Cluster {
             options = self.with_join(options);
         }
         if let Some(machine) = self.options.machines.get(number) {
-            let launcher = machine.launcher.iter().map(String::as_str);
-            options = options
-                .host(machine.host)
-                .port(machine.port)
-                .launcher(launcher);
+            options = options.host(machine.host).port(machine.port);
+            options = options.launcher(&machine.launcher);
             if let Some(announce) = machine.announce {
                 options = options.arguments(["--announce", &announce.to_string()]);
             }
@@ -248,23 +136,24 @@ impl Cluster {
         self.nodes[number].server.as_ref()
     }
 
+    fn running_server(&self, number: usize) -> io::Result<&Server> {
+        Ok(self.server(number).ok_or(io::ErrorKind::NotConnected)?)
+    }
+
     /// Returns a node's process id, or `None` if it is stopped.
     pub fn pid(&self, number: usize) -> Option<u32> {
-        self.nodes[number].server.as_ref().map(Server::pid)
+        self.server(number).map(Server::pid)
     }
 
     /// Returns a running node's log output.
     pub fn output(&self, number: usize) -> String {
-        let server = self.nodes[number].server.as_ref();
-        server.map(Server::output).unwrap_or_default()
+        self.server(number).map(Server::output).unwrap_or_default()
     }
 
     /// Kills a node with SIGKILL.
     pub fn kill(&mut self, number: usize) -> io::Result<()> {
-        match self.nodes[number].server.take() {
-            Some(server) => server.kill(),
-            None => Ok(()),
-        }
+        let server = self.nodes[number].server.take();
+        server.map_or(Ok(()), Server::kill)
     }
 
     /// Kills all nodes with SIGKILL, in parallel.
@@ -276,45 +165,26 @@ impl Cluster {
     /// Suspends a node with SIGSTOP until [`resume`](Self::resume) is called. The node still counts as running.
     #[cfg(unix)]
     pub fn pause(&self, number: usize) -> io::Result<()> {
-        self.signal(number, "STOP")
+        self.running_server(number)?.signal("STOP")
     }
 
     /// Resumes a suspended node with SIGCONT.
     #[cfg(unix)]
     pub fn resume(&self, number: usize) -> io::Result<()> {
-        self.signal(number, "CONT")
-    }
-
-    #[cfg(unix)]
-    fn signal(&self, number: usize, name: &str) -> io::Result<()> {
-        let server = self.nodes[number].server.as_ref();
-        let server = server.ok_or_else(|| io::Error::other("the node does not run"))?;
-        server.signal(name)
+        self.running_server(number)?.signal("CONT")
     }
 
     /// Stops a node with SIGTERM, and waits until it has exited successfully.
     #[cfg(unix)]
     pub fn stop(&mut self, number: usize) -> io::Result<()> {
-        let Some(server) = self.nodes[number].server.take() else {
-            return Ok(());
-        };
-        let status = server.terminate(STOP_TIMEOUT)?;
-        if status.success() {
-            return Ok(());
-        }
-        Err(io::Error::other(format!(
-            "node {number} ended with {status}"
-        )))
+        let server = self.nodes[number].server.take();
+        server.map_or(Ok(()), stop)
     }
 
     /// Stops all nodes with SIGTERM, in parallel.
     #[cfg(unix)]
     pub fn stop_all(&mut self) -> io::Result<()> {
         let servers = self.nodes.iter_mut().filter_map(|node| node.server.take());
-        let stop = |server: Server| match server.terminate(STOP_TIMEOUT)? {
-            status if status.success() => Ok(()),
-            status => Err(io::Error::other(format!("a node ended with {status}"))),
-        };
         run_parallel(servers, stop).map(drop)
     }
 
@@ -358,90 +228,26 @@ impl Cluster {
     }
 
     fn restart_options(&self, number: usize) -> ServerOptions {
-        let options = self.node_options(number);
-        options.in_cluster().port(self.nodes[number].port)
+        self.node_options(number).port(self.nodes[number].port)
     }
 
     /// Returns the body of a running node's response to `/readyz`.
     pub fn readiness(&self, number: usize) -> io::Result<String> {
-        let server = self.nodes[number].server.as_ref();
-        server.ok_or(io::ErrorKind::NotConnected)?.readiness()
-    }
-
-    /// Returns a node's reply to `RING STATUS`.
-    pub fn status(&self, number: usize) -> io::Result<Value> {
-        self.query_json(number, &["RING", "STATUS"])
-    }
-
-    /// Returns a node's reply to `RING RANGES`, which describes its replicas.
-    pub fn ranges(&self, number: usize) -> io::Result<Value> {
-        self.query_json(number, &["RING", "RANGES"])
-    }
-
-    fn query_json(&self, number: usize, command: &[&str]) -> io::Result<Value> {
-        match self.connect(number)?.call(command)? {
-            Reply::Bulk(text) => Ok(serde_json::from_slice(&text)?),
-            other => Err(io::Error::other(format!("{command:?}: {other:?}"))),
-        }
-    }
-
-    /// Waits until all running nodes have the same cluster map, and every range is placed as the map specifies.
-    pub fn await_converged(&self, timeout: Duration) -> io::Result<()> {
-        let result = poll_for("a settled cluster", timeout, || {
-            self.is_converged().ok()?.then_some(())
-        });
-        result.inspect_err(|_| {
-            let nodes = self.running().into_iter().map(|node| self.describe(node));
-            eprintln!("{}", String::from_iter(nodes));
-        })
-    }
-
-    /// Returns a node's progress and the tail of its log, to distinguish a slow cluster from a stuck one.
-    fn describe(&self, number: usize) -> String {
-        let progress = (self.status(number))
-            .map(|status| format!("map {}, {}", status["version"], status["progress"]));
-        let output = self.output(number);
-        let lines = Vec::from_iter(output.lines());
-        let last_lines = lines[lines.len().saturating_sub(12)..].join("\n");
-        format!("node {number}: {progress:?}\n{last_lines}\n")
-    }
-
-    fn is_converged(&self) -> io::Result<bool> {
-        let running = self.running();
-        let statuses = running.iter().map(|&number| self.status(number));
-        let statuses: Vec<Value> = statuses.collect::<io::Result<_>>()?;
-        let sum = |metric: &str| -> u64 {
-            let values = statuses.iter().map(|status| &status["progress"][metric]);
-            values.filter_map(Value::as_u64).sum()
-        };
-        let Some(first) = statuses.first() else {
-            return Ok(false);
-        };
-        let members = first["members"].as_array().map_or(&[][..], Vec::as_slice);
-        let ranges: u64 = members
-            .iter()
-            .filter_map(|member| member["masters"].as_u64())
-            .sum();
-        let versions_match = statuses
-            .iter()
-            .all(|status| status["version"] == first["version"]);
-        let is_member = |number: &usize| {
-            members
-                .iter()
-                .any(|member| member["id"] == *self.id(*number))
-        };
-        let all_joined = running.iter().all(is_member);
-        // The meta range adds one.
-        Ok(versions_match
-            && all_joined
-            && sum("mastered") == ranges + 1
-            && sum("in_place") == ranges + 1)
+        self.running_server(number)?.readiness()
     }
 
     /// Runs `trilith cluster ARGUMENTS --at ADDRESS` with a node's address.
     pub fn trilith(&self, number: usize, arguments: &[&str]) -> io::Result<Output> {
-        let address = self.address(number).to_string();
-        trilith(arguments, &address)
+        trilith(arguments, &self.address(number).to_string())
+    }
+}
+
+#[cfg(unix)]
+fn stop(server: Server) -> io::Result<()> {
+    let node = server.address();
+    match server.terminate(STOP_TIMEOUT)? {
+        status if status.success() => Ok(()),
+        status => Err(io::Error::other(format!("{node} ended with {status}"))),
     }
 }
 
@@ -452,14 +258,10 @@ fn run_parallel<I: Send, O: Send>(
 ) -> io::Result<Vec<O>> {
     let action = &action;
     std::thread::scope(|scope| {
-        let threads: Vec<_> = items
-            .map(|item| scope.spawn(move || action(item)))
-            .collect();
-        let join = |thread: std::thread::ScopedJoinHandle<'_, io::Result<O>>| {
-            let panicked = |_| Err(io::Error::other("a thread panicked"));
-            thread.join().unwrap_or_else(panicked)
-        };
-        threads.into_iter().map(join).collect()
+        let threads = Vec::from_iter(items.map(|item| scope.spawn(move || action(item))));
+        let panicked = |_| io::Error::other("a thread panicked");
+        let results = threads.into_iter().map(|thread| thread.join());
+        results.map(|result| result.map_err(panicked)?).collect()
     })
 }
 

@@ -1,0 +1,82 @@
+//! Runs a workload of the [catalog](super::catalog), with one batch in flight on each connection.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use trilith_tests::{Client, Reply};
+
+use super::batch::{ItemOrder, RequestBatch, Values};
+use super::catalog::Workload;
+use super::{Config, Generator, Request, Source, Stats};
+
+pub const CONNECTIONS: usize = 50;
+
+const FILL_ITERATIONS_PER_BATCH: usize = 32;
+
+/// The clients of one workload on one server.
+pub struct WorkloadClients {
+    generator: Generator,
+    batches: Batches,
+}
+
+impl WorkloadClients {
+    /// Spreads the connections evenly over `addresses`, and writes the workload's data set.
+    pub fn prepare(addresses: &[SocketAddr], workload: &Workload, keys: u64) -> io::Result<Self> {
+        let mut sha = String::new();
+        if let Some(script) = workload.script {
+            for &address in addresses {
+                sha = load_script(address, script)?;
+            }
+        }
+        let items = keys.div_ceil(workload.keys_per_item);
+        let encode = |commands, iterations| RequestBatch::new(commands, iterations, items, &sha);
+        let config = Config {
+            clients: CONNECTIONS,
+            ..Config::default()
+        };
+        let mut generator = Generator::connect(addresses, config)?;
+        let mut batches = Batches {
+            batch: encode(workload.fill, FILL_ITERATIONS_PER_BATCH)?,
+            values: Values::new(items),
+            order: ItemOrder::Sequential,
+            remaining: items.div_ceil(FILL_ITERATIONS_PER_BATCH as u64),
+        };
+        generator.run(&mut batches)?;
+        batches.batch = encode(workload.iteration, workload.iterations_per_batch)?;
+        batches.order = ItemOrder::Random;
+        batches.remaining = u64::MAX;
+        Ok(Self { generator, batches })
+    }
+
+    pub fn run(&mut self, duration: Duration) -> io::Result<Stats> {
+        self.generator.run_for(&mut self.batches, duration)
+    }
+}
+
+struct Batches {
+    batch: RequestBatch,
+    values: Values,
+    order: ItemOrder,
+    remaining: u64,
+}
+
+impl Source for Batches {
+    fn next(&mut self, _client: usize) -> Option<Request<'_>> {
+        self.remaining = self.remaining.checked_sub(1)?;
+        Some(Request {
+            commands: self.batch.commands(),
+            bytes: self.batch.update(&mut self.values, self.order).into(),
+            range: 0,
+            id: 0,
+        })
+    }
+}
+
+/// Loads a script, and returns its SHA-1 digest.
+fn load_script(address: SocketAddr, script: &str) -> io::Result<String> {
+    match Client::connect(address)?.call(&["SCRIPT", "LOAD", script])? {
+        Reply::Bulk(sha) => Ok(String::from_utf8_lossy(&sha).into_owned()),
+        other => Err(io::Error::other(format!("SCRIPT LOAD: {other:?}"))),
+    }
+}
