@@ -106,11 +106,6 @@ impl ServerOptions {
         self
     }
 
-    /// Has no effect: every server gets a client port whose cluster bus port is also free.
-    pub fn in_cluster(self) -> Self {
-        self
-    }
-
     /// Starts a server on the store in `data`, and waits until it replies to PING.
     pub fn start(&self, data: &Path) -> io::Result<Server> {
         for _ in 1..PORT_ATTEMPTS {

@@ -332,10 +332,10 @@ fn a_recovery_killed_at_any_point_restarts_or_is_complete() -> io::Result<()> {
 fn a_node_of_a_cluster_is_not_recovered_from_its_archive() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let (first, second) = (root.path().join("first"), root.path().join("second"));
-    let one = options().in_cluster().start(&first)?;
+    let one = options().start(&first)?;
     one.connect()?.call(&["SET", "k", "v"])?;
     let join = ["--join".to_owned(), one.address().to_string()];
-    let two = options().in_cluster().arguments(join).start(&second)?;
+    let two = options().arguments(join).start(&second)?;
     for data in [&first, &second] {
         poll_for("both members in the cluster map", TIMEOUT, || {
             let map = fs::read(data.join("cluster.json")).ok()?;

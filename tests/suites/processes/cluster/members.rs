@@ -136,7 +136,7 @@ fn a_member_moves_to_another_directory_and_address_as_a_checkpoint() {
     let (data, copy) = (cluster.data_dir(2), cluster.path().join("copy"));
     tool(&["checkpoint", "--data", to_str(&data), "--to", to_str(&copy)]).succeeds();
 
-    let moved = options("standalone").in_cluster().start(&copy).unwrap();
+    let moved = options("standalone").start(&copy).unwrap();
     assert_ne!(moved.address(), cluster.address(2));
     let is_ready = || (moved.readiness().ok()? == "ready").then_some(());
     let ready = poll_for("readiness", TIMEOUT, is_ready);

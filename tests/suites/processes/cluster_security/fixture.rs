@@ -102,6 +102,6 @@ pub fn options() -> ServerOptions {
 /// Asserts that a node fails to join through `contact`, and returns the error message.
 pub fn join_error(contact: SocketAddr, data: &Path, args: &[String]) -> String {
     let contact = contact.to_string();
-    let options = options().in_cluster().arguments(["--join", &contact]);
+    let options = options().arguments(["--join", &contact]);
     start_error(&options.arguments(args), data)
 }

@@ -39,7 +39,7 @@ fn a_checkpoint_of_a_member_requires_the_same_password() {
     fixture.cluster.kill_all().unwrap();
     let (data, copy) = (fixture.data_dir(1), fixture.data_dir(2));
     tool(&["checkpoint", "--data", to_str(&data), "--to", to_str(&copy)]).succeeds();
-    let server = node_options().in_cluster().start(&copy).unwrap();
+    let server = node_options().start(&copy).unwrap();
     let probers = Probers::start([server.address()]);
     assert!(accepts_password(server.address(), PASSWORD));
     probers.assert_all_rejected();

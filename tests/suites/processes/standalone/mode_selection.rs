@@ -16,10 +16,10 @@ fn a_mode_that_contradicts_the_store_or_the_cluster_is_rejected() {
         let log = fs::read_to_string(data.with_extension("server.log")).unwrap();
         log.assert_contains(&["is in standalone mode", "restore --mode cluster"]);
     };
-    let server = standalone().in_cluster().start(&data).unwrap();
+    let server = standalone().start(&data).unwrap();
     server.connect().unwrap().execute("SET foo 1");
     let join = ["--join", &server.address().to_string()];
-    let joining = ServerOptions::default().in_cluster().arguments(join);
+    let joining = ServerOptions::default().arguments(join);
     assert_rejected(joining, &other);
     server.kill().unwrap();
     // The mode is recorded in the store too, not only in the cluster map.

@@ -18,7 +18,7 @@ const DISCOVER: &str = "SENTINEL get-master-addr-by-name jobs";
 fn start(directory: &tempfile::TempDir) -> (Server, u16) {
     let port = cluster_port().unwrap();
     let options = with_sentinel(port).arguments(["--sentinel-name", "jobs"]);
-    let server = options.in_cluster().start(&directory.path().join("data"));
+    let server = options.start(&directory.path().join("data"));
     (server.unwrap(), port)
 }
 

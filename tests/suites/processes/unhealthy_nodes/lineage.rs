@@ -88,7 +88,7 @@ fn a_node_that_cannot_record_its_start_does_not_run() {
 
 /// Starts a server on a copied data directory, at a new address.
 fn start_copy(nodes: &Nodes, path: &Path) -> io::Result<Server> {
-    nodes.options.clone().in_cluster().start(path)
+    nodes.options.clone().start(path)
 }
 
 /// Waits for a server to fail, and returns its output.

@@ -80,7 +80,7 @@ fn all_nodes_are_replaced_in_turn_by_empty_ones_under_load() {
         load.verify(&nodes, 0);
 
         let (id, path) = &lost[2];
-        let output = await_failure(nodes.options.clone().in_cluster().start(path));
+        let output = await_failure(nodes.options.clone().start(path));
         let cause = format!("belongs to node {id}, which was replaced");
         output.assert_contains(&[&cause]);
         assert_eq!(recover_first_key(&mut nodes, path), Reply::bulk("value"));
@@ -90,7 +90,7 @@ fn all_nodes_are_replaced_in_turn_by_empty_ones_under_load() {
 /// Recovers a cluster from one data directory, and reads the key `first`.
 fn recover_first_key(nodes: &mut Nodes, path: &Path) -> Reply {
     nodes.kill_all().unwrap();
-    let server = nodes.options.clone().in_cluster().start(path).unwrap();
+    let server = nodes.options.clone().start(path).unwrap();
     let read = poll_for("a recovery", TIMEOUT, || {
         trilith(&["recover", "all", "--yes"], &server.address().to_string()).unwrap();
         let reply = server.connect().ok()?.call(&["GET", "first"]).ok()?;
